@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from every_way import OUTPUT, choose_theme, hindrances
 from notebook_lab import Lab, axe, errors, inaccessible, look, opened, page, run_all, unnamed, until
 
 import needs
@@ -24,7 +25,7 @@ pytestmark = [
 ]
 PLANNING = "01-capacity-planning.ipynb"
 VALIDATION = "04-model-validation.ipynb"
-OUTPUT = ".jp-OutputArea-output"
+DAY_TWO = "05-day-two.ipynb"
 PATIENCE = 2 * PATIENCE_S
 """Seconds for a whole notebook on a machine with much else to do."""
 
@@ -78,14 +79,9 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     assert (written.parent / "capacity-plan.md").exists()
     _follow_a_number(shown.context.browser, written, tmp_path / "plan.png")
 
-    shown.evaluate(
-        "() => window.jupyterapp.commands.execute('apputils:change-theme', {theme: 'JupyterLab Dark'})"
-    )
-    shown.wait_for_selector("body[data-jp-theme-light='false']", state="attached")
+    choose_theme(shown, "Dark")
     look(shown, ".meshlab-whatif-panel", tmp_path / "whatif-dark.png")
-    shown.evaluate(
-        "() => window.jupyterapp.commands.execute('apputils:change-theme', {theme: 'JupyterLab Light'})"
-    )
+    choose_theme(shown, "Light")
 
     shown.locator(".meshlab-links a", has_text="decision.html").click()
     current = "() => window.jupyterapp.shell.currentWidget?.context?.path"
@@ -117,6 +113,11 @@ def _follow_a_number(browser: Any, written: Path, picture: Path) -> None:
 
 
 @pytest.mark.nightly
+def test_planning_hinders_nobody_in_either_theme_at_any_width(planning: Any, tmp_path: Path) -> None:
+    assert hindrances(planning, tmp_path) == []
+
+
+@pytest.mark.nightly
 def test_another_scenario_is_played_when_it_is_chosen(planning: Any, tmp_path: Path) -> None:
     shown = planning
     panel = shown.locator(".meshlab-scenario-panel")
@@ -126,13 +127,6 @@ def test_another_scenario_is_played_when_it_is_chosen(planning: Any, tmp_path: P
     panel.get_by_text("lose-two-masters: 5 histories of 3 h each").wait_for()
     assert re.search(r"etcd\s*3\d min", panel.locator("table").text_content())
     look(shown, ".meshlab-scenario-panel", tmp_path / "scenario.png")
-    shown.evaluate(
-        "() => window.jupyterapp.commands.execute('apputils:change-theme', {theme: 'JupyterLab Dark'})"
-    )
-    shown.wait_for_selector("body[data-jp-theme-light='false']", state="attached")
-    look(shown, ".meshlab-scenario-panel", tmp_path / "scenario-dark.png")
-    look(shown, ".meshlab-failure-panel", tmp_path / "failure-dark.png")
-    assert inaccessible(shown, OUTPUT) == []
     _choose_twice_and_reload(shown)
 
 
@@ -232,7 +226,7 @@ def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
     with page(lab, VALIDATION, running) as shown:
         run_all(shown, PATIENCE)
         assert errors(shown) == []
-        assert inaccessible(shown, OUTPUT) == []
+        assert hindrances(shown, tmp_path) == []
         panel = shown.locator(".meshlab-validation-panel")
         assert unnamed(shown, ".meshlab-validation-panel") == []
         status = panel.get_by_role("status").last
@@ -252,3 +246,11 @@ def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
         look(shown, ".meshlab-validation-panel", tmp_path / "mesh.png")
         table = shown.locator("table", has_text="every kill was followed by a new leader").first
         assert table.inner_text().count("yes") == 5
+
+
+@pytest.mark.nightly
+def test_day_two_hinders_nobody_in_either_theme_at_any_width(lab: Lab, running: Any, tmp_path: Path) -> None:
+    with page(lab, DAY_TWO, running) as shown:
+        run_all(shown, PATIENCE)
+        assert errors(shown) == []
+        assert hindrances(shown, tmp_path) == []

@@ -20,6 +20,7 @@ from types import ModuleType
 from typing import Any
 
 import pytest
+from every_way import OUTPUT, hindrances, too_wide
 from notebook_lab import Lab, chromium, errors, inaccessible, look, outputs, page, run_all, unnamed, until
 
 import needs
@@ -54,7 +55,7 @@ class Seen:
     claims: str = ""
     unnamed: list[str] = field(default_factory=list)
     inaccessible: list[str] = field(default_factory=list)
-    too_wide: bool = False
+    too_wide: list[str] = field(default_factory=list)
     hold_at: list[float] = field(default_factory=list)
     followed: float = 0.0
     calls: tuple[int, int] = (0, 0)
@@ -135,7 +136,7 @@ def by_hand(server: Lab, seen: Seen) -> None:
         shown.keyboard.press("Home")
         panel.locator(".meshlab-preview", has_text="Look at the account").wait_for()
         seen.unnamed = unnamed(shown, ".meshlab-bringup-panel")
-        seen.inaccessible = inaccessible(shown, ".jp-OutputArea-output")
+        seen.inaccessible = inaccessible(shown, OUTPUT)
         seen.too_wide = too_wide(shown, ".meshlab-bringup-panel")
         look(shown, ".meshlab-bringup-panel", seen.pictures / "plan.png")
 
@@ -234,7 +235,7 @@ def test_apply_in_the_browser_brings_every_step_to_done(by_browser: Seen) -> Non
 @pytest.mark.browser
 def test_the_panel_stays_still_follows_its_steps_and_needs_no_mouse(by_browser: Seen) -> None:
     assert by_browser.inaccessible == []
-    assert not by_browser.too_wide
+    assert by_browser.too_wide == []
     assert len(set(by_browser.hold_at)) == 1
     assert by_browser.followed > 0
 
@@ -256,6 +257,16 @@ def test_bring_up_comes_out_as_it_is_kept_and_changes_nothing_the_second_time(
 
 
 @pytest.mark.nightly
+@pytest.mark.browser
+def test_bring_up_hinders_nobody_in_either_theme_at_any_width(
+    by_browser: Seen, server: Lab, tmp_path: Path
+) -> None:
+    with page(server, f"{BRING_UP}.ipynb") as shown:
+        run_all(shown)
+        assert hindrances(shown, tmp_path) == []
+
+
+@pytest.mark.nightly
 def test_post_mortem_names_the_machine_that_was_killed(cluster: Seen, script: ModuleType) -> None:
     executed = execute(script, POST_MORTEM, cluster.folder)
     assert secrets_in(executed) == []
@@ -266,7 +277,7 @@ def test_post_mortem_names_the_machine_that_was_killed(cluster: Seen, script: Mo
 
 @pytest.mark.nightly
 @pytest.mark.browser
-def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab) -> None:
+def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab, tmp_path: Path) -> None:
     """Comes after the post-mortem: its incident is recorded, so nothing is broken again."""
     assert (by_browser.folder.parent / "out" / "incident-notebook" / "incident.json").exists()
     with page(server, f"{POST_MORTEM}.ipynb") as shown:
@@ -284,23 +295,14 @@ def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab) -> None:
         until(moved, PATIENCE_S, "the table of another moment", moment.text_content)
         look(shown, ".meshlab-incident-panel", by_browser.pictures / "incident.png")
         look(shown, ".meshlab-break-panel", by_browser.pictures / "break.png")
-        assert inaccessible(shown, ".jp-OutputArea-output") == []
         assert smallest_text(shown, ".meshlab-incident-panel") >= 9.0
+        assert hindrances(shown, tmp_path) == []
 
 
 def top_of(panel: Any, name: str) -> float:
     """Gives how far below the panel's top a button stands."""
     box, button = panel.bounding_box(), panel.get_by_role("button", name=name).bounding_box()
     return round(button["y"] - box["y"], 1)
-
-
-def too_wide(shown: Any, selector: str) -> bool:
-    """Whether a part of the page, or anything in it, has to be scrolled sideways."""
-    found: bool = shown.locator(selector).first.evaluate(
-        """node => [node, ...node.querySelectorAll("*")].some(n => n.scrollWidth > n.clientWidth + 1
-            && ["auto", "scroll"].includes(getComputedStyle(n).overflowX))"""
-    )
-    return found
 
 
 def smallest_text(shown: Any, selector: str) -> float:
