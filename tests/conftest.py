@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import Phase, settings
 
+from meshlab.garbage import look_seldom
 from needs import counted
 
 if TYPE_CHECKING:
@@ -26,6 +27,9 @@ if TYPE_CHECKING:
 # What is imported is compiled once and kept, not by each of the thousand processes that tests start.
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
+look_seldom()
+# Tests run side by side already; threads of linear algebra would only spin beside them.
+os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # pytest-xdist sets it for its workers; what is piped goes to a file, not to a terminal of some width.
 os.environ.pop("COLUMNS", None)
 # A test that speaks of a real cluster puts no key into the folder of the person who runs it.

@@ -2,19 +2,14 @@
 
 from __future__ import annotations
 
-import atexit
-import gc
 import sys
 
-_YOUNG_OBJECTS = 100_000
-"""Before Python looks for garbage. Imports make some hundred thousand that stay: with its own 700, and a last look at
-the end, a command that loads kernels takes a fifth longer."""
+from meshlab.garbage import look_seldom
 
 
 def main() -> None:
     """Runs the command line."""
-    gc.set_threshold(_YOUNG_OBJECTS)
-    atexit.register(gc.freeze)
+    look_seldom()
     try:
         from meshlab.cli import main as run
 

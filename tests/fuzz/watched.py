@@ -19,6 +19,8 @@ from sound_documents import documents, incident
 from spoiling import archived, spoiled, with_other_bytes
 from taking import FORMS, INCIDENT_FORMS, NAMES, take
 
+from meshlab.garbage import look_seldom
+
 HANG_S = 10.0
 """Seconds of processor time after which a file hangs its reader."""
 BLOCKED_S = 300.0
@@ -124,6 +126,7 @@ class Watched:
 
 
 def _serve(pipe: Connection) -> None:
+    look_seldom()
     with tempfile.TemporaryDirectory(prefix="meshlab-fuzz-") as folder:
         for kind in KINDS:
             _warm(kind, Path(folder))

@@ -5,7 +5,9 @@ from __future__ import annotations
 import sys
 
 import fake_world
+from meshlab.garbage import look_seldom
 from meshlab.provision.run.runner import main
 
 if __name__ == "__main__":
+    look_seldom()
     raise SystemExit(main(sys.argv[1:], fake_world.boundary))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -11,6 +12,13 @@ SCHEMA = json.loads((Path(__file__).parent / "result.schema.json").read_text())
 
 def conforms(document: Any) -> None:
     """Raises what `jsonschema` finds wrong; importing it takes seconds, which only these tests should cost."""
-    import jsonschema
+    _validator().validate(document)
 
-    jsonschema.validate(document, SCHEMA)
+
+@cache
+def _validator() -> Any:
+    from jsonschema.validators import validator_for
+
+    kind = validator_for(SCHEMA)
+    kind.check_schema(SCHEMA)
+    return kind(SCHEMA)

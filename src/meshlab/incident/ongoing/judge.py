@@ -17,6 +17,7 @@ from pathlib import Path
 from types import TracebackType
 from typing import Any
 
+from meshlab.garbage import look_seldom
 from meshlab.incident.explain.explain import explain
 from meshlab.incident.explain.hypotheses import Memory
 from meshlab.incident.observe.samples import read_samples
@@ -140,4 +141,5 @@ def _end_with_the_watch() -> None:
 
 
 if __name__ == "__main__":
+    look_seldom()
     main()

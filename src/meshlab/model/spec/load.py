@@ -55,6 +55,7 @@ def data_file(name: str) -> Path:
     raise InputError.single(name, "no such data file comes with meshlab")
 
 
+@cache
 def reference() -> Topology:
     """Gives the user's own cluster: Omni, KubeSpan, three masters on EC2, three bare-metal workers."""
     return load(data_file("reference.yaml"))

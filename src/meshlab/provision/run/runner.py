@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from types import FrameType
 
+from meshlab.garbage import look_seldom
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
 from meshlab.provision.cluster.connections import Connections
@@ -119,5 +120,6 @@ def _topology(directory: RunDirectory) -> Topology:
 
 
 if __name__ == "__main__":
+    look_seldom()
     os.umask(0o077)
     raise SystemExit(main(sys.argv[1:]))

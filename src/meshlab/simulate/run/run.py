@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
+from meshlab.garbage import look_seldom
 from meshlab.model.errors import InputError
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.objectives import outlooks
@@ -173,6 +174,7 @@ def _begin(stop: Event) -> None:
     global _stop
     _stop = stop
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    look_seldom()
 
 
 def _job(job: Job) -> list[Timeline]:

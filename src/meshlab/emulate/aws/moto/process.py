@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.aws.moto.mended import mend
+from meshlab.garbage import look_seldom
 
 
 def _backend(service: Any) -> Any:
@@ -46,4 +47,5 @@ def main(socket: Path, ready: Path) -> None:
 
 
 if __name__ == "__main__":
+    look_seldom()
     main(Path(sys.argv[1]), Path(sys.argv[2]))
