@@ -121,7 +121,7 @@ def test_machines_are_read_through_omni_and_configured_by_it_alone(tmp_path: Pat
                 said.through_omni and said.cluster == "reference" and said.identity == here.account.identity
             )
             for name in (here.worker.hardware.address, here.worker.hardware.uuid):
-                door = through_omni(said.endpoints[0], here.account, "reference", name, timeout_s=10.0)
+                door = through_omni(said.endpoints[0], here.account, "reference", name, timeout_s=PATIENCE_S)
                 with door as client:
                     assert await call(client.hostname) == "worker-1"
                     assert await call(client.talos_version) == "v1.13.9"
@@ -215,12 +215,12 @@ def test_a_machine_is_reached_through_omni_by_every_address_that_it_has(tmp_path
             here.worker.hardware = replace(here.worker.hardware, other_addresses=("192.0.2.7",))
             await here.bring_up()
             said = Talosconfig.from_yaml(await call(here.client.talosconfig, "reference"))
-            asked = through_omni(here.omni.url, here.account, "reference", "192.0.2.7", timeout_s=10.0)
+            asked = through_omni(here.omni.url, here.account, "reference", "192.0.2.7", timeout_s=PATIENCE_S)
             with asked as client, pytest.raises(TalosError, match="node not found"):
                 await call(client.hostname)
             ways = Ways(here.led_to(Target.for_loopback(tmp_path / "state")), "reference")
             for address in (here.worker.hardware.address, "192.0.2.7"):
-                with ways.talos(address, said, timeout_s=10.0) as client:
+                with ways.talos(address, said, timeout_s=PATIENCE_S) as client:
                     assert await call(client.hostname) == "worker-1"
             ways.close()
 

@@ -100,7 +100,7 @@ def test_the_right_words_apply_and_every_step_gets_done(
     panel._typed.value = phrase(plan)
     panel._apply.click()
     done(panel, monkeypatch)
-    panel._follower.join(10)
+    panel._follower.join(PATIENCE_S)
     assert set(panel.steps.values()) == {"done"}
     assert panel._bar.value == panel._bar.max == len(plan)
     assert panel._status.value.count("Done and verified; 4 of 4 steps") == 1
@@ -277,7 +277,7 @@ def test_a_failed_step_is_told_and_no_secret_is_in_any_trait(
     panel.widget()
     panel.apply(phrase(plan))
     panel.run.wait()
-    panel._follower.join(10)
+    panel._follower.join(PATIENCE_S)
     assert panel.steps["vpc"] in ("failed", "needs-you")
     assert 'role="alert"' in panel._status.value
     state = repr([w.get_state() for w in Widget._instances.values()] if hasattr(Widget, "_instances") else "")

@@ -152,7 +152,7 @@ def test_get_watch_prints_changes_as_they_happen(lab: Lab) -> None:
     finally:
         process.kill()
         process.wait()
-        reader.join(5)
+        reader.join(PATIENCE_S)
         stream.close()
 
 

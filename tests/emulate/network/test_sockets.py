@@ -24,7 +24,7 @@ MOMENTS = range(6)
 
 def callers(port: int, count: int = 5) -> list[socket.socket]:
     """Connections that the kernel has opened and nobody has accepted yet, as of an etcd that keeps dialling."""
-    return [socket.create_connection((HOST, port), timeout=20.0) for _ in range(count)]
+    return [socket.create_connection((HOST, port), timeout=PATIENCE_S) for _ in range(count)]
 
 
 def hung_up(caller: socket.socket) -> bool:
@@ -85,7 +85,7 @@ def test_serving_a_port_leaves_no_listener_when_it_is_cancelled_half_way(turns: 
         await asyncio.wait([exposing])
         await fabric.close()
         with pytest.raises(ConnectionRefusedError):
-            socket.create_connection((HOST, port), timeout=20.0)
+            socket.create_connection((HOST, port), timeout=PATIENCE_S)
 
     asyncio.run(main())
 
@@ -96,7 +96,7 @@ def test_nothing_is_served_by_a_closed_fabric() -> None:
         await fabric.close()
         await fabric.expose("m", port, ("127.0.0.1", free_port()))
         with pytest.raises(ConnectionRefusedError):
-            socket.create_connection((HOST, port), timeout=20.0)
+            socket.create_connection((HOST, port), timeout=PATIENCE_S)
 
     asyncio.run(main())
 

@@ -68,7 +68,10 @@ def test_a_thing_that_hangs_costs_its_own_poller_only(tmp_path: Path):
 
     observer.watch(PATIENCE_S, until=asked_often)
     observer.stop(patience_s=0.2)
-    assert [thread.name for thread in observer._threads if thread.is_alive()] == ["observe-machine-master-1"]
+    until(
+        lambda: [one.name for one in observer._threads if one.is_alive()] == ["observe-machine-master-1"],
+        "all to end but the one that waits",
+    )
     gate.set()
     assert asked_often()
     assert "master-1" not in observer.samples().of("machine")
