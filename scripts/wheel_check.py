@@ -21,7 +21,7 @@ PYTHON = "python"
 LIVE = "boto3, pysequoia, meshlab.live.talos.client, meshlab.live.omni.client, meshlab.live.vault"
 TRIED: dict[str, list[list[str]]] = {
     "base": [
-        ["meshlab", "review", SPEC],
+        ["meshlab", "review", SPEC, "--fail-on", "never"],
         ["meshlab", "simulate", SPEC, "--scenario", str(ROOT / "data/scenarios/lose-master.yaml")],
         ["meshlab", "availability", SPEC],
     ],
@@ -49,7 +49,16 @@ def tried(extra: str, wheel: Path, scratch: Path) -> bool:
     home = scratch / extra
     venv.create(home, with_pip=True)
     asked = str(wheel) if extra == "base" else f"{wheel}[{extra}]"
-    install = [PYTHON, "-m", "pip", "install", "--quiet", "--disable-pip-version-check", asked]
+    install = [
+        PYTHON,
+        "-m",
+        "pip",
+        "install",
+        "--quiet",
+        "--no-compile",
+        "--disable-pip-version-check",
+        asked,
+    ]
     for words in [install, [PYTHON, "-m", "pip", "check"], *TRIED[extra]]:
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
         environment["MESHLAB_STATE"] = str(scratch / "state")

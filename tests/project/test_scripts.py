@@ -75,6 +75,14 @@ def test_a_script_that_takes_the_index_can_be_loaded(name: str) -> None:
     assert f"\n{NEED_THE_INDEX[name]}" in (ROOT / "Makefile").read_text()
 
 
+@pytest.mark.parametrize("extra", ["base", "live", "lab"])
+def test_what_a_wheel_is_tried_with_succeeds_where_all_is_installed(extra: str, tmp_path: Path) -> None:
+    for program, *words in script("wheel_check").TRIED[extra]:
+        command = [str(Path(sys.executable).with_name(program)), *words]
+        done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
+
+
 def test_only_the_notebook_that_differs_is_said_to_differ(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
