@@ -39,7 +39,7 @@ class Servers:
             storage or self.storage, self.authority.serving(), bookmark_every_s=0.5, weather=self.weather
         )
         await server.start()
-        await server.wait_ready()
+        await server.wait_ready(PATIENCE_S)
         return server
 
     def add(self, storage: MemoryStorage | None = None) -> str:

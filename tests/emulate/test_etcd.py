@@ -372,7 +372,7 @@ def test_a_member_that_cannot_start_says_why(tmp_path: Path) -> None:
         it.tls["m1"].cert.write_text("not a certificate")
         await member.start({"m1": member.peer_url})
         with pytest.raises((EtcdUnavailable, OSError)):
-            await member.wait_healthy()
+            await member.wait_healthy(PATIENCE_S)
 
     run(tmp_path, scenario)
 

@@ -228,11 +228,11 @@ class Lab:
             await self.add_kubelet(name, f"z{index + 1}", f"{network(3)}.1.{index + 1}")
 
     async def add_server(self, **options: Any) -> ApiServer:
-        client = EtcdClient(self.etcd_url, timeout_s=options.pop("timeout_s", 60.0))
+        client = EtcdClient(self.etcd_url, timeout_s=60.0)
         self._etcd_clients.append(client)
         server = ApiServer(EtcdStorage(client), self.authority.serving(), dial=self.dial, **options)
         await server.start()
-        await server.wait_ready()
+        await server.wait_ready(PATIENCE_S)
         self.servers.append(server)
         return server
 

@@ -80,7 +80,7 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
 
 
 def test_killed_etcd_makes_requests_fail_as_the_real_server_does(cluster: Lab) -> None:
-    server = cluster.run(cluster.add_server(timeout_s=1.0))
+    server = cluster.run(cluster.add_server())
     wait_for(lambda: cluster.try_kubectl("get", "--raw", "/readyz").stdout == "ok", "the server to be ready")
     cluster.kill_etcd()
     kubeconfig = cluster.kubeconfig()

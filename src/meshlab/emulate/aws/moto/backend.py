@@ -21,7 +21,8 @@ if TYPE_CHECKING:
     from meshlab.emulate.processes.processes import ProcessTable
 
 _HOST = "http://moto"
-_START_DEADLINE_S = 60.0
+_PATIENCE_S = 300.0
+"""For its start and for each answer. It starts in four seconds of a processor, which a busy machine makes minutes."""
 _HOP_HEADERS = ("host", "content-length", "transfer-encoding", "connection", "expect", "accept-encoding")
 
 
@@ -70,7 +71,7 @@ class MotoBackend:
         Raises
         ------
         RuntimeError
-            It ended, or does not listen within 60 s; the last lines of its log are in the message.
+            It ended, or does not listen within five minutes; the last lines of its log are in the message.
         """
         import aiohttp
 
@@ -89,19 +90,18 @@ class MotoBackend:
         environment["MOTO_DISABLE_GLOBAL_CORS"] = "true"
         argv = [sys.executable, "-P", "-m", "meshlab.emulate.aws.moto.process", str(self.socket), str(ready)]
         child = await self._processes.spawn(self._name, argv, env=environment, log=log)
-        deadline = asyncio.get_running_loop().time() + _START_DEADLINE_S
+        deadline = asyncio.get_running_loop().time() + _PATIENCE_S
         while not ready.exists():
             if not child.running or asyncio.get_running_loop().time() > deadline:
                 tail = log.read_text(errors="replace")[-2000:]
+                why = "this machine may be too busy" if child.running else "install moto[server]"
                 await self.stop()
-                raise RuntimeError(
-                    f"moto's server did not start; install moto[server]. Its log ends:\n{tail}"
-                )
+                raise RuntimeError(f"moto's server did not start; {why}. Its log ends:\n{tail}")
             await asyncio.sleep(0.02)
         self._http = aiohttp.ClientSession(
             _HOST,
             connector=aiohttp.UnixConnector(str(self.socket)),
-            timeout=aiohttp.ClientTimeout(total=120),
+            timeout=aiohttp.ClientTimeout(total=_PATIENCE_S),
         )
         # The first call of a service loads its model and its data; better now than inside a client's
         # time-out.
