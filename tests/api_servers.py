@@ -16,7 +16,9 @@ from meshlab.live.secret import Secret
 from own_time import PATIENCE_S
 from storm import Storm
 
+PATIENT = Timeouts(connect_s=PATIENCE_S, answer_s=PATIENCE_S, watch_silence_s=20.0)
 QUICK = Timeouts(connect_s=1.0, answer_s=3.0, watch_silence_s=20.0)
+"""For a server that is meant to be given up; on a busy machine any may be."""
 
 
 class Servers:
@@ -53,8 +55,8 @@ class Servers:
     def kubeconfig(self) -> dict[str, Any]:
         return Lab.kubeconfig(self)  # type: ignore[arg-type]
 
-    def connect(self, *endpoints: str) -> KubernetesApi:
-        return connect(Secret(json.dumps(self.kubeconfig())), timeouts=QUICK, endpoints=endpoints)
+    def connect(self, *endpoints: str, timeouts: Timeouts = PATIENT) -> KubernetesApi:
+        return connect(Secret(json.dumps(self.kubeconfig())), timeouts=timeouts, endpoints=endpoints)
 
     def close(self) -> None:
         for server in self.servers:

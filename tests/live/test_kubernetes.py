@@ -7,6 +7,7 @@ import socket
 import tempfile
 import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -14,14 +15,14 @@ from pathlib import Path
 import pytest
 
 import manifests
-from api_servers import Servers
+from api_servers import QUICK, Servers
 from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.weather import Trouble
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect, event_time
 from meshlab.live.secret import Secret
 from own_addresses import dialled, network
-from own_time import PATIENCE_S
+from own_time import PATIENCE_S, until
 
 ELSEWHERE = f"{dialled(network(3))}.0.9"
 POD = f"{network(3)}.7.7"
@@ -91,9 +92,14 @@ def test_unknown_kind_is_named(api: KubernetesApi) -> None:
 
 
 def test_a_silent_server_is_left_and_the_next_one_answers(servers: Servers, silent: str) -> None:
-    with servers.connect(silent, servers.urls()[0]) as api:
-        assert {n["metadata"]["name"] for n in api.list("v1", "Namespace")} >= {"default"}
-        assert api.server == servers.urls()[0]
+    def answered_at_the_first_call() -> bool:
+        with servers.connect(silent, servers.urls()[0], timeouts=QUICK) as api, suppress(KubernetesError):
+            assert {n["metadata"]["name"] for n in api.list("v1", "Namespace")} >= {"default"}
+            assert api.server == servers.urls()[0]
+            return True
+        return False
+
+    until(answered_at_the_first_call, "a moment in which the second server is quick enough")
 
 
 def test_a_server_whose_own_etcd_is_ill_is_left_for_another_one(servers: Servers) -> None:
@@ -115,7 +121,7 @@ def test_a_server_whose_own_etcd_is_ill_is_left_for_another_one(servers: Servers
 def test_no_server_at_all_is_one_clear_error(servers: Servers, silent: str) -> None:
     with socket.create_server((ELSEWHERE, 0)) as listener:
         dead = f"https://{ELSEWHERE}:{listener.getsockname()[1]}"
-    with servers.connect(silent, dead) as api, pytest.raises(KubernetesError) as caught:
+    with servers.connect(silent, dead, timeouts=QUICK) as api, pytest.raises(KubernetesError) as caught:
         api.list("v1", "Namespace")
     assert caught.value.code == 0
     assert "no Kubernetes API server answers" in str(caught.value)

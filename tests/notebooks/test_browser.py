@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from every_way import OUTPUT, choose_theme, hindrances
+from every_way import OUTPUT, choose_theme, hindrances, out_of_reach, too_wide
 from notebook_lab import Lab, axe, errors, inaccessible, look, opened, page, run_all, unnamed, until
 
 import needs
@@ -212,6 +212,17 @@ def test_a_notebook_that_was_only_opened_is_not_changed(lab: Lab, running: Any) 
         shown.wait_for_function(
             "() => window.jupyterapp.shell.currentWidget?.context?.path === 'docs/validation.md'"
         )
+
+
+def test_a_control_that_no_key_reaches_and_a_table_that_is_too_wide_are_found(running: Any) -> None:
+    shown = running.new_page()
+    shown.set_content(
+        "<div style='width: 200px; overflow-x: auto'><button>one</button><button tabindex=-1>two</button>"
+        "<button>three</button><table width=900><tr><td>wide</table></div><button>outside</button>"
+    )
+    assert out_of_reach(shown, shown.locator("div")) == ['<button tabindex="-1">two</button>']
+    assert [found.split(":")[0] for found in too_wide(shown, "div")] == ["900 px in 200"]
+    shown.close()
 
 
 def test_panels_were_looked_at_by_axe() -> None:

@@ -19,6 +19,7 @@ from meshlab.incident.record import ABOUT, Incident
 from meshlab.live.target import Target
 from meshlab.model import Interval, Lane, MeshlabError, State, Timeline, Topology
 from meshlab.model.spec import data_file, reference
+from meshlab.model.timeline import Event
 from meshlab.provision.cluster.approval import NotApproved, phrase
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan
@@ -351,6 +352,14 @@ def test_the_slider_shows_the_states_of_that_moment(cluster: Topology) -> None:
     assert ("12 s: etcd degraded", 12.0) in panel.moments()
     assert panel.settle()
     assert 'alt="At 11 s: etcd ◇ no-leader"' in panel._image.value
+
+
+def test_long_lines_of_a_moment_do_not_bury_its_states(cluster: Topology) -> None:
+    lines = tuple(Event(10.0, "master-1", "apply request took too long, " + "key " * 40) for _ in range(5))
+    seen = Timeline("observed", 60.0, (Interval("master-1", State.UP, 0, 60),), lines)
+    (caption,) = re.findall("<caption[^>]*>(.*)</caption>", IncidentPanel(cluster, seen).table(10.0))
+    assert caption.startswith("At 10 s: apply request took too long") and caption.endswith("…; 3 more")
+    assert len(caption) < 150
 
 
 def test_the_map_follows_the_slider_and_is_marked_until_it_has(

@@ -142,9 +142,9 @@ def test_dead_server_is_left_for_the_next_one(cluster: Lab) -> None:
             return 0
 
     try:
+        wait_for(lambda: cluster.run(names()) > 0, "an answer")
         first = client.server
-        assert cluster.run(names()) > 0
-        cluster.run(cluster.servers[0].stop())
+        cluster.run(cluster.servers[cluster.urls().index(first)].stop())
         wait_for(lambda: cluster.run(names()) > 0, "an answer from the other server")
         assert client.server != first
     finally:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from textwrap import shorten
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Timeline, Topology
@@ -69,8 +70,11 @@ class IncidentPanel(Panel):
             (name, [cell(seen), cell(expected), text_cell(self._cause(name, now))])
             for name, (seen, expected) in self.at(now).items()
         ]
-        events = [e for e in self.observed.events if abs(e.time - now) <= 1.0]
-        caption = f"At {duration(now)}" + (": " + "; ".join(e.text for e in events[:3]) if events else "")
+        events = [
+            shorten(e.text, 60, placeholder=" …") for e in self.observed.events if abs(e.time - now) <= 1.0
+        ]
+        more = f"; {len(events) - 2} more" if len(events) > 2 else ""
+        caption = f"At {duration(now)}" + (f": {'; '.join(events[:2])}{more}" if events else "")
         return html_table("meshlab-moment", caption, ["component", "observed", "predicted", "why"], rows)
 
     def _cause(self, name: str, time: float) -> str:
