@@ -187,7 +187,14 @@ class Lab:
         self.start_etcd()
         self.run(self._start())
         (self.folder / "kubeconfig.json").write_text(json.dumps(self.kubeconfig()))
+        if self._nodes:
+            wait_for(self._admits_pods, "the service accounts without which no pod is admitted")
         return self
+
+    def _admits_pods(self) -> bool:
+        accounts = self.get("serviceaccounts", "--all-namespaces")["items"]
+        there = {(one["metadata"]["namespace"], one["metadata"]["name"]) for one in accounts}
+        return there >= {("default", "default"), ("kube-system", "default")}
 
     def kubeconfig(
         self, user: str = "admin", groups: tuple[str, ...] = ("system:masters",)
