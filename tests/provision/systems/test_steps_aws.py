@@ -23,7 +23,7 @@ from meshlab.live.aws.network import create_vpc
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.aws.volumes import Volume, root_volume
-from meshlab.live.target import Target
+from meshlab.live.target import Patience, Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.cluster.journal import Fenced, Journal
@@ -44,7 +44,7 @@ from meshlab.provision.systems.aws.sealing import access_removal, access_steps
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.rights import policy, rights
-from own_time import until
+from own_time import PATIENCE_S, until
 from storm import Storm
 
 LATE = Storm()
@@ -116,7 +116,12 @@ def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
     loop.run(cloud.start())
     (tmp_path / "state").mkdir()
     cloud.credentials.save(tmp_path / "state")
-    yield Account(cloud, Target.for_loopback(tmp_path / "state", aws_endpoint=cloud.endpoint))
+    patience = replace(
+        Patience.short(), call=PATIENCE_S
+    )  # a reply is lost where a test says so, and only there
+    yield Account(
+        cloud, Target.for_loopback(tmp_path / "state", aws_endpoint=cloud.endpoint, patience=patience)
+    )
     loop.run(cloud.stop())
 
 
@@ -168,6 +173,20 @@ def test_who_ended_a_machine_is_said_with_the_difference(account: Account, clust
         aws.terminate_instances(InstanceIds=[machine.id])
         assert last_change(context, "aws/master-2").startswith("meshlab called TerminateInstances at 20")
         assert last_change(context, "aws/master-1") == ""
+
+
+def test_a_launch_of_ours_whose_reply_was_lost_is_no_change_by_somebody(
+    account: Account, cluster: Topology
+) -> None:
+    account.cloud.faults.lose_reply("RunInstances")
+    assert account.carry(account.plan(cluster)) is Outcome.DONE
+    with account.at_work() as (journal, context):
+        early = [
+            replace(row, time=row.time - 600) for row in journal.records()
+        ]  # as if all fell into one second
+        journal.records = lambda: early  # type: ignore[method-assign]
+        told = [last_change(context, f"aws/master-{number}") for number in (1, 2, 3)]
+    assert told == ["", "", ""]
 
 
 @pytest.mark.parametrize("fault", [Faults.lose_reply, Faults.error_after_commit])

@@ -27,7 +27,9 @@ def last_change(context: Context, step: str) -> str:
     try:
         for event in changes_of(context.connections.aws, str(last.data["id"]), since):
             record = json.loads(event.get("CloudTrailEvent") or "{}")
-            if record.get("requestID") not in ours:
+            # Of a call whose reply was lost we never heard the id; it has our client token.
+            repeated = bool(last.token) and last.token in (record.get("requestParameters") or {}).values()
+            if record.get("requestID") not in ours and not repeated:
                 who = event.get("Username") or "somebody"
                 return f"{who} called {event['EventName']} at {event['EventTime'].astimezone(UTC):%Y-%m-%d %H:%M} UTC"
     except AwsError:
