@@ -23,6 +23,8 @@ if TYPE_CHECKING:
 _HOST = "http://moto"
 _PATIENCE_S = 300.0
 """For its start and for each answer. It starts in four seconds of a processor, which a busy machine makes minutes."""
+_CATALOGUES = ("DescribeInstanceTypes", "DescribeInstanceTypeOfferings")
+"""Their answers never change, moto goes through thousands of rows for each, and every launch asks them."""
 _HOP_HEADERS = ("host", "content-length", "transfer-encoding", "connection", "expect", "accept-encoding")
 
 
@@ -63,6 +65,7 @@ class MotoBackend:
         self._http: aiohttp.ClientSession | None = None
         self._name = "aws-moto"
         self._folder: SocketFolder | None = None
+        self._catalogued: dict[tuple[str, str], wire.Reply] = {}
         self.socket = Path()
 
     async def start(self) -> None:
@@ -156,8 +159,10 @@ class MotoBackend:
             moto answered with an error.
         """
         call = wire.write_call(service, operation, params, self.region)
-        reply = await self.send(call)
+        reply = self._catalogued.get((operation, repr(params))) or await self.send(call)
         fault = wire.error_of(call, reply)
         if fault is not None:
             raise fault
+        if operation in _CATALOGUES:
+            self._catalogued[operation, repr(params)] = reply
         return wire.parse_reply(call, reply)

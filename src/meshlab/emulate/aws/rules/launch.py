@@ -98,7 +98,8 @@ async def _the_image(call: Call, world: World) -> dict[str, Any]:
     image = call.params.get("ImageId")
     if not image:
         raise AwsFault("MissingParameter", "The request must contain the parameter ImageId")
-    images = (await world.backend.ask("ec2", "DescribeImages")).get("Images", [])
+    named = [{"Name": "image-id", "Values": [image]}]
+    images = (await world.backend.ask("ec2", "DescribeImages", Filters=named)).get("Images", [])
     for row in images:
         if row["ImageId"] == image:
             chosen: dict[str, Any] = row
