@@ -161,7 +161,7 @@ def _server(
     horizon: float,
 ) -> Track[bool]:
     """Gives when one API server answers."""
-    rng = streams.of(f"{machine}/apiserver")
+    stream = f"{machine}/apiserver"
     start, resume = (
         parameters.distribution("apiserver.start"),
         parameters.distribution("apiserver.etcd-return"),
@@ -181,13 +181,12 @@ def _server(
             before = False
             continue
         if able_from < 0:
-            able_from = faults.with_kubelet(machine, now) + float(start.sample(rng))
+            able_from = faults.with_kubelet(machine, now) + float(start.sample(streams.of(stream)))
         follows, why = _follows(etcd, machine, now)
         works = follows and not frozen.at(now)
         if works and not before:
-            track.set(
-                max(able_from, now + float(resume.sample(rng))), True, f"the API server on {machine} answers"
-            )
+            back = now + float(resume.sample(streams.of(stream)))
+            track.set(max(able_from, back), True, f"the API server on {machine} answers")
         elif not works:
             track.set(now, False, frozen.cause_at(now) if frozen.at(now) else why)
         before = works
@@ -216,7 +215,6 @@ def _listed(
     streams: Streams,
 ) -> Track[bool]:
     """Gives whether KubePrism still offers an API server: a silent one leaves the list 15-35 s later."""
-    rng = streams.of(f"{machine}/kubeprism")
     removal = parameters.distribution("kubeprism.removal")
     track: Track[bool] = Track(True)
     spans = list(server.spans(FOREVER))
@@ -224,7 +222,7 @@ def _listed(
         if answers:
             track.set(start, True, cause)
         else:
-            gone = start + float(removal.sample(rng))
+            gone = start + float(removal.sample(streams.of(f"{machine}/kubeprism")))
             if gone < end and not listens_in_vain(api, etcd, machine, faults, start):
                 track.set(gone, False, f"KubePrism dropped {machine}")
     return track

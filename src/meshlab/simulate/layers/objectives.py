@@ -132,6 +132,8 @@ def process_lanes(
 def link_lanes(topology: Topology, underlay: Underlay, horizon: float) -> list[Interval]:
     """Gives the states of the links that a scenario cuts or slows: down when nothing gets through it."""
     found: list[Interval] = []
+    if underlay.calm:
+        return found
     for index, link in enumerate(topology.links):
         pairs = underlay.link == index
         if not pairs.any():

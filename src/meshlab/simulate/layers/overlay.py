@@ -98,8 +98,7 @@ class Overlay:
         if self._holes and self._hole(a, b):
             return False
         x, y = self.underlay.class_of[a], self.underlay.class_of[b]
-        opened = self.underlay.open
-        return bool(opened[:, x, y].all() and opened[:, y, x].all()) and not self._never(a, b)
+        return self.underlay.always_open[x][y] and not self._never(a, b)
 
     def _never(self, a: str, b: str) -> bool:
         return never_meet(self.topology, self.topology.machine(a), self.topology.machine(b))

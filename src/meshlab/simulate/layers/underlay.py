@@ -8,6 +8,7 @@ classes x classes, whatever the number of machines.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.components import Machine, MachineGroup
@@ -45,6 +46,15 @@ class Underlay:
     link: NDArray[np.int64]
     links: tuple[Link, ...]
     causes: list[str]
+    calm: bool
+    """Whether the scenario leaves the network alone."""
+
+    @cached_property
+    def always_open(self) -> list[list[bool]]:
+        """Whether packets of two classes reach each other all the time, both ways; (classes, classes)."""
+        one_way = self.open.all(axis=0)
+        both: list[list[bool]] = (one_way & one_way.T).tolist()
+        return both
 
     def path(self, a: str, b: str) -> Track[bool]:
         """Gives whether packets from machine a would reach machine b, over time (both powered)."""
@@ -110,7 +120,9 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
                     loss[e][where] = 1 - (1 - loss[e][where]) * (1 - lost)
     base = np.array([found.loss for found in topology.links] or [0.0])
     loss = 1 - (1 - loss) * (1 - np.where(link >= 0, base[np.maximum(link, 0)], 0.0))
-    return Underlay(class_of, members, times, opened, latency, loss, link, topology.links, causes)
+    return Underlay(
+        class_of, members, times, opened, latency, loss, link, topology.links, causes, not changes
+    )
 
 
 def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], list[list[str]]]:

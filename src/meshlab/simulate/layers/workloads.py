@@ -118,7 +118,6 @@ def _replica(
     streams: Streams,
     horizon: float,
 ) -> Lane:
-    rng = streams.of(f"{workload.name}/{machine}")
     role = workload.role
     lane = Lane(workload.name)
     outages = _outages(workload, machine, parameters, faults, control, streams)
@@ -128,6 +127,7 @@ def _replica(
         lane.at(start, State.DOWN, cause)
         if end == FOREVER:
             break
+        rng = streams.of(f"{workload.name}/{machine}")
         following = outages[index + 1][0] if index + 1 < len(outages) else FOREVER
         if way == "empty":
             took = float(parameters.distribution(f"{role}.resync").sample(rng))
@@ -190,14 +190,18 @@ def _outages(
     for start, end, cause in faults.ended_of(workload.name, machine):
         anew = faults.with_kubelet(machine, next_attempt(start, end, parameters))
         spans.append((start, anew, cause, "warm"))
-    rng = streams.of(f"{workload.name}/disk")
+    stream = f"{workload.name}/disk"
     for name, at, lasts in faults.disks:
         if name == machine and workload.volume == "local":
-            fixed = lasts if lasts < FOREVER else float(parameters.distribution("disk.replace").sample(rng))
+            fixed = (
+                lasts
+                if lasts < FOREVER
+                else float(parameters.distribution("disk.replace").sample(streams.of(stream)))
+            )
             spans.append((at, at + fixed, f"{machine} lost its data disk at {duration(at)}", "empty"))
     for _, heard in control.evictions.get(machine, ()):
         if heard < FOREVER and faults.power_of(machine).at(heard) is State.UP:
-            restart = float(parameters.distribution("pod.restart").sample(rng))
+            restart = float(parameters.distribution("pod.restart").sample(streams.of(stream)))
             why = f"{machine} heard that its pods were told to go; the pod starts anew on its local volume"
             without, because = control.without_pod(machine, heard)
             if without:
