@@ -114,6 +114,28 @@ def test_a_plan_ties_resources_by_its_configuration() -> None:
     assert group and group.get("technology") == "autoscaling-group"
 
 
+def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
+    """A plan names `local.groups` and does not say what that is. One that came to nothing hides nothing."""
+    planned = [
+        resource("aws_security_group", "nodes", {"name": "nodes"}),
+        *(resource("aws_instance", "worker", {}, i) for i in (0, 1)),
+        resource("aws_instance", "master", {"vpc_security_group_ids": []}),
+    ]
+    refers = {"vpc_security_group_ids": {"references": ["local.groups"]}}
+    configuration = [
+        {"address": f"aws_instance.{name}", "expressions": refers} for name in ("worker", "master")
+    ]
+    plan = {
+        "terraform_version": "1.13.0",
+        "planned_values": {"root_module": {"resources": planned}},
+        "configuration": {"root_module": {"resources": configuration}},
+    }
+    (told,) = read(json.dumps(plan)).left_out
+    assert (
+        "aws_instance.worker: vpc_security_group_ids is local.groups, which a plan does not spell out" in told
+    )
+
+
 def test_what_a_module_gets_from_another_ties_resources_too() -> None:
     """`subnet_id = var.subnet`, which the root module fills with an output of the module that has the network."""
     net = resource("aws_subnet", "net", {"cidr_block": "10.0.7.0/24", "availability_zone": "eu-north-1c"})

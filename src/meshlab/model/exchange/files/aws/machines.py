@@ -85,6 +85,11 @@ def stated(resources: Resources, file: str) -> Stated:
         f"{file}: {count} of {kind}" for kind, count in sorted(others.items()) if not _AROUND.fullmatch(kind)
     ]
     parts = (*_networks(resources, machines, found, file), *found, *groups, *lists[0], *lists[1])
+    machines.left_out += [
+        f"{file}: {address}: {attribute} is {local}, which a plan does not spell out, so what it ties together"
+        " may be missing; import the state or the .tf files"
+        for (address, attribute), local in resources.unfollowed.items()
+    ]
     return Stated(parts, left_out=tuple(machines.left_out))
 
 

@@ -18,6 +18,7 @@ INDEX_OF = "index of "
 """How one to that of a module around it does; the module's address follows."""
 _MODULE = re.compile(r'(module\.[\w-]+)(?:\["?([^\]"]*)"?\])?')
 _PATH = re.compile(r'(?:^|\.)(?:module|data|aws_\w+)\.([\w-]+)(?:\["?([^\]"]*)"?\])?')
+_LOCAL = re.compile(r"(?:module\.[\w-]+\.)*(local\.[\w-]+)")
 _SAYS_NOTHING = {"this", "main", "default"}
 _KEY = re.compile(r"\[\"?([^\]\"]*)\"?\]$")
 
@@ -92,6 +93,11 @@ class Resources:
 
     all: tuple[Resource, ...]
     region: str = ""
+    unfollowed: dict[tuple[str, str], str] = field(default_factory=dict)
+    """Of each resource and attribute that `linked` was asked for, the local value behind which its way was lost.
+
+    A plan's configuration does not hold `locals` (developer.hashicorp.com/terraform/internals/json-format).
+    """
     _ties: dict[tuple[str, tuple[str, ...]], dict[str, list[Resource]]] = field(default_factory=dict)
 
     def of(self, *types: str) -> Iterator[Resource]:
@@ -126,6 +132,8 @@ class Resources:
         names = one.refers.get(attribute, ())
         key = next(filter(None, map(one.key_by, names)), None)
         for name in dict.fromkeys(names):
+            if (local := _LOCAL.fullmatch(name)) and one.values.get(attribute, "not known yet"):
+                self.unfollowed.setdefault((one.base, attribute), local[1])
             others = self._by_base.get(name, [])
             if key is None or len(others) < 2:
                 yield from others
