@@ -180,8 +180,9 @@ def config_map(text: str) -> Manifest:
     }
 
 
-def services() -> list[Manifest]:
+def services(*, openbao: bool) -> list[Manifest]:
     """The pods' names (also of those that are not ready: raft needs them), the clients' way, the active one."""
+    active = "openbao-active" if openbao else "vault-active"  # what the server that leads writes on its pod
     ports = [{"name": "https", "port": PORT, "targetPort": PORT}]
     cluster = {"name": "cluster", "port": 8201, "targetPort": 8201}
 
@@ -197,7 +198,7 @@ def services() -> list[Manifest]:
         service(HEADLESS, clusterIP="None", publishNotReadyAddresses=True, ports=[*ports, cluster]),
         # The chart publishes pods that are not ready here too, and sends clients to sealed ones.
         service(SET, publishNotReadyAddresses=False),
-        service(f"{SET}-active", selector={**LABELS, "vault-active": "true"}),
+        service(f"{SET}-active", selector={**LABELS, active: "true"}),
     ]
 
 

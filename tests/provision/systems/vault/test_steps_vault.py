@@ -14,9 +14,11 @@ from meshlab.live.target import Target
 from meshlab.live.vault import VaultError
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Unreachable
 from meshlab.provision.systems.vault.operations import offer
+from vault_site import program
 
 
 @pytest.mark.parametrize("status", [429, 500, 503])
@@ -29,6 +31,19 @@ def test_a_pod_behind_a_throttled_api_is_not_called_sealed(
     here = context(target).within(connections=SimpleNamespace(vault=vault))
     unseal = operation_for(plan_bringup(cluster, target, looked=False)["vault/unseal-vault-1"])
     assert isinstance(unseal.probe(here), Unreachable)
+
+
+@pytest.mark.parametrize("server", ["bao", pytest.param("vault", marks=pytest.mark.vendor)])
+def test_the_service_of_the_active_pod_asks_for_a_label_that_its_server_knows(server: str) -> None:
+    whole = program(server).read_bytes()
+
+    def known(openbao: bool) -> bool:
+        (label,) = (
+            manifests.services(openbao=openbao)[-1]["spec"]["selector"].keys() - manifests.LABELS.keys()
+        )
+        return label.encode() in whole
+
+    assert known(server == "bao") and not known(server != "bao")
 
 
 class Pod:

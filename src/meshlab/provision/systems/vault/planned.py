@@ -201,7 +201,7 @@ def vault_steps(draft: Draft) -> None:
             "Pods find each other by name; clients only meet pods that can serve.",
             space,
         )
-        for m in vault.services()
+        for m in vault.services(openbao=is_openbao(draft, workload))
     ]
     budget = apply(
         draft,
