@@ -11,6 +11,7 @@ from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation, explain
 from meshlab.incident.explain.reasons import Reasons
 from meshlab.incident.explain.staged import incident_of
+from meshlab.incident.report.words import ALL_SILENT, answer_line
 from meshlab.model import Event, InputError, Interval, State, Timeline
 from meshlab.simulate import Fault, Scenario
 
@@ -59,6 +60,20 @@ def test_an_outage_of_more_than_half_a_minute_is_never_nothing(cluster, memory, 
         found = explain(cluster, watch, among=few, memory=memory)
         nothing = sum(one.probability for one in found.causes if one.fault is None)
         assert nothing < max(found.none_of_these, found.best.probability if found.best.fault else 0), name
+
+
+@pytest.mark.parametrize(
+    ("lasted", "answers", "doubted"), [(60.0, (), True), (60.0, ("worker-3",), False), (4.0, (), False)]
+)
+def test_where_no_machine_answers_the_observers_own_way_is_doubted_first(
+    cluster, memory, lasted, answers, doubted
+):
+    away = [(one.name, SILENT, 10.0, 10.0 + lasted) for one in cluster.machines if one.name not in answers]
+    found = explain(
+        cluster, seen(cluster, 70.0, *away), among=named(cluster, "us-east-1 lost"), memory=memory
+    )
+    assert found.to_dict()["all_silent"] is doubted
+    assert answer_line(found).startswith(ALL_SILENT) is doubted
 
 
 def within(watch, horizon):

@@ -14,6 +14,7 @@ from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.watched import kind_of
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.explain.candidates import candidates
+from meshlab.incident.explain.replay import Outage
 from meshlab.incident.observe.margin import margins
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import from_samples, ingest
@@ -21,8 +22,8 @@ from meshlab.incident.report import sections
 from meshlab.incident.report.blocks import Page, Section, Statement, Table
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.report.words import blur, percent
-from meshlab.model import Interval, State, Timeline
+from meshlab.incident.report.words import blur, outage_lines, percent
+from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.views.plots.report_figures import write_report
 from watching import Answer, asked, master_1_dies, raw_folder, written
@@ -306,3 +307,15 @@ def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
 def test_every_candidate_has_its_row_in_the_vocabulary(cluster):
     kinds = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
     assert kinds <= FAULTS.keys() and len(kinds) == 16
+
+
+def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
+    nothing = Estimate.of([0.0, 0.0], method="by hand")
+    outages = [
+        Outage(name, nothing, 0.0, 0.0, 0.0, unseen, True)
+        for name, unseen in (("vault", 40.2), ("tron", 0.5))
+    ]
+    assert outage_lines(outages) == [
+        "vault: could not be seen for 40 s; not away otherwise",
+        "not away: tron",
+    ]

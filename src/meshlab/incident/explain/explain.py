@@ -13,7 +13,7 @@ from meshlab.incident.explain.hypotheses import Memory, Progress, scenario_of
 from meshlab.incident.explain.ranking import Ranked
 from meshlab.incident.explain.reasons import Reasons, reasons
 from meshlab.incident.explain.search import Search
-from meshlab.incident.explain.window import BLIP_S, Window, check, deviating, incident_in
+from meshlab.incident.explain.window import BLIP_S, Window, all_silent, check, deviating, incident_in
 from meshlab.model import Interval, Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.simulate.scenario.scenario import Fault, Scenario
@@ -82,7 +82,8 @@ class Explanation:
     """Causes ranked, most likely first.
 
     `none_of_these` is the probability that it was a fault which is no candidate; with those of all causes it adds up to
-    one.
+    one. `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
+    them worked, which nothing that it saw can tell.
     """
 
     causes: tuple[Cause, ...]
@@ -93,6 +94,7 @@ class Explanation:
     seconds: float
     notes: tuple[str, ...] = field(default=())
     none_of_these: float = 0.0
+    all_silent: bool = False
 
     @property
     def known(self) -> bool:
@@ -128,6 +130,7 @@ class Explanation:
         return {
             "causes": [cause.to_dict() for cause in self.causes],
             "none_of_these": self.none_of_these,
+            "all_silent": self.all_silent,
             "first_deviation_s": self.first_deviation,
             "first_sign_s": self.first_sign.start if self.first_sign else None,
             "deviations": [
@@ -195,6 +198,7 @@ def explain(
         clock.monotonic() - started,
         _notes(window, deviations, observed),
         1.0 - sum(entry.probability for entry in ranked),
+        all_silent(window.deviations, topology),
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
@@ -12,6 +13,8 @@ DEVIATES = 0.3
 """How unlike a healthy one a component looks that is taken to deviate."""
 BLIP_S = 2.0
 """A deviation no longer than this may be a question or two that went unanswered."""
+ALL_SILENT_S = 10.0
+"""Shorter than this, all machines are silent to a busy observer that is still making its connections."""
 AROUND_S = 60.0
 """Seconds before and after the trouble that are looked at too: that others were well is evidence."""
 APART_S = 600.0
@@ -65,6 +68,16 @@ def deviating(observed: Timeline, topology: Topology) -> tuple[Interval, ...]:
 def deviates(state: State, component: str, topology: Topology) -> bool:
     """Says whether a component that looks like this does not look well."""
     return cost(State.UP, state, kind_of(component, topology)) >= DEVIATES
+
+
+def all_silent(deviations: Sequence[Interval], topology: Topology) -> bool:
+    """Says whether for a while not one machine answered: so it looks to an observer who is cut off, too."""
+    common = [(-math.inf, math.inf)]
+    for machine in topology.machines:
+        silent = [i for i in deviations if i.component == machine.name and i.state is State.UNREACHABLE]
+        both = ((max(start, i.start), min(end, i.end)) for start, end in common for i in silent)
+        common = [(start, end) for start, end in both if start < end]
+    return bool(topology.machines) and sum(end - start for start, end in common) > ALL_SILENT_S
 
 
 def incident_in(deviations: Sequence[Interval], horizon: float) -> Window:

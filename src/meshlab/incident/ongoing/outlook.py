@@ -40,7 +40,8 @@ class Course:
         Causes that cannot be told apart take turns in being first; one of them has to be among the first all along.
         """
         best = found.best
-        first = frozenset((best.name, *best.alike)) if found.known and best.fault else frozenset()
+        named = found.known and best.fault and not found.all_silent
+        first = frozenset((best.name, *best.alike)) if named else frozenset()
         if not self._first & first:
             self._first, self._since = first, time
         self._first &= first

@@ -31,6 +31,13 @@ class Action:
     why: str
 
 
+OWN_WAY = Action(
+    "now",
+    "first ask one machine from another place, or look at its console; check this host's VPN, tunnel and load",
+    "no machine answered: all that follows holds only if the way from here to them worked",
+)
+
+
 def actions(
     incident: Incident,
     explanation: Explanation,
@@ -39,6 +46,7 @@ def actions(
 ) -> tuple[Action, ...]:
     """Gives the proposals, most urgent first."""
     found = [
+        *([OWN_WAY] if explanation.all_silent else []),
         *_now(incident, explanation),
         *_tell_apart(incident.topology, explanation),
         *_prevent(incident),

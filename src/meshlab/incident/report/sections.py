@@ -14,6 +14,7 @@ from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import Block, Figure, Section, Statement, Table
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.words import (
+    ALL_SILENT,
     UNKNOWN_CAUSE,
     away,
     blur,
@@ -41,6 +42,8 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
     if first is None:
         blocks.append(Statement(f"Nothing deviated in {duration(observed.horizon)} of watching."))
         return Section("Summary", tuple(blocks))
+    if explanation.all_silent:
+        blocks.append(Statement(f"{_sentence(ALL_SILENT)} What follows holds only if it was not."))
     blocks.append(Statement(_cause_sentence(explanation.best, explanation)))
     blocks += [Statement(f"{line}.") for line in outage_lines(table)]
     blocks.append(

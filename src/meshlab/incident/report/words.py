@@ -15,8 +15,14 @@ from meshlab.model.units import duration
 LEAST_BLUR_S = 0.001
 """Nothing that is asked over a network is known more exactly."""
 URGENT = ("now", "tell apart")
+ALL_SILENT = (
+    "no machine answered, which is also how it looks when the observer itself is cut off or overloaded"
+)
+"""What stands before any cause of such an incident."""
 UNKNOWN_CAUSE = "none of what I know"
 """How a cause is called that is no candidate: on the console, on the page, while an incident goes on."""
+UNSEEN_S = 5.0
+"""A service that nobody could look at for longer is not said to have been there."""
 NOTABLE = 0.01
 """What is less likely is shown only when all is asked for, or when nothing is likelier."""
 NOT_QUIET = "that does not mean that nothing happened"
@@ -68,6 +74,11 @@ def expected(outage: Outage) -> str:
 
 def answer_line(explanation: Explanation) -> str:
     """Gives the most likely cause, how sure that is and what it cannot be told from."""
+    ranked = _ranked_first(explanation)
+    return f"{ALL_SILENT}; if it was not, {ranked}" if explanation.all_silent else ranked
+
+
+def _ranked_first(explanation: Explanation) -> str:
     best = explanation.best
     if explanation.first_deviation is None:
         return "nothing deviated: there is nothing to explain"
@@ -90,6 +101,10 @@ def outage_lines(outages: Sequence[Outage]) -> list[str]:
             verdict = "" if outage.inside is None else "as expected" if outage.inside else "not as expected"
             word = "away " if outage.observed else ""
             lines.append(f"{outage.service}: {word}{away(outage)}; expected {expected(outage)} ({verdict})")
+        elif outage.unseen > UNSEEN_S:
+            lines.append(
+                f"{outage.service}: could not be seen for {duration(round(outage.unseen))}; not away otherwise"
+            )
         elif outage.inside is False:
             lines.append(f"{outage.service}: not away; expected {expected(outage)} (not as expected)")
         else:
