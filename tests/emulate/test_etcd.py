@@ -228,9 +228,12 @@ def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
                 break
             except (EtcdError, EtcdUnavailable):  # not yet in step with the leader
                 await asyncio.sleep(0.05)
-        assert [(m.name, m.is_learner) for m in await etcd.member_list() if m.id == added.id] == [
-            ("m2", False)
-        ]
+        while True:  # a member tells its name through raft, which may be after its promotion
+            (listed,) = (m for m in await answered(etcd.member_list) if m.id == added.id)
+            if listed.name:
+                break
+            await asyncio.sleep(0.05)
+        assert (listed.name, listed.is_learner) == ("m2", False)
         while await it.leader("m1", "m2") != "m2":
             # raft gives a transfer up that takes longer than an election timeout, as on a busy machine
             with suppress(EtcdError, EtcdUnavailable):
