@@ -189,3 +189,10 @@ def test_every_text_and_number_is_written_so_that_both_versions_of_yaml_read_it_
     data = {"parts": [{"name": text, "size": number, "gaps": [f"size: {text}", text]}], "none": []}
     written = "\n".join(lines(data, {"parts": text}))
     assert yaml.safe_load(written) == YAML(typ="safe", pure=True).load(written) == data
+
+
+def test_arrows_go_with_a_group_whose_machines_are_all_gone() -> None:
+    cluster = reference()
+    assert any("workers" in (edge.source, edge.target) for edge in cluster.drawn)
+    left = cluster.without("worker-1", "worker-2", "worker-3")
+    assert all(edge.source in left and edge.target in left for edge in left.drawn)

@@ -250,6 +250,7 @@ class Topology:
             if members:
                 left = tuple(m for m in members if m not in gone)
                 if not left:
+                    gone.add(component.name)
                     continue
                 if left != members:
                     component = replace(component, **{member_field: left})  # type: ignore[arg-type]
