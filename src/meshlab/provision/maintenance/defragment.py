@@ -76,8 +76,10 @@ def _worth_it(rooms: Mapping[str, Room | None]) -> dict[str, Room]:
     largest = max(there.values(), key=lambda found: found.file)
     if any(found.full for found in there.values()):
         raise CannotPlan(
-            f"etcd is full of what is in use ({largest}), and there is nothing to give back. Delete what fills it"
-            " (`kubectl get --raw /metrics | grep '^apiserver_.*_objects'` counts it), or raise its `quota` in the spec"
+            f"etcd is full of what is in use ({largest}), by its own count. Delete what fills it"
+            " (`kubectl get --raw /metrics | grep '^apiserver_.*_objects'` counts it), or raise its `quota` in the"
+            " spec. What a compaction has just freed counts as in use until the next write: where one was made since it"
+            " is full, `talosctl -n MASTER etcd defrag` on one that does not lead shows whether there is room"
         )
     raise CannotPlan(f"etcd takes {largest}: there is nothing to give back")
 
