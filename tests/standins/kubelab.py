@@ -35,13 +35,37 @@ from own_time import PATIENCE_S
 
 T = TypeVar("T")
 ETCD_HOST = f"{dialled(network(3))}.0.1"
-# Short for a test's sake, and long enough that a busy machine does not lose a leader or a node by itself.
-QUICK = ManagerTimes(
-    election=ElectionTimes(lease_s=6.0, renew_deadline_s=4.5, retry_s=0.3),
-    nodes=NodeTimes(monitor_s=0.2, grace_s=6.0, eviction_per_s=10.0),
-    orphan_after_s=0.5,
+
+
+@dataclass(frozen=True)
+class Pace:
+    """The timers of a lab."""
+
+    managers: ManagerTimes
+    balancer: BalancerTimes
+    kubelets: KubeletTimes
+
+
+PATIENT = Pace(
+    ManagerTimes(
+        election=ElectionTimes(lease_s=2 * PATIENCE_S, renew_deadline_s=PATIENCE_S),
+        nodes=NodeTimes(monitor_s=1.0, grace_s=PATIENCE_S, eviction_per_s=10.0),
+        orphan_after_s=0.5,
+    ),
+    BalancerTimes(check_timeout_s=PATIENCE_S, silence_s=PATIENCE_S, dial_timeout_s=PATIENCE_S),
+    KubeletTimes(lease_s=PATIENCE_S, look_s=0.1),
 )
-QUICK_BALANCER = BalancerTimes(check_interval_s=0.5, check_timeout_s=3.0, silence_s=4.0, dial_timeout_s=3.0)
+"""Nobody is given up. With short leases, their renewal alone is more than a busy machine gets done."""
+QUICK = Pace(
+    ManagerTimes(
+        election=ElectionTimes(lease_s=6.0, renew_deadline_s=4.5, retry_s=0.3),
+        nodes=NodeTimes(monitor_s=0.2, grace_s=6.0, eviction_per_s=10.0),
+        orphan_after_s=0.5,
+    ),
+    BalancerTimes(check_interval_s=0.5, check_timeout_s=3.0, silence_s=4.0, dial_timeout_s=3.0),
+    KubeletTimes(lease_s=6.0, renew_s=0.5, status_s=0.5, look_s=0.1),
+)
+"""For a test in which a node or a leader is to be given up."""
 
 
 @dataclass
@@ -127,7 +151,14 @@ def node_facts(name: str, zone: str, address: str) -> NodeFacts:
 class Lab:
     """The cluster. Everything of it runs in one event loop in a thread."""
 
-    def __init__(self, folder: Path, nodes: tuple[str, ...] = ("n1", "n2", "n3"), servers: int = 1) -> None:
+    def __init__(
+        self,
+        folder: Path,
+        nodes: tuple[str, ...] = ("n1", "n2", "n3"),
+        servers: int = 1,
+        pace: Pace = PATIENT,
+    ) -> None:
+        self._pace = pace
         self.folder = folder
         self.authority = pki.authority()
         self.runtime = FakeRuntime()
@@ -248,7 +279,7 @@ class Lab:
 
     def client(self, user: str, *groups: str) -> KubeClient:
         context = self.authority.client_context(user, groups)
-        return KubeClient(self.urls(), context, agent=user.rpartition(":")[2], times=QUICK_BALANCER)
+        return KubeClient(self.urls(), context, agent=user.rpartition(":")[2], times=self._pace.balancer)
 
     async def add_manager(self, name: str) -> Controllers:
         managers = Controllers(
@@ -256,7 +287,7 @@ class Lab:
             self.client("system:kube-scheduler"),
             name,
             self.authority.certificate,
-            QUICK,
+            self._pace.managers,
         )
         self._managers.append(managers)
         await managers.start()
@@ -274,7 +305,7 @@ class Lab:
             self.runtime,
             lambda path: self.folder / name / path.lstrip("/"),
             KubeletTls(pair.certificate, pair.key, self.authority.certificate),
-            times=KubeletTimes(lease_s=6.0, renew_s=0.5, status_s=0.5, look_s=0.1),
+            times=self._pace.kubelets,
         )
         self.kubelets[name] = kubelet
         await kubelet.start()

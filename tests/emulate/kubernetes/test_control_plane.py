@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from kubelab import QUICK, QUICK_BALANCER, Lab, wait_for
+from kubelab import PATIENT, Lab, wait_for
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.kubernetes.control_plane import ControlPlane, emulated_managers
 from meshlab.emulate.kubernetes.controllers.managers import Controllers
@@ -39,7 +39,9 @@ def test_control_plane_behind_the_fabric_serves_and_leads(tmp_path: Path) -> Non
         async def start() -> tuple[ControlPlane, Controllers, Fabric]:
             fabric = Fabric({"master-1": ADDRESS})
             server = ApiServer(EtcdStorage(EtcdClient(lab.etcd_url)), tls.serving, advertise=ADDRESS)
-            managers = emulated_managers("master-1", ADDRESS, tls, times=QUICK, balancer=QUICK_BALANCER)
+            managers = emulated_managers(
+                "master-1", ADDRESS, tls, times=PATIENT.managers, balancer=PATIENT.balancer
+            )
             plane = ControlPlane("master-1", server, managers, fabric)
             await plane.start()
             return plane, managers, fabric

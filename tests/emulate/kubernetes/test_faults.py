@@ -11,14 +11,14 @@ from typing import Any
 import pytest
 
 import manifests
-from kubelab import QUICK, Lab, ready, wait_for
+from kubelab import PATIENT, QUICK, Lab, ready, wait_for
 from meshlab.emulate.kubernetes.client.client import KubeError
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 
 
 @pytest.fixture
-def cluster(tmp_path: Path) -> Iterator[Lab]:
-    with Lab(tmp_path / "c") as made:
+def cluster(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Lab]:
+    with Lab(tmp_path / "c", pace=getattr(request, "param", PATIENT)) as made:
         made.wait_nodes()
         for name in ("n1", "n2", "n3"):
             (made.folder / name / "var/mnt/data").mkdir(parents=True)
@@ -31,6 +31,7 @@ def node(lab: Lab, name: str) -> dict[str, Any]:
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("cluster", [QUICK], indirect=True, ids=["quick"])
 def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_terminating(cluster: Lab) -> None:
     tolerations = [
         {
@@ -54,7 +55,9 @@ def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_termina
     assert (condition["status"], condition["reason"]) == ("Unknown", "NodeStatusUnknown")
     renewed = cluster.get("lease", "n2", "-n", "kube-node-lease")["spec"]["renewTime"]
     waited = datetime.fromisoformat(condition["lastTransitionTime"]) - datetime.fromisoformat(renewed)
-    assert waited.total_seconds() > QUICK.nodes.grace_s - 1, "the transition is told in whole seconds"
+    assert waited.total_seconds() > QUICK.managers.nodes.grace_s - 1, (
+        "the transition is told in whole seconds"
+    )
     wait_for(
         lambda: (
             {t["effect"] for t in node(cluster, "n2")["spec"].get("taints", ())}
@@ -118,6 +121,7 @@ def test_two_servers_on_one_etcd_agree_and_see_each_others_writes(cluster: Lab) 
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("cluster", [QUICK], indirect=True, ids=["quick"])
 def test_second_manager_takes_over_when_the_leader_dies(cluster: Lab) -> None:
     second = cluster.run(cluster.add_manager("m2"))
     assert not second.managing.leading
