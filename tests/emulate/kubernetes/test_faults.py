@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import ssl
 from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 
 import manifests
 from kubelab import PATIENT, QUICK, Lab, ready, wait_for
-from meshlab.emulate.kubernetes.client.client import KubeError
+from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 
 
@@ -153,3 +156,28 @@ def test_dead_server_is_left_for_the_next_one(cluster: Lab) -> None:
         assert client.server != first
     finally:
         cluster.run(client.close())
+
+
+def test_a_watch_that_is_ended_just_as_it_gives_a_silent_server_up_ends() -> None:
+    """Else its informer takes it for one more silent server and goes on, and whoever stops that waits for ever."""
+
+    async def story() -> None:
+        given_up = asyncio.Event()
+
+        async def readline() -> None:
+            try:
+                await asyncio.Event().wait()
+            finally:
+                given_up.set()
+                await asyncio.sleep(0)
+                await asyncio.sleep(0)
+
+        client = KubeClient(["https://one"], ssl.create_default_context(), times=BalancerTimes(silence_s=0.0))
+        answer: Any = SimpleNamespace(content=SimpleNamespace(readline=readline))
+        watching = asyncio.create_task(client._line(answer, "https://left-already"))
+        await given_up.wait()
+        watching.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await watching
+
+    asyncio.run(story())

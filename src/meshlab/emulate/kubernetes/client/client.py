@@ -8,7 +8,6 @@ connections to one that fell silent die after 30 s (TCP user time-out).
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import json
 import ssl
 from collections.abc import AsyncIterator, Mapping, Sequence
@@ -19,6 +18,7 @@ from urllib.parse import quote
 from meshlab.emulate.kubernetes.objects.resources import Resource
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.sockets import outgoing
+from meshlab.emulate.processes.tasks import end
 
 if TYPE_CHECKING:
     import aiohttp
@@ -295,11 +295,8 @@ class KubeClient:
                     self._next(server)
                     raise KubeError(0, "Timeout", f"{server} has fallen silent")
         finally:
-            if not reading.done():
-                reading.cancel()
-                with contextlib.suppress(asyncio.CancelledError):
-                    await reading
-            elif not reading.cancelled():
+            await end(reading)
+            if not reading.cancelled():
                 reading.exception()
 
 
