@@ -52,8 +52,7 @@ class Underlay:
     @cached_property
     def always_open(self) -> list[list[bool]]:
         """Whether packets of two classes reach each other all the time, both ways; (classes, classes)."""
-        one_way = self.open.all(axis=0)
-        both: list[list[bool]] = (one_way & one_way.T).tolist()
+        both: list[list[bool]] = (self.open & self.open.transpose(0, 2, 1)).min(axis=0).tolist()
         return both
 
     def path(self, a: str, b: str) -> Track[bool]:
