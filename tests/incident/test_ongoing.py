@@ -98,7 +98,6 @@ def test_a_cause_is_one_only_when_it_has_stayed_the_first(cluster: Topology) -> 
     assert not course.settled(ranked(found, "us-east-1b", ("master-2",)), 20.0 + SETTLED_S)
     assert course.settled(ranked(found, "master-2", ("us-east-1b",)), 10.0 + 2 * SETTLED_S)
     assert not course.settled(ranked(found, "master-2", probability=0.3), 20.0 + 2 * SETTLED_S)
-    assert not course.settled(replace(ranked(found, "master-2"), all_silent=True), 30.0 + 2 * SETTLED_S)
 
 
 def test_a_ranking_that_moves_is_not_said_to_be_the_cause() -> None:

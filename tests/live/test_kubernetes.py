@@ -7,7 +7,6 @@ import socket
 import tempfile
 import threading
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -19,10 +18,10 @@ from api_servers import QUICK, Servers
 from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.weather import Trouble
-from meshlab.live.kubernetes import KubernetesApi, KubernetesError, connect, event_time
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect, event_time
 from meshlab.live.secret import Secret
 from own_addresses import dialled, network
-from own_time import PATIENCE_S, until
+from own_time import PATIENCE_S
 
 ELSEWHERE = f"{dialled(network(3))}.0.9"
 POD = f"{network(3)}.7.7"
@@ -92,14 +91,11 @@ def test_unknown_kind_is_named(api: KubernetesApi) -> None:
 
 
 def test_a_silent_server_is_left_and_the_next_one_answers(servers: Servers, silent: str) -> None:
-    def answered_at_the_first_call() -> bool:
-        with servers.connect(silent, servers.urls()[0], timeouts=QUICK) as api, suppress(KubernetesError):
-            assert {n["metadata"]["name"] for n in api.list("v1", "Namespace")} >= {"default"}
-            assert api.server == servers.urls()[0]
-            return True
-        return False
-
-    until(answered_at_the_first_call, "a moment in which the second server is quick enough")
+    # The silent one is waited for so long, and the other may take as long on a busy machine.
+    timeouts = Timeouts(connect_s=10.0, answer_s=10.0)
+    with servers.connect(silent, servers.urls()[0], timeouts=timeouts) as api:
+        assert {n["metadata"]["name"] for n in api.list("v1", "Namespace")} >= {"default"}
+        assert api.server == servers.urls()[0]
 
 
 def test_a_server_whose_own_etcd_is_ill_is_left_for_another_one(servers: Servers) -> None:

@@ -162,21 +162,21 @@ def test_a_watch_that_is_ended_just_as_it_gives_a_silent_server_up_ends() -> Non
     """Else its informer takes it for one more silent server and goes on, and whoever stops that waits for ever."""
 
     async def story() -> None:
-        given_up = asyncio.Event()
+        given_up, ended = asyncio.Event(), asyncio.Event()
 
         async def readline() -> None:
             try:
                 await asyncio.Event().wait()
             finally:
                 given_up.set()
-                await asyncio.sleep(0)
-                await asyncio.sleep(0)
+                await ended.wait()
 
         client = KubeClient(["https://one"], ssl.create_default_context(), times=BalancerTimes(silence_s=0.0))
         answer: Any = SimpleNamespace(content=SimpleNamespace(readline=readline))
         watching = asyncio.create_task(client._line(answer, "https://left-already"))
         await given_up.wait()
         watching.cancel()
+        ended.set()
         with pytest.raises(asyncio.CancelledError):
             await watching
 

@@ -116,9 +116,8 @@ def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
     loop.run(cloud.start())
     (tmp_path / "state").mkdir()
     cloud.credentials.save(tmp_path / "state")
-    patience = replace(
-        Patience.short(), call=PATIENCE_S
-    )  # a reply is lost where a test says so, and only there
+    # A reply is lost where a test says so, and only there.
+    patience = replace(Patience.short(), call=PATIENCE_S)
     yield Account(
         cloud, Target.for_loopback(tmp_path / "state", aws_endpoint=cloud.endpoint, patience=patience)
     )
@@ -181,9 +180,8 @@ def test_a_launch_of_ours_whose_reply_was_lost_is_no_change_by_somebody(
     account.cloud.faults.lose_reply("RunInstances")
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     with account.at_work() as (journal, context):
-        early = [
-            replace(row, time=row.time - 600) for row in journal.records()
-        ]  # as if all fell into one second
+        # As if launch and result fell into one second of the trail.
+        early = [replace(row, time=row.time - 600) for row in journal.records()]
         journal.records = lambda: early  # type: ignore[method-assign]
         told = [last_change(context, f"aws/master-{number}") for number in (1, 2, 3)]
     assert told == ["", "", ""]

@@ -40,8 +40,7 @@ class Course:
         Causes that cannot be told apart take turns in being first; one of them has to be among the first all along.
         """
         best = found.best
-        named = found.known and best.fault and not found.all_silent
-        first = frozenset((best.name, *best.alike)) if named else frozenset()
+        first = frozenset((best.name, *best.alike)) if found.known and best.fault else frozenset()
         if not self._first & first:
             self._first, self._since = first, time
         self._first &= first
