@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import math
+import subprocess
+import sys
 from pathlib import Path
 
 import numpy as np
@@ -187,3 +189,13 @@ def test_observed_durations_stand_for_a_distribution() -> None:
 def test_what_makes_no_sense_is_refused_with_the_number(wrong: object) -> None:
     with pytest.raises(InputError, match=r"\w+ .+"):
         wrong()  # type: ignore[operator]
+
+
+def test_machine_code_from_the_disk_is_run_without_the_compilers_imports() -> None:
+    failovers(GroupSettings(), n=1)
+    code = (
+        "import sys; from meshlab.simulate.groups.failovers import GroupSettings, failovers;"
+        "failovers(GroupSettings(), n=1); print('numba.np.linalg' in sys.modules)"
+    )
+    done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert done.stdout == "False\n"

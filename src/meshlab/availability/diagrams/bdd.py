@@ -69,12 +69,10 @@ class Store:
         self.variables = variables
         self._entries = entries
         size = 1 << 12
-        self._levels = np.zeros(size, np.int32)
-        self._lows = np.zeros(size, np.int32)
-        self._highs = np.zeros(size, np.int32)
-        self._levels[0] = variables
+        self._make_room(size)
+        self._nodes[0, 0] = variables
         self._table = np.zeros(_TABLE_ENTRIES * size, np.int32)
-        self._fresh_cache(2 * size)
+        self._cache = _rows(2 * size)
         self._stack = np.zeros((variables + 3, 7), np.int64)
         self.control = np.array([1, most_nodes, 0, 0], np.int64)
 
@@ -82,7 +80,7 @@ class Store:
     def holding(cls, diagram: Diagram, most_nodes: int) -> Store:
         """Gives a store that begins with a diagram's nodes, under the numbers they have there."""
         store = cls(diagram.variables, most_nodes)
-        while store._levels.size <= diagram.nodes:
+        while len(store._nodes) <= diagram.nodes:
             store._grow()
         for mine, its in zip(store.nodes_arrays, (diagram.levels, diagram.lows, diagram.highs), strict=True):
             mine[: diagram.nodes] = its
@@ -95,58 +93,30 @@ class Store:
         return int(self.control[0])
 
     @property
-    def nodes_arrays(self) -> tuple[NDArray[np.int32], NDArray[np.int32], NDArray[np.int32]]:
-        return self._levels, self._lows, self._highs
-
-    @property
     def work_arrays(self) -> tuple[NDArray[Any], ...]:
-        return self._table, self.control, self._keys, self._values, self._stack
+        return self._table, self.control, self._cache, self._stack
 
     def stop(self) -> None:
         """Makes the work that another thread does here end with `Stopped`, soon."""
         self.control[2] = 1
 
     def variable(self, level: int) -> int:
-        from meshlab.availability.diagrams.bdd_kernels import make
+        from meshlab.availability.diagrams.bdd_kernels import variable
 
-        edge = -1
-        while edge < 0:
-            edge = self._checked(
-                int(make(level, 0, 1, self._levels, self._lows, self._highs, self._table, self.control))
-            )
+        while (edge := int(variable(level, *self.nodes_arrays, self._table, self.control))) < 0:
+            self.after(edge)
         return edge
 
     def both(self, f: int, g: int) -> int:
         """Gives the conjunction of two functions."""
         from meshlab.availability.diagrams.bdd_kernels import conjunction
 
-        edge = -1
-        while edge < 0:
-            edge = self._checked(
-                int(
-                    conjunction(
-                        f,
-                        g,
-                        self._levels,
-                        self._lows,
-                        self._highs,
-                        self._table,
-                        self.control,
-                        self._keys,
-                        self._values,
-                        self._stack,
-                    )
-                )
-            )
+        while (edge := int(conjunction(f, g, *self.nodes_arrays, *self.work_arrays))) < 0:
+            self.after(edge)
         return edge
 
     def either(self, f: int, g: int) -> int:
         return self.both(f ^ 1, g ^ 1) ^ 1
-
-    def _checked(self, edge: int) -> int:
-        if edge < 0:
-            self.after(edge)
-        return edge
 
     def after(self, code: int, first: int = 1) -> None:
         """Does what a kernel's code asks for: grows, or raises; nodes from `first` on are in the table."""
@@ -160,25 +130,23 @@ class Store:
             self._grow(first)
 
     def _grow(self, first: int = 1) -> None:
-        size = 2 * self._levels.size
-        for name in ("_levels", "_lows", "_highs"):
-            old = getattr(self, name)
-            new = np.zeros(size, np.int32)
-            new[: old.size] = old
-            setattr(self, name, new)
+        size = 2 * len(self._nodes)
+        old = self._nodes
+        self._make_room(size)
+        self._nodes[: len(old)] = old
         self._rehash(_TABLE_ENTRIES * size, first)
-        if self._values.size < min(int(size * self._entries), MOST_ENTRIES):
-            self._fresh_cache(2 * self._values.size)
+        if len(self._cache) < min(int(size * self._entries), MOST_ENTRIES):
+            self._cache = _rows(2 * len(self._cache))
+
+    def _make_room(self, size: int) -> None:
+        self._nodes = _rows(size)
+        self.nodes_arrays = _columns(self._nodes)
 
     def _rehash(self, size: int, first: int = 1) -> None:
         from meshlab.availability.diagrams.bdd_kernels import rehash
 
         self._table = np.zeros(size, np.int32)
-        rehash(self._table, self._levels, self._lows, self._highs, first, self.nodes)
-
-    def _fresh_cache(self, size: int) -> None:
-        self._keys = np.zeros((size, 2), np.int32)
-        self._values = np.zeros(size, np.int32)
+        rehash(self._table, *self.nodes_arrays, first, self.nodes)
 
     def rounded(self, f: int, most: int, up: bool, monotone: bool, q: NDArray[np.float64]) -> int:
         """Gives a function of at most about `most` nodes that is nowhere above `f` (or, `up`, nowhere below).
@@ -215,19 +183,25 @@ class Store:
         from meshlab.availability.diagrams.bdd_kernels import compact
 
         edges = np.array(list(roots), np.int64)
-        self.control[0] = compact(edges, self._levels, self._lows, self._highs, self.nodes)
+        self.control[0] = compact(edges, *self.nodes_arrays, np.zeros(self.nodes, np.int32))
         self._rehash(self._table.size)
-        self._keys[:] = 0
+        self._cache[:] = 0
         return [int(edge) for edge in edges]
 
     def diagram(self, root: int) -> Diagram:
         """Gives one function as a diagram of its own."""
         from meshlab.availability.diagrams.bdd_kernels import compact
 
-        n = self.nodes
-        levels, lows, highs = self._levels[:n].copy(), self._lows[:n].copy(), self._highs[:n].copy()
-        edge = np.array([root], np.int64)
-        kept = int(compact(edge, levels, lows, highs, n))
-        return Diagram(
-            levels[:kept].copy(), lows[:kept].copy(), highs[:kept].copy(), int(edge[0]), self.variables
-        )
+        nodes, edge = self._nodes[: self.nodes].copy(), np.array([root], np.int64)
+        kept = int(compact(edge, *_columns(nodes), np.zeros(self.nodes, np.int32)))
+        levels, lows, highs = (column.copy() for column in _columns(nodes[:kept]))
+        return Diagram(levels, lows, highs, int(edge[0]), self.variables)
+
+
+def _rows(count: int) -> NDArray[np.int32]:
+    """Gives room for triples: nodes (level, low, high), or what the cache knows (two edges and their result)."""
+    return np.zeros((count, 3), np.int32)
+
+
+def _columns(nodes: NDArray[np.int32]) -> tuple[NDArray[np.int32], NDArray[np.int32], NDArray[np.int32]]:
+    return nodes[:, 0], nodes[:, 1], nodes[:, 2]

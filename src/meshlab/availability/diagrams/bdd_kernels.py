@@ -11,8 +11,9 @@ from __future__ import annotations
 from typing import Any
 
 import numpy as np
-from numba import njit
 from numpy.typing import NDArray
+
+from meshlab.simulate.kernels.compiling import compiled, inlined
 
 Array = NDArray[Any]
 Int = Any  # an integer: Python's where called from Python, 64 bits inside
@@ -20,7 +21,7 @@ COUNT, LIMIT, STOP = 0, 1, 2
 GROW, STOPPED, FULL = -2, -3, -4
 
 
-@njit(cache=True, inline="always")
+@inlined
 def _slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
     h = np.uint64(level) * np.uint64(0x9E3779B97F4A7C15)
     h ^= np.uint64(low) * np.uint64(0xC2B2AE3D27D4EB4F)
@@ -31,8 +32,8 @@ def _slot(level: Int, low: Int, high: Int, mask: Int) -> Int:
     return np.int64(h & np.uint64(mask))
 
 
-@njit(cache=True, nogil=True)
-def make(
+@inlined
+def _node(
     level: Int, low: Int, high: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array
 ) -> Int:
     """Gives the edge to the node (level, low, high), made if it is new; negative: a code."""
@@ -63,7 +64,13 @@ def make(
     return 2 * node + flip
 
 
-@njit(cache=True, nogil=True)
+@compiled
+def variable(level: Int, levels: Array, lows: Array, highs: Array, table: Array, control: Array) -> Int:
+    """Gives the edge of "this variable holds"; negative: a code."""
+    return _node(level, 0, 1, levels, lows, highs, table, control)
+
+
+@compiled
 def conjunction(
     f: Int,
     g: Int,
@@ -72,12 +79,11 @@ def conjunction(
     highs: Array,
     table: Array,
     control: Array,
-    keys: Array,
-    values: Array,
+    cache: Array,
     stack: Array,
 ) -> Int:
     """Gives the edge of "f and g"; GROW, STOPPED and FULL leave the diagram whole, so that it can be asked again."""
-    mask = keys.shape[0] - 1
+    mask = cache.shape[0] - 1
     depth = 0
     stack[0, 0] = f
     stack[0, 1] = g
@@ -100,8 +106,8 @@ def conjunction(
                 depth -= 1
                 continue
             slot = _slot(np.int64(7), a, b, mask)
-            if keys[slot, 0] == a and keys[slot, 1] == b:
-                result = np.int64(values[slot])
+            if cache[slot, 0] == a and cache[slot, 1] == b:
+                result = np.int64(cache[slot, 2])
                 depth -= 1
                 continue
             ticks += 1
@@ -144,20 +150,20 @@ def conjunction(
             stack[depth, 1] = b1
             stack[depth, 2] = 0
         else:
-            result = make(stack[depth, 5], stack[depth, 6], result, levels, lows, highs, table, control)
+            result = _node(stack[depth, 5], stack[depth, 6], result, levels, lows, highs, table, control)
             if result < 0:
                 return result
             a = stack[depth, 0]
             b = stack[depth, 1]
             slot = _slot(np.int64(7), a, b, mask)
-            keys[slot, 0] = a
-            keys[slot, 1] = b
-            values[slot] = result
+            cache[slot, 0] = a
+            cache[slot, 1] = b
+            cache[slot, 2] = result
             depth -= 1
     return result
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def rehash(table: Array, levels: Array, lows: Array, highs: Array, first: Int, count: Int) -> None:
     """Fills an empty table with the nodes there are."""
     mask = table.size - 1
@@ -168,10 +174,13 @@ def rehash(table: Array, levels: Array, lows: Array, highs: Array, first: Int, c
         table[slot] = node
 
 
-@njit(cache=True, nogil=True)
-def compact(roots: Array, levels: Array, lows: Array, highs: Array, count: Int) -> Int:
-    """Keeps what the roots need, moved to the front in place; gives the new count and rewrites the roots."""
-    keep = np.zeros(count, np.int32)
+@compiled
+def compact(roots: Array, levels: Array, lows: Array, highs: Array, keep: Array) -> Int:
+    """Keeps what the roots need, moved to the front in place; gives the new count and rewrites the roots.
+
+    `keep` is room to work in: a zero for each node.
+    """
+    count = keep.size
     keep[0] = 1
     for i in range(roots.size):
         keep[roots[i] >> 1] = 1
@@ -193,7 +202,7 @@ def compact(roots: Array, levels: Array, lows: Array, highs: Array, count: Int) 
     return now
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def probabilities(levels: Array, lows: Array, highs: Array, q: Array, held: Array, missed: Array) -> None:
     """Sweeps up: for each node and column the probability that it holds, and that it does not.
 
@@ -219,7 +228,7 @@ def probabilities(levels: Array, lows: Array, highs: Array, q: Array, held: Arra
                 missed[node, c] = (1.0 - p) * missed[low, c] + p * missed[high, c]
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def derivatives(
     levels: Array,
     lows: Array,
@@ -259,7 +268,7 @@ def derivatives(
                 out[level, c] += r * (held[high, c] - held[low, c])
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def losses(
     root: Int,
     levels: Array,
@@ -297,7 +306,7 @@ def losses(
                 loss[node, flip] = max(r * gone, 1e-300)
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def rounded(
     start: Int,
     last: Int,
@@ -328,7 +337,7 @@ def rounded(
             if high > 1:
                 high = new[high >> 1, high & 1]
             if loss[node, flip] >= threshold:
-                edge = make(np.int64(levels[node]), low, high, levels, lows, highs, table, control)
+                edge = _node(np.int64(levels[node]), low, high, levels, lows, highs, table, control)
                 if edge < 0:
                     control[3] = edge
                     return node

@@ -6,7 +6,6 @@ Nodes here are plain numbers: 0 is no set at all, 1 is the empty set alone, from
 from __future__ import annotations
 
 import numpy as np
-from numba import njit
 
 from meshlab.availability.diagrams.bdd_kernels import (
     COUNT,
@@ -17,13 +16,14 @@ from meshlab.availability.diagrams.bdd_kernels import (
     STOPPED,
     Array,
     Int,
+    _node,
     _slot,
     conjunction,
-    make,
 )
+from meshlab.simulate.kernels.compiling import compiled, inlined
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def needed(lows: Array, highs: Array, wanted: Array) -> None:
     """Marks, from the marked ones down, the functions under each: node by node, plain and negated."""
     for node in range(lows.size - 1, 0, -1):
@@ -35,7 +35,7 @@ def needed(lows: Array, highs: Array, wanted: Array) -> None:
                 wanted[high >> 1, high & 1] = True
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def hull(
     start: Int,
     done: Int,
@@ -46,8 +46,7 @@ def hull(
     closed: Array,
     table: Array,
     control: Array,
-    keys: Array,
-    values: Array,
+    cache: Array,
     stack: Array,
 ) -> Int:
     """Closes each wanted function upwards: what holds with some failures still holds with more.
@@ -63,9 +62,9 @@ def hull(
             high = np.int64(highs[node]) ^ flip
             less = low if low < 2 else closed[low >> 1, low & 1]
             more = high if high < 2 else closed[high >> 1, high & 1]
-            none = conjunction(less ^ 1, more ^ 1, levels, lows, highs, table, control, keys, values, stack)
+            none = conjunction(less ^ 1, more ^ 1, levels, lows, highs, table, control, cache, stack)
             if none >= 0:
-                none = make(np.int64(levels[node]), less, none ^ 1, levels, lows, highs, table, control)
+                none = _node(np.int64(levels[node]), less, none ^ 1, levels, lows, highs, table, control)
             if none < 0:
                 control[3] = none
                 return node
@@ -73,7 +72,7 @@ def hull(
     return done
 
 
-@njit(cache=True, nogil=True)
+@inlined
 def _set_node(
     level: Int,
     without: Int,
@@ -108,7 +107,7 @@ def _set_node(
     return node
 
 
-@njit(cache=True, nogil=True)
+@inlined
 def _unsubsumed(
     z: Int,
     f: Int,
@@ -120,12 +119,11 @@ def _unsubsumed(
     fl: Array,
     f0: Array,
     f1: Array,
-    keys: Array,
-    values: Array,
+    cache: Array,
     stack: Array,
 ) -> Int:
     """Gives the sets of `z` that do not by themselves make the monotone function with edge `f` hold."""
-    mask = keys.shape[0] - 1
+    mask = cache.shape[0] - 1
     depth = 0
     stack[0, 0] = z
     stack[0, 1] = f
@@ -148,8 +146,8 @@ def _unsubsumed(
                 depth -= 1
                 continue
             slot = _slot(np.int64(3), a, b, mask)
-            if keys[slot, 0] == a and keys[slot, 1] == b:
-                result = np.int64(values[slot])
+            if cache[slot, 0] == a and cache[slot, 1] == b:
+                result = np.int64(cache[slot, 2])
                 depth -= 1
                 continue
             ticks += 1
@@ -185,14 +183,14 @@ def _unsubsumed(
             if result < 0:
                 return result
             slot = _slot(np.int64(3), a, b, mask)
-            keys[slot, 0] = a
-            keys[slot, 1] = b
-            values[slot] = result
+            cache[slot, 0] = a
+            cache[slot, 1] = b
+            cache[slot, 2] = result
             depth -= 1
     return result
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def minimal(
     start: Int,
     fl: Array,
@@ -204,8 +202,7 @@ def minimal(
     z1: Array,
     table: Array,
     control: Array,
-    keys: Array,
-    values: Array,
+    cache: Array,
     stack: Array,
 ) -> Int:
     """Gives each node's minimal solutions, children first; the node to go on with where the store must grow."""
@@ -214,7 +211,7 @@ def minimal(
         high = np.int64(f1[node])
         less = low if low < 2 else np.int64(sets[low >> 1])
         more = high if high < 2 else np.int64(sets[high >> 1])
-        new = _unsubsumed(more, low, zl, z0, z1, table, control, fl, f0, f1, keys, values, stack)
+        new = _unsubsumed(more, low, zl, z0, z1, table, control, fl, f0, f1, cache, stack)
         if new >= 0:
             new = _set_node(np.int64(fl[node]), less, new, zl, z0, z1, table, control)
         if new < 0:
@@ -224,7 +221,7 @@ def minimal(
     return fl.size
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def weighed(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
     """Sums over all sets the product of their members' weights, per node (weight 1 counts the sets)."""
     out[0] = 0
@@ -233,7 +230,7 @@ def weighed(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
         out[node] = out[z0[node]] + weight[zl[node]] * out[z1[node]]
 
 
-@njit(cache=True, nogil=True)
+@compiled
 def likeliest(zl: Array, z0: Array, z1: Array, weight: Array, out: Array) -> None:
     """Gives per node the greatest product of weights of one set."""
     out[0] = -1.0

@@ -53,9 +53,28 @@ def compiled(function: Callable[P, R]) -> Callable[P, R]:
     folder = cache_folder(Path(function.__code__.co_filename).parent)
     settings.CACHE_DIR = str(folder)
     try:
-        return _njit(_filed_in(folder, function), cache=True, nogil=True)
+        return _loaded_quickly(_njit(_filed_in(folder, function), cache=True, nogil=True))
     finally:
         settings.CACHE_DIR = before
+
+
+def _loaded_quickly(kernel: Callable[P, R]) -> Callable[P, R]:
+    """Has a kernel's machine code taken from the disk without making numba's compiler ready first.
+
+    That takes as long as all other imports of a command, scipy's among them, and a compilation sees to it by itself;
+    machine code needs the run-time library alone. Where its cache is not built as in 0.60 and 0.68, nothing changes.
+    """
+    from numba.core.runtime import rtsys
+
+    kept: Any = getattr(kernel, "_cache", None)
+
+    def load(signature: object, context: object) -> object:
+        cast("Any", rtsys).initialize(context)
+        return kept._load_overload(signature, context)
+
+    if hasattr(kept, "_load_overload"):
+        kept.load_overload = load
+    return kernel
 
 
 def _filed_in(folder: Path, function: Callable[P, R]) -> Callable[P, R]:
