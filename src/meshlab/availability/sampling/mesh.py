@@ -149,7 +149,7 @@ class MeshArrays:
     over: NDArray[np.int64]
     link_causes: tuple[NDArray[np.int64], NDArray[np.int64]]
     roots: NDArray[np.int64]
-    order: NDArray[np.int64]
+    trees: NDArray[np.int64]
     needs: NDArray[np.int64]
     members: tuple[NDArray[np.int64], NDArray[np.int64]]
 
@@ -180,7 +180,9 @@ class MeshArrays:
             over=np.array([link for one in neighbours for _, link in one], np.int64),
             link_causes=of(list(mesh.links.values())),
             roots=np.array(roots, np.int64),
-            order=np.array(_nearest_first(neighbours, roots[0]), np.int64),
+            trees=np.array([_shortest_ways(neighbours, root) for root in roots], np.int64).reshape(
+                len(roots), len(machine) - 1, 3
+            ),
             needs=np.array(thresholds, np.int64),
             members=_joined(groups),
         )
@@ -191,14 +193,17 @@ def _joined(lists: Sequence[Sequence[int]]) -> tuple[NDArray[np.int64], NDArray[
     return np.array([x for one in lists for x in one], np.int64), starts
 
 
-def _nearest_first(neighbours: list[list[tuple[int, int]]], root: int) -> list[int]:
-    found, waiting = {root: None}, deque([root])
+def _shortest_ways(neighbours: list[list[tuple[int, int]]], root: int) -> list[tuple[int, int, int]]:
+    """Each other machine, the nearest first, with the one before it and their link; -1 for both where no way leads."""
+    found, waiting = {root: (-1, -1)}, deque([root])
     while waiting:
-        for m, _ in neighbours[waiting.popleft()]:
+        before = waiting.popleft()
+        for m, link in neighbours[before]:
             if m not in found:
-                found[m] = None
+                found[m] = (before, link)
                 waiting.append(m)
-    return list(found) + [m for m in range(len(neighbours)) if m not in found]
+    found |= {m: (-1, -1) for m in range(len(neighbours)) if m not in found}
+    return [(m, *way) for m, way in found.items() if m != root]
 
 
 @dataclass(frozen=True, eq=False)
@@ -227,7 +232,7 @@ class MeshTask:
             a.over,
             a.link_causes,
             a.roots,
-            a.order,
+            a.trees,
             a.needs,
             a.members,
             up,

@@ -56,9 +56,29 @@ def spared(causes: Causes, lists: Lists, which: int, tile: int, worlds: Words) -
 
 
 @part
+def along(
+    tree: NDArray[np.int64], link_causes: Lists, causes: Causes, tile: int, up: Words, reached: Words
+) -> None:
+    """Fills in `reached`, which has the root's worlds, with those in which each machine is reached by one way alone.
+
+    A row of `tree` is a machine, the one before it on that way and the link between them; or none, if there is no way.
+    """
+    for j in range(tree.shape[0]):
+        mine, alive = reached[tree[j, 0]], up[tree[j, 0]]
+        if tree[j, 1] < 0:
+            for w in range(mine.shape[0]):
+                mine[w] = NONE
+            continue
+        theirs = reached[tree[j, 1]]
+        for w in range(mine.shape[0]):
+            mine[w] = theirs[w] & alive[w]
+        spared(causes, link_causes, tree[j, 2], tile, mine)
+
+
+@part
 def reach(
     root: int,
-    order: NDArray[np.int64],
+    tree: NDArray[np.int64],
     near: Lists,
     over: NDArray[np.int64],
     link_causes: Lists,
@@ -77,8 +97,8 @@ def reach(
     more, left = True, True
     while more and left:
         more, left = False, False
-        for j in range(order.shape[0]):
-            m = order[j]
+        for j in range(tree.shape[0]):
+            m = tree[j, 0]
             mine, alive = reached[m], up[m]
             missing = NONE
             for w in range(way.shape[0]):
@@ -88,7 +108,7 @@ def reach(
                     break
                 theirs, offered = reached[neighbours[i]], NONE
                 for w in range(way.shape[0]):
-                    way[w] = theirs[w] & alive[w] & ~mine[w]
+                    way[w] = start[w] & theirs[w] & alive[w] & ~mine[w]
                     offered |= way[w]
                 if offered == NONE:
                     continue
@@ -108,22 +128,27 @@ def enough(
 ) -> None:
     """Leaves of the `good` worlds those in which every group has as many members reached as it needs.
 
-    Counted is what is missing, in binary, one plane per digit, from so high a start that one too many overflows.
+    Counted is what is missing, in binary, one plane per digit, from so high a start that one too many overflows;
+    two members at a time, by a full adder.
     """
     members, starts = groups
     for g in range(needs.shape[0]):
         spare = starts[g + 1] - starts[g] - needs[g]
         digits = 0
-        while spare >> digits:
+        while digits == 0 or spare >> digits:
             plane, first = planes[digits], NONE if (spare >> digits) & 1 else ALL
             for w in range(good.shape[0]):
                 plane[w] = first
             digits += 1
-        for i in range(starts[g], starts[g + 1]):
-            there = reached[members[i]]
+        last, units = starts[g + 1] - 1, planes[0]
+        for i in range(starts[g], last + 1, 2):
+            first_there, second_there = reached[members[i]], reached[members[min(i + 1, last)]]
+            counts = ALL if i < last else NONE
             for w in range(good.shape[0]):
-                carry[w] = ~there[w]
-            for d in range(digits):
+                one, other = ~first_there[w], ~second_there[w] & counts
+                carry[w] = (one & other) | (units[w] & (one ^ other))
+                units[w] ^= one ^ other
+            for d in range(1, digits):
                 plane = planes[d]
                 for w in range(good.shape[0]):
                     both = plane[w] & carry[w]
@@ -141,7 +166,7 @@ def count(
     over: NDArray[np.int64],
     link_causes: Lists,
     roots: NDArray[np.int64],
-    order: NDArray[np.int64],
+    trees: NDArray[np.int64],
     needs: NDArray[np.int64],
     groups: Lists,
     up: Words,
@@ -153,7 +178,7 @@ def count(
     """Counts the worlds in which no connected piece of the mesh has what is needed; `room` is three rows to work in.
 
     A piece that has it contains one of the roots; the second root is asked only where the first one's piece
-    does not serve, and so on.
+    does not serve, and so on. In nearly all worlds the shortest ways are enough: others are tried in the rest only.
     """
     asked, good, way = room[0], room[1], room[2]
     width = asked.shape[0]
@@ -168,14 +193,15 @@ def count(
                 alive[w] = ALL
             spared(causes, machine_causes, m, tile, alive)
         for r in range(roots.shape[0]):
-            for m in range(up.shape[0]):
-                mine = reached[m]
-                for w in range(width):
-                    mine[w] = NONE
             start, alive = reached[roots[r]], up[roots[r]]
             for w in range(width):
                 start[w] = good[w] = alive[w] & asked[w]
-            reach(roots[r], order, near, over, link_causes, causes, tile, up, reached, way)
+            along(trees[r], link_causes, causes, tile, up, reached)
+            enough(needs, groups, reached, planes, way, good)
+            for w in range(width):
+                asked[w] &= ~good[w]
+                start[w] = good[w] = start[w] & asked[w]
+            reach(roots[r], trees[r], near, over, link_causes, causes, tile, up, reached, way)
             enough(needs, groups, reached, planes, way, good)
             for w in range(width):
                 asked[w] &= ~good[w]
