@@ -489,3 +489,25 @@ def test_drawings_of_more_machines_than_a_spec_holds_are_refused_before_all_are_
 def test_a_frame_is_one_zone_where_its_title_names_just_one(title: str, zones: int, tmp_path: Path) -> None:
     found = imported(tmp_path, f'subgraph a["AWS {title}"]', " m[master-1..3]", "end")
     assert len({machine.zone for machine in found.topology.machines}) == zones
+
+
+NEXT_DRAWING = "```\n```mermaid\nflowchart TD"
+
+
+def maybe_twice(tmp_path: Path, *lines: str) -> set[str]:
+    found = imported(tmp_path, *lines)
+    return {machine.name for machine in found.topology.machines if "machines" in gaps_of(found, machine.name)}
+
+
+def test_a_box_without_a_name_in_a_later_drawing_may_be_a_machine_of_an_earlier_one(tmp_path: Path) -> None:
+    first = "master-1 --> g[k3s GPU Node]"
+    assert maybe_twice(tmp_path, first, NEXT_DRAWING, "master-1 --> h[GPU Node]") == {"gpu-node"}
+    assert not maybe_twice(tmp_path, first, NEXT_DRAWING, "g[k3s GPU Node] --> h[GPU Node]")
+    assert not maybe_twice(tmp_path, first, NEXT_DRAWING, "master-1 --> worker-2")
+
+
+def test_boxes_that_are_called_alike_may_be_one_machine_where_an_arrow_joins_them(tmp_path: Path) -> None:
+    below = ("subgraph below[Home LAN]", " a[Talos Node]", " master-1", "end")
+    layers = (*below, "subgraph above[Nebula overlay]", " b[Talos Node]", "end")
+    assert maybe_twice(tmp_path, *layers, "a --> b") == {"above-talos-node"}
+    assert not maybe_twice(tmp_path, *layers)

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 import amber
+from meshlab.live.target import Target
 from meshlab.model import InputError
 from meshlab.model import components as c
 from meshlab.model.exchange import import_design
@@ -14,6 +15,7 @@ from meshlab.model.exchange.stated import Part, Stated, merge
 from meshlab.model.review import review
 from meshlab.model.spec import dump, parse
 from meshlab.model.topology import Topology
+from meshlab.provision.bringup import plan_bringup
 
 FILES = {
     "template.yaml": amber.TEMPLATE,
@@ -54,6 +56,11 @@ def test_what_one_file_leaves_open_another_says(cluster: Topology) -> None:
 def test_the_design_is_a_sound_spec_and_can_be_reviewed(cluster: Topology) -> None:
     assert parse(dump(cluster)).components == cluster.components
     assert "omni-kms-reboot" in {finding.rule for finding in review(cluster)}
+
+
+def test_the_design_can_be_planned(cluster: Topology, tmp_path: Path) -> None:
+    plan = plan_bringup(cluster, Target("rack", tmp_path), "direct", looked=False)
+    assert {"aws/master-1", "talos/hall-2-config", "chains/geth"} <= {step.id for step in plan.steps}
 
 
 def test_machines_outside_the_ranges_of_a_cloud_are_somewhere_else(tmp_path: Path) -> None:

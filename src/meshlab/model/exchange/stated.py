@@ -121,7 +121,7 @@ def merge(documents: Iterable[Stated]) -> Stated:
     """
     whole = Stated()
     for one in documents:
-        pairs = _same(whole.of(Machine), one.of(Machine))
+        pairs = same_machines(whole.of(Machine), one.of(Machine))
         known, new = _names(pairs)
         before = _called(_doubted(whole, pairs), known)
         one = _called(_doubted(one, [(second, first) for first, second in pairs]), new)
@@ -182,7 +182,7 @@ def _names(pairs: list[tuple[Part, Part]]) -> tuple[dict[str, str], dict[str, st
     return known, new
 
 
-def _same(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[Part, Part]]:
+def same_machines(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[Part, Part]]:
     """The machines that two documents both speak of: by name, id or address, then those that are only counted."""
     owner: dict[tuple[str, str], Part] = {}
     for part in known:
@@ -201,7 +201,7 @@ def _same(known: tuple[Part, ...], new: tuple[Part, ...]) -> list[tuple[Part, Pa
     free = [part for part in known if part.name not in taken]
     counted = [part for part in free if not part.named]
     for part in left:
-        fitting = (other for other in (counted if part.named else free) if _fits(other, part))
+        fitting = (other for other in (counted if part.named else free) if fits(other, part))
         if same := next(fitting, None):
             free.remove(same)
             if same in counted:
@@ -218,7 +218,7 @@ def _keys(part: Part) -> Iterable[tuple[str, str]]:
     yield from (("address", one) for one in (part.get("address"), *part.get("other_addresses", ())) if one)
 
 
-def _fits(one: Part, other: Part) -> bool:
+def fits(one: Part, other: Part) -> bool:
     """Whether nothing that is said of two machines speaks against their being one."""
     apart = any(other.ids.get(kind, name).lower() != name.lower() for kind, name in one.ids.items())
     guessed = _guessed(one) | _guessed(other)

@@ -14,6 +14,7 @@ from meshlab.model.exchange.drawn.listed.lists import items
 from meshlab.model.exchange.drawn.listed.printed import printed_nodes
 from meshlab.model.exchange.drawn.listed.tables import beside, listed, same_machine
 from meshlab.model.exchange.drawn.reading import read_drawing
+from meshlab.model.exchange.drawn.twice import with_doubles_doubted
 from meshlab.model.exchange.drawn.words import Words
 from meshlab.model.exchange.markdown import Diagram, diagrams
 from meshlab.model.exchange.mermaid import read
@@ -61,7 +62,7 @@ class Drawn:
             drawn.append(self._drawn(diagram, words, file, said_as))
             if drawn[-1].parts:
                 few_enough((len(one.of(Machine)) for one in drawn), file)
-        drawn = _of_one_cluster(drawn)
+        drawn = list(with_doubles_doubted(_of_one_cluster(drawn)))
         machines = [part for one in drawn for part in one.of(Machine)]
         tables = beside(rows, machines)
         if not any(one.parts for one in (*drawn, tables)):

@@ -1,0 +1,48 @@
+"""Machines that may be drawn twice: a box that is called "GPU Node" does not say which one it is."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+
+from meshlab.model.components import Machine
+from meshlab.model.exchange.drawn.names import unnumbered
+from meshlab.model.exchange.stated import Part, Stated, fits, same_machines
+
+
+def with_doubles_doubted(drawings: Sequence[Stated]) -> Iterator[Stated]:
+    """Gives the drawings with a doubt at each machine without a name of its own that may be an earlier one.
+
+    Such a one is in an earlier drawing, and not in this one; or in this one, called alike and at the other end of an
+    arrow, as where the network below and the overlay above both show it.
+    """
+    earlier: dict[str, Part] = {}
+    for drawing in drawings:
+        machines = drawing.of(Machine)
+        again = same_machines(tuple(earlier.values()), machines)
+        shown, known = {first.name for first, _ in again}, {second.name for _, second in again}
+        absent = [part for part in earlier.values() if part.name not in shown]
+        new = [part for part in machines if part.name not in known]
+        doubted = {
+            part.name: _doubted(part, other)
+            for part in new
+            if unnumbered(part.name)
+            and (other := _namesake(part, drawing) or next((one for one in absent if fits(one, part)), None))
+        }
+        parts = (doubted.get(part.name, part) if part.kind is Machine else part for part in drawing.parts)
+        yield replace(drawing, parts=tuple(parts))
+        earlier |= {part.name: part for part in new}
+
+
+def _namesake(part: Part, drawing: Stated) -> Part | None:
+    arrows = [{edge.source, edge.target} for edge in drawing.drawn]
+    alike = (other for other in drawing.of(Machine) if part.name.endswith(f"-{other.name}"))
+    return next((other for other in alike if {part.name, other.name} in arrows), None)
+
+
+def _doubted(part: Part, other: Part) -> Part:
+    doubt = (
+        f"machines: it may be the one of {other.where}, drawn once more; that it is another is assumed "
+        "(`--as` can leave it out)"
+    )
+    return replace(part, doubts=(*part.doubts, doubt))
