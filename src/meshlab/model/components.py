@@ -256,7 +256,7 @@ class LoadBalancer(Component):
 
     A `vip` is an address that one of its targets holds at a time (Talos' layer-2 VIP, kube-vip, keepalived), `dns`
     a name with an address for each target. `keeps_client_address`: targets see the client's own address, so a
-    machine that reaches itself through it (a hairpin) gets no answer.
+    machine that reaches itself through it (a hairpin) gets no answer; None where the design does not say.
     """
 
     kind: ClassVar[str] = "load-balancer"
@@ -264,7 +264,7 @@ class LoadBalancer(Component):
     address: str = ""
     ports: tuple[int, ...] = (6443,)
     targets: tuple[str, ...] = ()
-    keeps_client_address: bool = False
+    keeps_client_address: bool | None = None
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -204,3 +204,13 @@ def test_discovery_in_omni_is_told_to_give_no_help_with_nat() -> None:
     )
 
     assert "NAT" in finding.why
+
+
+def test_an_nlb_of_which_nothing_is_said_may_keep_the_clients_address() -> None:
+    def found(technology: str) -> list[Finding]:
+        balancer = {"technology": technology, "targets": list(MASTERS)}
+        return said("load-balancer-hairpin", design({"load-balancers": {"api": balancer}}))
+
+    (doubt,) = found("aws-nlb")
+    assert "may get no answer" in doubt.message
+    assert not found("haproxy")

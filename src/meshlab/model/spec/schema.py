@@ -175,7 +175,7 @@ class LoadBalancerSpec(Named):
     address: Address | Literal[""] = ""
     ports: tuple[Annotated[int, Field(gt=0, lt=65536)], ...] = (6443,)
     targets: tuple[Name, ...] = ()
-    keeps_client_address: bool = False
+    keeps_client_address: bool | None = None
 
 
 class GroupSpec(Named):
