@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 from small_circuits import by_listing, circuits, worlds
 
 from meshlab.availability.diagrams import compiled as module
-from meshlab.availability.diagrams.bdd import Diagram, Stopped, Store, TooManyNodes
+from meshlab.availability.diagrams.bdd import TRUE_EDGE, Diagram, Stopped, Store, TooManyNodes
 from meshlab.availability.diagrams.compiled import Limits, assembled, compiled, is_coherent
+from meshlab.availability.diagrams.factoring import factored
 from meshlab.availability.diagrams.grouping import grouped
 from meshlab.availability.diagrams.minimal import minimal_cut_sets
 from meshlab.availability.diagrams.modules import modules
@@ -21,7 +22,7 @@ from meshlab.availability.diagrams.ordering import orders
 from meshlab.availability.exact.bounds import _Modules
 from meshlab.availability.exact.evaluate import gradient, probabilities
 from meshlab.availability.exact.importance import importances, shapley
-from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
+from meshlab.availability.trees.circuit import TRUE, Circuit, CircuitBuilder
 from meshlab.availability.trees.simplify import simplified
 
 SHARES = st.lists(st.floats(0.0, 1.0), min_size=5, max_size=5)
@@ -50,6 +51,39 @@ def test_the_diagrams_give_what_listing_every_world_gives(circuit: Circuit, valu
 def test_simplifying_and_grouping_change_no_world(circuit: Circuit) -> None:
     small = grouped(simplified(circuit))
     assert all(small.holds(world) == circuit.holds(world) for world in worlds(circuit))
+
+
+def alternatives(terms: list[list[int]]) -> Circuit:
+    """Gives "all of one term hold"; 1 to 3 are gates, 4 and 5 events, a negative number is the no of one."""
+    builder = CircuitBuilder("abcde")
+    a, b, c, d, e = map(builder.event, "abcde")
+    parts = (0, builder.any_of([a, b]), builder.any_of([b, c]), builder.at_least(2, [a, c, d]), d, e)
+    each = [builder.all_of(parts[n] if n > 0 else -parts[-n] for n in term) for term in terms]
+    return builder.circuit(builder.any_of(each))
+
+
+@settings(max_examples=200)
+@given(st.lists(st.lists(st.sampled_from((1, 2, 3, 4, 5, -1, -2, -4)), min_size=1, max_size=4), max_size=6))
+def test_factoring_changes_no_world(terms: list[list[int]]) -> None:
+    circuit = alternatives(terms)
+    other = factored(circuit)
+    assert all(other.holds(world) == circuit.holds(world) for world in worlds(circuit))
+
+
+def test_a_gate_that_all_alternatives_have_is_used_once_after_factoring() -> None:
+    def uses(circuit: Circuit) -> int:
+        (node,) = (n for n, gate in enumerate(circuit.gates, circuit.first_gate) if gate.op == "atleast")
+        return sum(node in gate.args for gate in circuit.gates)
+
+    circuit = alternatives([[3, 1], [3, 2], [3, 5]])
+    assert (uses(circuit), uses(factored(circuit))) == (3, 1)
+
+
+def test_a_circuit_that_factoring_shows_to_be_constant_has_its_diagram() -> None:
+    circuit = alternatives([[3, 4], [3, -4], [-3]])
+    other = factored(circuit)
+    assert other.top == TRUE
+    assert module._built(other, orders(circuit)[0], 100, Limits()).root == TRUE_EDGE
 
 
 @FEW

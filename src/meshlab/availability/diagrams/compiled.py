@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from meshlab.availability.diagrams.bdd import FALSE_EDGE, TRUE_EDGE, Diagram, Stopped, Store, TooManyNodes
+from meshlab.availability.diagrams.factoring import factored
 from meshlab.availability.diagrams.grouping import grouped
 from meshlab.availability.diagrams.modules import modules
 from meshlab.availability.diagrams.ordering import depth_first, orders
@@ -227,6 +228,8 @@ def module_diagram(core: Circuit, limits: Limits) -> tuple[Diagram, tuple[int, .
                 return _built(core, order, budget, limits), order
             except TooManyNodes as spent:
                 came.append((spent.gates, order))
+        if i == 0:  # what fits the first budget is built sooner than factored
+            core = factored(core)
         came.reverse()
         came.sort(key=lambda one: -one[0])
         if i < len(_FAR_AHEAD) and len(came) > 1 and came[0][0] > _FAR_AHEAD[i] * came[1][0]:
@@ -253,7 +256,7 @@ def _built(core: Circuit, order: tuple[int, ...], budget: int, limits: Limits) -
     """Builds gate by gate; where the budget is met, what no later gate needs is forgotten and the gate tried again."""
     store = Store(len(order), budget, _CACHE_ENTRIES)
     level = {node: i for i, node in enumerate(order)}
-    edges = {node: store.variable(i) for node, i in level.items()}
+    edges = {TRUE: TRUE_EDGE} | {node: store.variable(i) for node, i in level.items()}
     uses = Counter(abs(arg) for gate in core.gates for arg in gate.args)
     uses[abs(core.top)] += 1
     collect_at = _COLLECT_FROM
