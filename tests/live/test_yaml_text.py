@@ -34,3 +34,9 @@ def test_an_error_has_the_place_and_not_the_text() -> None:
     with pytest.raises(ValueError, match="line 2, column") as raised:
         yaml_text.load("token: one\ntoken: geheim\n")
     assert "geheim" not in str(raised.value)
+
+
+def test_an_anchor_that_stands_twice_is_quoted_by_no_warning(recwarn: pytest.WarningsRecorder) -> None:
+    with pytest.raises(ValueError, match="line 3"):
+        yaml_text.load_all("a: &key s3cret\nb: &key other\nc: ]\n")
+    assert not recwarn.list

@@ -58,6 +58,7 @@ def load_all(text: str) -> list[Any]:
     with suppress(InputError):  # its messages quote what is written
         return [plain(document) for document in parse_yaml_documents(text, "")]
     yaml = YAML(typ="safe", pure=True)
+    yaml.composer.warn_double_anchors = False  # the warning quotes both lines
     try:
         return list(yaml.load_all(text))
     except MarkedYAMLError as error:
