@@ -27,7 +27,10 @@ from typing import Any
 from common import Document, Row, options, said
 
 from meshlab.availability import availability
+from meshlab.availability.diagrams.compiled import compiled
+from meshlab.availability.diagrams.minimal import minimal_cut_sets
 from meshlab.availability.exact.solve import solve
+from meshlab.availability.trees.circuit import CircuitBuilder
 from meshlab.availability.trees.open_psa.read import read_open_psa
 from meshlab.model.spec import reference
 
@@ -200,13 +203,20 @@ def as_processes(models: Sequence[str], timeout: float) -> Row:
     return Row(name, min(ours_s), min(theirs_s, default=None), "s", note="SCRAM, where it is on PATH")
 
 
+def warm_up() -> None:
+    """Has all kernels compiled or loaded, also those that only a tree that is not coherent takes."""
+    solve(read_open_psa(DATA / "baobab2.xml"), timeout=30)
+    builder = CircuitBuilder("ab")
+    minimal_cut_sets(compiled(builder.circuit(builder.xor(*map(builder.event, "ab"))))).count()
+
+
 def aralia(asked: argparse.Namespace) -> Document:
     """Measures the models on each side that there is."""
     if not DATA.is_dir():
         return {"skipped": "no ../shared/data/aralia beside the project"}
     known = published()
     sides, missing = other_sides(asked.no_cudd)
-    solve(read_open_psa(DATA / "baobab2.xml"), timeout=30)
+    warm_up()
     models = []
     for name in asked.models or (SMALL if asked.small else sorted(known)):
         row: Document = {"model": name, "ours": ours(name, asked.timeout)}

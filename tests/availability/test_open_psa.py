@@ -107,6 +107,16 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
 
 
 @pytest.mark.long
+def test_the_cut_sets_of_a_large_tree_that_is_not_coherent_are_counted_as_published(
+    aralia: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("meshlab.availability.exact.solve._FOR_HULL_S", PATIENCE_S)
+    answer = solve(read_open_psa(aralia / "das9701.xml"), timeout=2 * PATIENCE_S)
+    assert answer.probability == pytest.approx(7.44694e-02, rel=1e-5)
+    assert answer.cut_set_count == 26_299_506
+
+
+@pytest.mark.long
 def test_a_model_too_hard_for_its_budget_gives_bounds_that_hold(
     aralia: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

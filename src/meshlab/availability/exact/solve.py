@@ -22,7 +22,8 @@ from meshlab.model.errors import MeshlabError
 
 TIMEOUT = 60.0
 _FOR_EXACT = 0.5
-_HULL_NODES = 1_000_000
+_HULL_NODES = 1_500_000
+"""New ones, beside those of the diagram."""
 _FOR_HULL_S = 1.0
 _ROUNDING = 1e-9
 
@@ -154,7 +155,7 @@ def _count(diagrams: Compiled, limits: Limits) -> int | None:
     The hull of a diagram can be far larger than the diagram, and its count is the lesser part of the answer.
     """
     if not diagrams.coherent:
-        limits.most_nodes = min(limits.most_nodes, _HULL_NODES)
+        limits.most_nodes = min(limits.most_nodes, _HULL_NODES + diagrams.nodes)
     try:
         return minimal_cut_sets(diagrams, limits).count()
     except (Stopped, TooManyNodes):
