@@ -208,6 +208,15 @@ class Topology:
 
         Looked for from the most specific pair of places to the least: machine, zone, site.
         """
+        if (a, b) not in self._links_found:
+            self._links_found[a, b] = self._most_specific_link(a, b)
+        return self._links_found[a, b]
+
+    @cached_property
+    def _links_found(self) -> dict[tuple[str, str], Link | None]:
+        return {}
+
+    def _most_specific_link(self, a: str, b: str) -> Link | None:
         for x in self._places(a):
             for y in self._places(b):
                 if x == y and a != b and x in (a, b):

@@ -87,18 +87,22 @@ def latency_of(
         return Latency(request, load, never, never, never, "", (), failing, saturated, most, method)
     good = total[there]
     slow = good >= np.quantile(good, 0.99)
-    shares = tuple(
-        Share(
+    mean, slow_mean = good.mean(), good[slow].mean()
+
+    def share_of(hop: Hop) -> Share:
+        own = hop.seconds[there]
+        usual = own.mean()
+        return Share(
             hop.name,
             hop.kind,
-            float(hop.seconds[there].mean()),
-            float(hop.seconds[there].mean() / good.mean()),
-            float(hop.seconds[there][slow].mean() / good[slow].mean()),
+            float(usual),
+            float(usual / mean),
+            float(own[slow].mean() / slow_mean),
             hop.source,
         )
-        for hop in hops
-    )
-    p50, p95, p99 = (_quantile(np.sort(good), p) for p in (0.5, 0.95, 0.99))
+
+    shares, ordered = tuple(map(share_of, hops)), np.sort(good)
+    p50, p95, p99 = (_quantile(ordered, p) for p in (0.5, 0.95, 0.99))
     dominant = max(shares, key=lambda share: share.of_mean).name
     return Latency(request, load, p50, p95, p99, dominant, shares, failing, saturated, most, method)
 
