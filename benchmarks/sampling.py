@@ -3,7 +3,8 @@
 `mesh`: 28 machines at 4 sites, 378 links; it serves while one connected piece holds 3 of 4 control planes, a vault
 and 60 % of the workers. networkx draws the same probabilities with numpy, builds a graph of each world and looks at
 its components. Both give the unavailability with its 95 % interval; ours runs on one thread and on two. The exact
-answer is out of a decision diagram's reach. `rare`: a circuit of unavailability 1.2e-9, exact by decision diagram,
+answer is out of a decision diagram's reach; `nothing_fails` is the speed with no failure to draw.
+`rare`: a circuit of unavailability 1.2e-9, exact by decision diagram,
 sampled until the 95 % half-width is a tenth of the answer; the other side is plain sampling at its measured speed,
 to the same width (computed, not run: it takes 3.1e11 worlds). Warm-up apart; best of three. `--small`: a hundredth.
 """
@@ -11,6 +12,7 @@ to the same width (computed, not run: it takes 3.1e11 worlds). Warm-up apart; be
 from __future__ import annotations
 
 import time
+from dataclasses import replace
 from typing import Any
 
 import networkx as nx
@@ -82,6 +84,10 @@ def mesh_line(small: bool) -> Document:
             "unavailability": found.unavailability,
             "interval": found.interval,
         }
+    sound = replace(model, down=dict.fromkeys(model.down, 1e-12))
+    ours["nothing_fails"] = {
+        "worlds_per_cpu_s": round(worlds / best(lambda: sample_mesh(sound, samples=worlds), RUNS)[0])
+    }
     processor, wall, failed = best(lambda: naive(model, few, 1), RUNS)
     more = naive(model, 3 * few, 2)
     rates = (ours["threads_1"]["worlds_per_cpu_s"], few / processor)
