@@ -64,7 +64,7 @@ def _loaded_quickly(kernel: Callable[P, R]) -> Callable[P, R]:
     That takes as long as all other imports of a command, scipy's among them, and a compilation sees to it by itself;
     machine code needs the run-time library alone. Where its cache is not built as in 0.60 and 0.68, nothing changes.
     """
-    from numba.core.runtime import rtsys
+    from numba.core.runtime.nrt import rtsys
 
     kept: Any = getattr(kernel, "_cache", None)
 
