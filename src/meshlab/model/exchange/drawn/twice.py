@@ -23,21 +23,27 @@ def with_doubles_doubted(drawings: Sequence[Stated]) -> Iterator[Stated]:
         shown, known = {first.name for first, _ in again}, {second.name for _, second in again}
         absent = [part for part in earlier.values() if part.name not in shown]
         new = [part for part in machines if part.name not in known]
+        namesakes = _namesakes(drawing)
         doubted = {
             part.name: _doubted(part, other)
             for part in new
             if unnumbered(part.name)
-            and (other := _namesake(part, drawing) or next((one for one in absent if fits(one, part)), None))
+            and (other := namesakes.get(part.name) or next((one for one in absent if fits(one, part)), None))
         }
         parts = (doubted.get(part.name, part) if part.kind is Machine else part for part in drawing.parts)
         yield replace(drawing, parts=tuple(parts))
         earlier |= {part.name: part for part in new}
 
 
-def _namesake(part: Part, drawing: Stated) -> Part | None:
-    arrows = [{edge.source, edge.target} for edge in drawing.drawn]
-    alike = (other for other in drawing.of(Machine) if part.name.endswith(f"-{other.name}"))
-    return next((other for other in alike if {part.name, other.name} in arrows), None)
+def _namesakes(drawing: Stated) -> dict[str, Part]:
+    """For each name, the machine at the other end of an arrow whose name it ends with."""
+    machines = {part.name: part for part in drawing.of(Machine)}
+    return {
+        name: machines[other]
+        for edge in drawing.drawn
+        for name, other in ((edge.source, edge.target), (edge.target, edge.source))
+        if other in machines and name.endswith(f"-{other}")
+    }
 
 
 def _doubted(part: Part, other: Part) -> Part:
