@@ -17,6 +17,7 @@ from meshlab.incident.evidence.collectors.interface import Holder, Nothing, Piec
 from meshlab.incident.evidence.sources import opened
 from meshlab.incident.observe.probes import Refused, Silent
 from meshlab.model import Topology
+from own_time import PATIENCE_S
 
 Fetch = Callable[[], Iterable[bytes]]
 
@@ -125,7 +126,9 @@ def test_what_a_holder_told_of_before_it_fell_silent_is_asked_for(gather) -> Non
     )
 
 
-def test_all_of_it_ends_in_time_though_everybody_hangs(gather) -> None:
+@pytest.mark.timeout(PATIENCE_S)
+def test_all_of_it_ends_in_time_though_everybody_hangs(gather, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(collecting, "ANSWER_S", 2 * PATIENCE_S)  # to wait for just one of them is to fail
     found = gather(
         *(holder(f"m{n}", **{f"log{n}-{i}": never for i in range(9)}) for n in range(9)), within_s=0.5
     )

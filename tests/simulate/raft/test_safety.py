@@ -24,7 +24,7 @@ RULES = st.builds(
     step_down_on_removal=st.booleans(),
 )
 PATIENCE_TICKS = 1_000
-"""An election is luck: of two members, one of them behind, one pair in a hundred has no leader after 40 ticks."""
+"""An election is luck: without PreVote, 15 of 1,500 stormed pairs had committed nothing new after 40 ticks."""
 CASES = settings(max_examples=20, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
