@@ -44,6 +44,7 @@ machines:
     zone: us-east-1a
     address: 10.20.1.11
     public-address: true
+    elastic-ip: true                   # the racks, behind their NAT, always find it at the same address
     instance-type: m6i.xlarge
     cores: 4
     memory: 16GiB

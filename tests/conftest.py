@@ -48,7 +48,7 @@ LONGEST_FIRST = (
     "provision/test_bring_up_and_destroy.py",
     "provision/test_through_omni.py",
     "notebooks/test_browser.py",
-    "provision/systems/test_steps_aws.py",
+    "provision/systems/aws/test_steps_aws.py",
     "provision/test_crash.py",
     "live/test_aws_client.py",
     "cli/test_cli.py",

@@ -45,6 +45,7 @@ NEEDS = {
     "a real Omni": "MESHLAB_OMNI=https://…",
     "Go": "conda install -c conda-forge go",
     "mermaid": "npm install mermaid jsdom",
+    "iam-simulate": "npm install @cloud-copilot/iam-simulate",
     "Linux": "what is asked is the kernel's own",
     "sshd": "apt install openssh-server",
     "openssl": "apt install openssl",

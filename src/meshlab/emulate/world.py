@@ -119,6 +119,7 @@ class World:
                 on_stopped=self._instance_stopped,
                 on_terminated=self._instance_terminated,
                 on_rebooted=self._instance_rebooted,
+                on_addressed=self._instance_addressed,
                 console=self._console,
             ),
             processes=self.processes,
@@ -220,11 +221,24 @@ class World:
         machine = self.site.machines.get(planned.name)
         if machine is None or machine.hardware.instance_id != instance.id:
             machine = self._machine(planned, instance)
+        machine.hardware = replace(machine.hardware, external_address=instance.public_ip, external_told=True)
         self.fabric.power(planned.name, True)
+        self._expose(planned, instance)
+        await machine.power_on()
+
+    async def _instance_addressed(self, instance: Instance) -> None:
+        planned = self._planned(instance)
+        machine = self.site.machines.get(planned.name) if planned else None
+        if planned is not None and machine is not None and machine.hardware.instance_id == instance.id:
+            machine.hardware = replace(
+                machine.hardware, external_address=instance.public_ip, external_told=False
+            )
+            self._expose(planned, instance)
+
+    def _expose(self, planned: Planned, instance: Instance) -> None:
         if not self.private:
             public = DialRule(PUBLIC, PUBLIC_HERE).apply(instance.public_ip) if instance.public_ip else None
             self.fabric.hide(planned.name, behind=public)
-        await machine.power_on()
 
     def _switched_off(self, machine: Host) -> None:
         """An instance that shuts itself down is stopped, as `InstanceInitiatedShutdownBehavior` says."""

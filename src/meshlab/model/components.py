@@ -84,6 +84,7 @@ class Machine(Component):
 
     `nat` is true where peers cannot reach its WireGuard port from outside its site; `other_addresses` are those
     of its further interfaces, `sysctls` the kernel's settings that the design names (`vm.max_map_count=1000000`).
+    With `elastic_ip` the public address of an EC2 machine stays the same when it is stopped or replaced.
     """
 
     kind: ClassVar[str] = "machine"
@@ -94,6 +95,7 @@ class Machine(Component):
     other_addresses: tuple[str, ...] = ()
     nat: bool = False
     public_address: bool = False
+    elastic_ip: bool = False
     instance_type: str = ""
     cores: int = 0
     memory: float = 0.0
@@ -286,13 +288,24 @@ class FirewallRule:
     reason: str = ""
 
 
+@dataclass(frozen=True)
+class EgressRule:
+    """What a firewall lets out: as a `FirewallRule`, with destinations in the place of sources."""
+
+    protocol: Literal["tcp", "udp"]
+    ports: tuple[int, int]
+    destinations: tuple[str, ...]
+    reason: str = ""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Firewall(Component):
-    """The inbound rules around a set of machines (an EC2 security group)."""
+    """The rules around a set of machines (an EC2 security group); without `egress` everything may go out."""
 
     kind: ClassVar[str] = "firewall"
     machines: tuple[str, ...] = ()
     rules: tuple[FirewallRule, ...] = ()
+    egress: tuple[EgressRule, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -390,6 +403,7 @@ __all__ = [
     "Discovery",
     "Disk",
     "DrawnEdge",
+    "EgressRule",
     "Firewall",
     "FirewallRule",
     "Link",

@@ -23,9 +23,9 @@ from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import BadPlan, Plan, in_order
 from meshlab.provision.plan.preview import preview, rows, summary
 from meshlab.provision.run.histories import planned
+from meshlab.provision.systems.aws.planned import policy
 from meshlab.provision.systems.kubernetes.objects import differences, quantity
 from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.rights import policy
 
 
 @pytest.fixture

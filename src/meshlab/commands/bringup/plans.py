@@ -183,7 +183,7 @@ def plan(
     topology = topology_of(spec)
     where = target_of(target, topology)
     if policy:
-        from meshlab.provision.systems.rights import policy as rights
+        from meshlab.provision.systems.aws.planned import policy as rights
 
         document = rights(asked.plan(topology, where, mode, looked=False), where.region)
         if output:

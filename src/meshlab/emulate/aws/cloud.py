@@ -1,6 +1,6 @@
 """The emulated cloud: an HTTP endpoint for ordinary boto3, strict rules, and moto behind them.
 
-A request goes through: its signature → injected faults → read lag → DryRun → client token → the rules of its
+A request goes through: its signature → injected faults → rights → read lag → DryRun → client token → the rules of its
 operation → moto (or the layer's own answer) → faults of the reply → the log.
 """
 
@@ -16,15 +16,19 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.aws import launch, quotas, signature, tagging, wire
 from meshlab.emulate.aws.faults import Faults, LostReply
-from meshlab.emulate.aws.instances import Instances, PowerHooks
+from meshlab.emulate.aws.iam.caller import Caller
+from meshlab.emulate.aws.iam.needs import to_encrypt
+from meshlab.emulate.aws.iam.roles import Roles
+from meshlab.emulate.aws.instances import Instance, Instances, PowerHooks
 from meshlab.emulate.aws.log import RequestLog
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.paging import PAGED, Pages
+from meshlab.emulate.aws.rules import keys
 from meshlab.emulate.aws.rules.balancers import same_load_balancer, same_target_group
 from meshlab.emulate.aws.rules.launch import LAUNCH_RULES, zone_of
 from meshlab.emulate.aws.rules.network import NETWORK_RULES, same_association
-from meshlab.emulate.aws.rules.roles import Roles
 from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.rules.zones import ZONE_RULES
 from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.aws.tokens import TokenBook, digest
 from meshlab.emulate.aws.visibility import Past, Visibility, ids
@@ -39,7 +43,9 @@ if TYPE_CHECKING:
     from meshlab.emulate.processes.processes import ProcessTable
 
 _LOG = logging.getLogger(__name__)
-_EC2_RULES = {**NETWORK_RULES, **LAUNCH_RULES}
+_RULES = {"ec2": {**NETWORK_RULES, **LAUNCH_RULES}, "kms": keys.KEY_RULES, "route53": ZONE_RULES}
+_ZONES = "/2013-04-01/"
+"""Route 53 says in the path what it is asked; all other services are asked at the root."""
 
 
 class AwsCloud:
@@ -68,6 +74,8 @@ class AwsCloud:
         What is to go wrong.
     log
         Every request that came in.
+    caller
+        Whose the credentials are, and what they may do.
     roles
         What the pods of instances may do.
     """
@@ -98,8 +106,15 @@ class AwsCloud:
         )
         self._past = Past(clock)
         self._instances = Instances(
-            self._backend, self.settings.timings, self.hooks, clock, sleep, self._past.changed
+            self._backend,
+            self.settings.timings,
+            self.hooks,
+            clock,
+            sleep,
+            self._past.changed,
+            self._hindrance,
         )
+        self.caller = Caller()
         self.roles = Roles(self._backend)
         self._clock = clock
         self._tokens = TokenBook()
@@ -119,6 +134,9 @@ class AwsCloud:
             ("service-quotas", "GetServiceQuota"): self._quota,
             ("service-quotas", "ListServiceQuotas"): self._quota,
             ("resourcegroupstaggingapi", "GetResources"): self._get_resources,
+            ("sts", "GetCallerIdentity"): self._identity,
+            ("iam", "SimulatePrincipalPolicy"): self._simulate,
+            ("kms", "ListKeys"): self._list_keys,
             ("ec2", "AssociateAddress"): self._once,
             ("elbv2", "CreateLoadBalancer"): self._once,
             ("elbv2", "CreateTargetGroup"): self._once,
@@ -215,13 +233,18 @@ class AwsCloud:
             return f"this is no endpoint of {request.host}"
         if "Origin" in request.headers or "Sec-Fetch-Mode" in request.headers:
             return "web pages may not call this endpoint"
-        return "" if request.path == "/" else "there is nothing at this path"
+        return (
+            "" if request.path == "/" or request.path.startswith(_ZONES) else "there is nothing at this path"
+        )
 
     async def _answer(self, call: Call) -> Reply:
         committed = False
         resources: tuple[str, ...] = ()
         try:
             self.faults.before(call)
+            keys.keep_out(call)
+            if self.roles.signer(call) is None:
+                await self.caller.insist(call, self._world, self._visibility.hidden)
             self._visibility.check(call)
             if call.dry_run and wire.has_dry_run(call.service, call.operation):
                 raise AwsFault(
@@ -291,9 +314,8 @@ class AwsCloud:
         bound = self._tokens.lookup(call, scope, fingerprint)
         if bound is not None:
             return wire.write_result(call, self._repeated(call, bound.result)), False
-        if call.service == "ec2":
-            for rule in _EC2_RULES.get(call.operation, ()):
-                await rule(call, self._world)
+        for rule in _RULES.get(call.service, {}).get(call.operation, ()):
+            await rule(call, self._world)
         own = self._own.get((call.service, call.operation))
         reply = await (own(call) if own is not None else self._backend.send(call))
         if wire.error_of(call, reply) is not None:
@@ -302,6 +324,8 @@ class AwsCloud:
         self._tokens.bind(call, scope, fingerprint, result)
         self._past.changed()
         self._note(call, result)
+        if call.operation in ("AssociateAddress", "DisassociateAddress"):
+            await self._instances.readdress()
         return reply, True
 
     def _repeated(self, call: Call, result: dict[str, Any]) -> dict[str, Any]:
@@ -326,9 +350,38 @@ class AwsCloud:
             for resource in call.params.get("Resources", []):
                 if resource in self._instances:
                     self._instances.retag(resource, tags)
+        if call.operation == "CreateHostedZone":
+            self._world.references.add(call.params["CallerReference"])
         if call.service == "iam" and call.operation in ("CreateInstanceProfile", "AddRoleToInstanceProfile"):
             known_from = self._world.clock() + self.settings.timings.profile_lag_s
             self._world.profile_known_from[call.params["InstanceProfileName"]] = known_from
+
+    async def _hindrance(self, instance: Instance) -> str:
+        """A launch with a key that does not serve, or that the caller may not use, is taken and then fails.
+
+        Source: EBS user guide, "Requirements for Amazon EBS encryption"; AWS re:Post, kms-iam-ec2-permission.
+        """
+        if instance.disk_key is None:
+            return ""
+        try:
+            key = (await self._backend.ask("kms", "DescribeKey", KeyId=instance.disk_key))["KeyMetadata"]
+        except AwsFault:
+            return "Client.InvalidKMSKey.InvalidState"
+        if key["KeyState"] != "Enabled":
+            return "Client.InvalidKMSKey.InvalidState"
+        return (
+            "Client.InternalError" if self.caller.lacks(to_encrypt(key["Arn"], self.settings.region)) else ""
+        )
+
+    async def _identity(self, call: Call) -> Reply:
+        return wire.write_result(call, self.caller.identity())
+
+    async def _simulate(self, call: Call) -> Reply:
+        return wire.write_result(call, self.caller.simulate(call.params))
+
+    async def _list_keys(self, call: Call) -> Reply:
+        listed = wire.parse_reply(call, await self._backend.send(call))
+        return wire.write_result(call, keys.listed_with_ours(listed, self.settings.region))
 
     async def _run_instances(self, call: Call) -> Reply:
         return await launch.launch(call, self._world)

@@ -23,6 +23,12 @@ def action(call: Call | Entry) -> str:
     return f"{_IN_POLICIES.get(call.service, call.service)}:{call.operation}"
 
 
+def refusal(call: Call, what: str) -> AwsFault:
+    """Gives what a service answers to who may not do something."""
+    code = {"ec2": "UnauthorizedOperation", "kms": "AccessDeniedException"}.get(call.service, "AccessDenied")
+    return AwsFault(code, f"You are not authorized to perform this operation: {what}.", 403)
+
+
 @dataclass
 class _Planned:
     pattern: str
@@ -55,8 +61,6 @@ class Faults:
     _denied: set[str] = field(default_factory=set)
     weather: Weather = field(default_factory=Weather)
     _struck: dict[str, Trouble] = field(default_factory=dict)
-    permitted: frozenset[str] | None = None
-    """IAM actions that the credentials may take, all others being denied; None: all."""
     full_zones: set[str] = field(default_factory=set)
 
     def throttle(self, operation: str = "*", n: int = 1) -> None:
@@ -111,10 +115,8 @@ class Faults:
             if planned.takes(call):
                 assert planned.fault is not None
                 raise planned.fault if planned.fault.code else _throttled(call)
-        allowed = self.permitted is None or call.service == "sts" or action(call) in self.permitted
-        if not allowed or any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
-            code = "UnauthorizedOperation" if call.service == "ec2" else "AccessDenied"
-            raise AwsFault(code, f"You are not authorized to perform this operation: {call.operation}.", 403)
+        if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
+            raise refusal(call, call.operation)
 
     def after(self, call: Call) -> None:
         """Raises what is planned to happen to the reply of a call that was carried out."""

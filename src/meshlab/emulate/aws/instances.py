@@ -37,6 +37,7 @@ class Instance:
     subnet: str = ""
     vcpus: int = 0
     profile: str | None = None
+    disk_key: str | None = None
 
 
 CONSOLE_BYTES = 64 * 1024
@@ -48,13 +49,15 @@ Callback = Callable[[Instance], Awaitable[None]]
 class PowerHooks:
     """Whom to call when an instance's power changes.
 
-    ``on_rebooted`` is called at once when a reboot is asked for; ``console`` gives what an instance wrote there.
+    ``on_rebooted`` is called at once when a reboot is asked for, ``on_addressed`` when one has got another public
+    address; ``console`` gives what an instance wrote there.
     """
 
     on_running: Callback | None = None
     on_stopped: Callback | None = None
     on_terminated: Callback | None = None
     on_rebooted: Callback | None = None
+    on_addressed: Callback | None = None
     console: Callable[[Instance], str] | None = None
 
 
@@ -72,7 +75,10 @@ class _Life:
 
 
 class Instances:
-    """All instances of one cloud and the state each is in; ``changed`` is called whenever that is another one."""
+    """All instances of one cloud and the state each is in; ``changed`` is called whenever that is another one.
+
+    ``hindrance`` gives the code of what keeps a pending instance from running, or nothing.
+    """
 
     def __init__(
         self,
@@ -81,8 +87,10 @@ class Instances:
         hooks: PowerHooks,
         clock: Callable[[], float],
         sleep: Callable[[float], Awaitable[None]],
-        changed: Callable[[], None] = lambda: None,
+        changed: Callable[[], None],
+        hindrance: Callable[[Instance], Awaitable[str]],
     ) -> None:
+        self._hindrance = hindrance
         self._changed = changed
         self._backend = backend
         self._timings = timings
@@ -306,11 +314,24 @@ class Instances:
         life.task = asyncio.create_task(run(), name=f"{life.instance.id} after {life.state}")
 
     async def _become_running(self, life: _Life) -> None:
+        if code := await self._hindrance(life.instance):
+            await self._fail(life, code)
+            return
         if life.halted:
             await self._backend.ask("ec2", "StartInstances", InstanceIds=[life.instance.id])
             life.halted = False
         self._turn(life, "running")
         await self._call(self._hooks.on_running, life.instance)
+
+    async def _fail(self, life: _Life, code: str) -> None:
+        """A launch that fails ends the instance, protected or not; a start that fails leaves it stopped."""
+        life.reason_code, life.reason = code, f"{code}: Client error on launch"
+        if life.halted:
+            self._turn(life, "stopped")
+            return
+        free = {"InstanceId": life.instance.id, "DisableApiTermination": {"Value": False}}
+        await self._backend.ask("ec2", "ModifyInstanceAttribute", **free)
+        await self._become_terminated(life)
 
     async def _become_stopped(self, life: _Life) -> None:
         await self._backend.ask("ec2", "StopInstances", InstanceIds=[life.instance.id])
@@ -337,6 +358,15 @@ class Instances:
         except Exception as error:  # a broken callback must not stop the cloud; it is shown, not hidden
             self.hook_errors.append(f"{instance.id}: {type(error).__name__}: {error}")
             _LOG.exception("power callback of %s failed", instance.id)
+
+    async def readdress(self) -> None:
+        """Notes the public addresses as they are now, and tells of each instance that has another."""
+        for reservation in (await self._backend.ask("ec2", "DescribeInstances"))["Reservations"]:
+            for row in reservation["Instances"]:
+                life, address = self._lives.get(row["InstanceId"]), row.get("PublicIpAddress")
+                if life is not None and life.state != "terminated" and life.instance.public_ip != address:
+                    life.instance = replace(life.instance, public_ip=address)
+                    await self._call(self._hooks.on_addressed, life.instance)
 
     def retag(self, instance_id: str, tags: Mapping[str, str]) -> None:
         """Notes tags that were added after launch."""

@@ -100,6 +100,7 @@ async def launch(call: Call, world: World) -> wire.Reply:
     described = await ask("ec2", "DescribeInstanceTypes", InstanceTypes=[kind])
     vcpus = int(described["InstanceTypes"][0]["VCpuInfo"]["DefaultVCpus"])
     profile = call.params.get("IamInstanceProfile") or {}
+    keys = [one.get("Ebs", {}).get("KmsKeyId") for one in call.params.get("BlockDeviceMappings") or []]
     for row in result["Instances"]:
         instance_id = row["InstanceId"]
         for parameter in ("DisableApiTermination", "DisableApiStop"):
@@ -120,6 +121,7 @@ async def launch(call: Call, world: World) -> wire.Reply:
             public_ip=row.get("PublicIpAddress"),
             subnet=row.get("SubnetId", ""),
             vcpus=vcpus,
+            disk_key=next(filter(None, keys), None),
             profile=profile.get("Name") or str(profile.get("Arn", "")).rpartition("/")[2] or None,
         )
         world.instances.launched(instance)

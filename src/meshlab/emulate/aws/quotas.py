@@ -14,7 +14,7 @@ def _ec2_quotas(settings: AwsSettings) -> list[dict[str, Any]]:
     name = "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances"
     rows = [
         (STANDARD_VCPU_QUOTA, name, float(settings.standard_vcpus)),
-        ("L-0263D0A3", "EC2-VPC Elastic IPs", 5.0),
+        ("L-0263D0A3", "EC2-VPC Elastic IPs", float(settings.addresses)),
     ]
     return [
         {

@@ -67,6 +67,7 @@ class AwsSettings:
     talos_versions: tuple[str, ...] = ("v1.13.9",)
     timings: AwsTimings = field(default_factory=AwsTimings)
     standard_vcpus: int = 64
+    addresses: int = 5
     seed: int = 0
     page: int = 5
     zone_ids: Mapping[str, str] = field(default_factory=dict)

@@ -18,7 +18,7 @@ async def get_resources(
     """
     found: dict[str, dict[str, str]] = {}
     rows = (await world.backend.ask("ec2", "DescribeTags")).get("Tags", [])
-    there = await _there(world, {row["ResourceType"] for row in rows})
+    there = await existing(world, {row["ResourceType"] for row in rows})
     for row in rows:
         if row["ResourceId"] in there.get(row["ResourceType"], {row["ResourceId"]}) and not hidden(
             row["ResourceId"]
@@ -63,7 +63,7 @@ _LISTINGS = {
 }
 
 
-async def _there(world: World, kinds: set[str]) -> dict[str, set[str]]:
+async def existing(world: World, kinds: set[str]) -> dict[str, set[str]]:
     """The ids of the objects that exist, for each kind: moto keeps the tags of deleted ones."""
     existing = {}
     for kind in sorted(kinds & set(_LISTINGS)):

@@ -108,7 +108,9 @@ class Visibility:
         for object_id in ids(named):
             if self.hidden(object_id):
                 code, message = NOT_FOUND[object_id.partition("-")[0]]
-                raise AwsFault(code, message.format(object_id))
+                raise AwsFault(
+                    "InvalidVPCId" if call.service == "route53" else code, message.format(object_id)
+                )
 
     def lists(self, operation: str) -> bool:
         """Whether the operation lists objects that may have to be left out."""

@@ -1,7 +1,7 @@
 """The AWS wire protocols: an HTTP request read as a call, a result or an error written as a reply.
 
 Names, nesting and types come from botocore's own service models, read and written by moto's request parsers
-and response serialisers (the ec2, query and json protocols). The account has the services of the table and no others.
+and response serialisers (ec2, query, json, rest-xml). The account has the services of the table and no others.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cache
 from typing import Any
-from urllib.parse import parse_qsl
+from urllib.parse import parse_qsl, unquote
 from xml.sax.saxutils import escape
 
 _BY_SIGNING_NAME = {
@@ -26,6 +26,7 @@ _BY_SIGNING_NAME = {
     "cloudtrail": "cloudtrail",
     "tagging": "resourcegroupstaggingapi",
     "autoscaling": "autoscaling",
+    "route53": "route53",
 }
 _SIGNING_NAME = {service: name for name, service in _BY_SIGNING_NAME.items()}
 _READS = ("Describe", "Get", "List", "Lookup", "Search", "Head", "Simulate")
@@ -151,9 +152,13 @@ def read(call: Call, query: str) -> None:
     AwsFault
         Its service has no such operation.
     """
-    values = dict(parse_qsl(call.body.decode("utf-8", "replace") or query, keep_blank_values=True))
+    rest = protocol(call.service) == "rest-xml"
+    form = "" if rest else call.body.decode("utf-8", "replace")
+    values = dict(parse_qsl(form or query, keep_blank_values=True))
     target = call.headers.get("X-Amz-Target", "")
-    operation = target.rpartition(".")[2] if target else values.get("Action", "")
+    operation, in_path = (
+        _routed(call) if rest else (target.rpartition(".")[2] or values.get("Action", ""), {})
+    )
     model = service_model(call.service)
     if operation not in model.operation_names:
         raise AwsFault("InvalidAction", f"The action {operation!r} is not valid for this endpoint.")
@@ -161,8 +166,31 @@ def read(call: Call, query: str) -> None:
 
     call.operation = operation
     parser = PROTOCOL_PARSERS[protocol(call.service)](model.operation_model(operation))
-    request: Any = {"values": values, "body": call.body}
+    request: Any = {"values": values, "body": call.body, "headers": call.headers, "url_params": in_path}
     call.params = dict(parser.parse(request))
+
+
+def _routed(call: Call) -> tuple[str, dict[str, str]]:
+    """Gives the operation that method and path mean, and the parameters that the path holds."""
+    path = call.path.partition("?")[0].rstrip("/")
+    for name, method, pattern in _routes(call.service):
+        if method == call.method and (found := pattern.fullmatch(path)):
+            return name, {key: unquote(value) for key, value in found.groupdict().items()}
+    return f"{call.method} {path}", {}
+
+
+@cache
+def _routes(service: str) -> list[tuple[str, str, re.Pattern[str]]]:
+    model = service_model(service)
+    ways = ((name, model.operation_model(name).http) for name in model.operation_names)
+    return [
+        (
+            name,
+            http["method"],
+            re.compile(re.sub(r"\{(\w+)\}", r"(?P<\1>[^/]+)", http["requestUri"].rstrip("/"))),
+        )
+        for name, http in ways
+    ]
 
 
 def write_call(service: str, operation: str, params: Mapping[str, Any], region: str) -> Call:
@@ -183,8 +211,10 @@ def write_call(service: str, operation: str, params: Mapping[str, Any], region: 
         f"AWS4-HMAC-SHA256 Credential=meshlab/20260101/{region}/{_SIGNING_NAME[service]}/aws4_request, "
         "SignedHeaders=host, Signature=0"
     )
-    headers.setdefault("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
-    return Call(service, operation, region, "meshlab", dict(params), "POST", "/", headers, raw)
+    if protocol(service) != "rest-xml":
+        headers.setdefault("Content-Type", "application/x-www-form-urlencoded; charset=utf-8")
+    path = wire["url_path"] + (f"?{urlencode(wire['query_string'])}" if wire["query_string"] else "")
+    return Call(service, operation, region, "meshlab", dict(params), wire["method"], path, headers, raw)
 
 
 def parse_reply(call: Call, reply: Reply) -> dict[str, Any]:
@@ -256,7 +286,7 @@ def stamp(call: Call, reply: Reply) -> Reply:
     headers = {
         key: value
         for key, value in reply.headers.items()
-        if key.lower() in ("content-type", "x-amzn-errortype", "x-amzn-query-error")
+        if key.lower() in ("content-type", "x-amzn-errortype", "x-amzn-query-error", "location")
     }
     headers["x-amzn-requestid"] = call.request_id
     return Reply(reply.status, headers, _REQUEST_ID.sub(tagged, reply.body), reply.result)

@@ -164,7 +164,7 @@ def publish_addresses(store: ResourceStore, hardware: Hardware, identity: KubeSp
     length = ipaddress.ip_network(hardware.network).prefixlen
     own = f"{hardware.address}/{length}"
     mesh = [f"{identity.address}/128"] if identity is not None else []
-    external = [f"{hardware.external_address}/32"] if hardware.external_address else []
+    external = [f"{address}/32" for address in hardware.told_addresses]
     for name, addresses in (
         ("default", [own]),
         ("current", [own, *external, *mesh]),

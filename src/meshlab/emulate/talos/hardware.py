@@ -38,6 +38,9 @@ class Hardware:
         What else its links have, behind ``address``: told, and reached by nobody.
     external_address
         Public address that leads to it from elsewhere, None: there is none (the mesh then tries ``address``).
+    external_told
+        Whether it had that address as it started. Talos reads it from the platform once (platform/aws,
+        ``NetworkConfiguration``): a later one it learns from the discovery service, for the mesh alone.
     installed
         Whether the image it boots from is an installed one, as an AMI is.
     talos
@@ -54,6 +57,7 @@ class Hardware:
     location: str = ""
     other_addresses: tuple[str, ...] = ()
     external_address: str | None = None
+    external_told: bool = True
     platform: Literal["metal", "aws"] = "metal"
     region: str = ""
     zone: str = ""
@@ -64,6 +68,11 @@ class Hardware:
     disks: tuple[DiskSpec, ...] = (DiskSpec("nvme0n1", 100 * 10**9),)
     memory_bytes: int = 8 * 2**30
     kernel_arguments: tuple[str, ...] = field(default=(), repr=False)
+
+    @property
+    def told_addresses(self) -> list[str]:
+        """The external addresses that it has from its platform."""
+        return [self.external_address] if self.external_address and self.external_told else []
 
     @property
     def provider_id(self) -> str:

@@ -28,7 +28,7 @@ YEAR = timedelta(days=365)
 def addresses(machine: Host) -> list[str]:
     """Give the addresses a certificate of the machine must bear: the cluster's and the one it is served at."""
     own = [machine.hardware.address, loopback(machine.hardware.address)]
-    return own + ([machine.hardware.external_address] if machine.hardware.external_address else [])
+    return own + machine.hardware.told_addresses
 
 
 def names_and_addresses(entries: list[str]) -> tuple[list[str], list[str]]:

@@ -26,6 +26,7 @@ from meshlab.model.errors import LiveError
 
 TALOS_OWNER = "540036508848"
 STANDARD_VCPU_QUOTA = "L-1216C47A"
+ADDRESS_QUOTA = "L-0263D0A3"
 STANDARD_FAMILIES = "acdhimrtz"
 """First letters of the instance types that this quota is about, but for the families that have one of their own."""
 OTHER_FAMILIES = ("dl", "hpc", "inf", "mac", "trn")
@@ -141,7 +142,16 @@ def zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
 
 def vcpu_quota(aws: AwsSession) -> float:
     """How many vCPUs of standard on-demand instances the account may run at once."""
-    answer = aws.call("service-quotas", "get_service_quota", ServiceCode="ec2", QuotaCode=STANDARD_VCPU_QUOTA)
+    return _quota(aws, STANDARD_VCPU_QUOTA)
+
+
+def address_quota(aws: AwsSession) -> float:
+    """How many elastic addresses the account may have in the region."""
+    return _quota(aws, ADDRESS_QUOTA)
+
+
+def _quota(aws: AwsSession, code: str) -> float:
+    answer = aws.call("service-quotas", "get_service_quota", ServiceCode="ec2", QuotaCode=code)
     return float(answer["Quota"]["Value"])
 
 
@@ -230,12 +240,13 @@ def run_instance(
     tags: Mapping[str, str],
     user_data: Secret[bytes] | bytes | None = None,
     volume: Volume | None = None,
+    kms_key: str | None = None,
 ) -> Instance:
     """Launches one instance, once per token, by a template (its default version) or by a spec.
 
     Tags go on the instance, its volumes and its network interfaces. User data holds the cluster's private keys when it
     is a machine config; ``None`` leaves the machine in maintenance mode, to be configured over the Talos API.
-    ``volume`` takes the place of the template's root volume.
+    ``volume``, under ``kms_key``, takes the place of the template's root volume.
 
     Raises
     ------
@@ -248,7 +259,7 @@ def run_instance(
         raise ValueError("give either a launch template or a launch spec")
     params: dict[str, Any] = dict(spec.data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
     if volume is not None:
-        params["BlockDeviceMappings"] = _mappings(volume)
+        params["BlockDeviceMappings"] = _mappings(volume, kms_key=kms_key)
     if user_data is not None:
         raw = user_data.reveal() if isinstance(user_data, Secret) else user_data
         if len(raw) > USER_DATA_LIMIT:
@@ -339,6 +350,12 @@ def _health_of(row: Mapping[str, Any]) -> InstanceHealth:
         row["SystemStatus"]["Status"],
         events,
     )
+
+
+def is_protected(aws: AwsSession, instance_id: str) -> bool:
+    """Whether an instance is protected against termination."""
+    asked = {"InstanceId": instance_id, "Attribute": "disableApiTermination"}
+    return bool(aws.call("ec2", "describe_instance_attribute", **asked)["DisableApiTermination"].get("Value"))
 
 
 def set_termination_protection(aws: AwsSession, instance_id: str, on: bool) -> None:

@@ -77,15 +77,16 @@ _BY_CODE: dict[str, ErrorKind] = {
     code: kind
     for kind, codes in {
         ErrorKind.THROTTLED: "RequestLimitExceeded Throttling ThrottlingException TooManyRequestsException "
-        "RequestThrottled SlowDown EC2ThrottledException",
+        "RequestThrottled SlowDown EC2ThrottledException PriorRequestNotComplete",
         ErrorKind.UNKNOWN_OUTCOME: "InternalError InternalFailure Unavailable ServiceUnavailable "
         "ServiceUnavailableException KMSInternalException RequestTimeout",
         ErrorKind.EXISTS: "InvalidGroup.Duplicate InvalidPermission.Duplicate InvalidSubnet.Conflict "
         "RouteAlreadyExists Resource.AlreadyAssociated InvalidLaunchTemplateName.AlreadyExistsException "
         "EntityAlreadyExists AlreadyExistsException DuplicateLoadBalancerName DuplicateTargetGroupName "
-        "InvalidIPAddress.InUse",
+        "InvalidIPAddress.InUse ConflictingDomainExists",
         ErrorKind.NOT_FOUND: "NoSuchEntity NotFoundException ResourceNotFoundException NatGatewayNotFound "
-        "InvalidRoute.NotFound InvalidAssociationID.NotFound Gateway.NotAttached LoadBalancerNotFound",
+        "InvalidRoute.NotFound InvalidAssociationID.NotFound Gateway.NotAttached LoadBalancerNotFound "
+        "NoSuchHostedZone InvalidVPCId",
         ErrorKind.NOT_READY: "IncorrectState IncorrectInstanceState InvalidInstanceID "
         "KMSInvalidStateException ResourceInUse DependencyTimeoutException",
         ErrorKind.DENIED: "UnauthorizedOperation AccessDenied AccessDeniedException ExpiredToken "
@@ -93,14 +94,15 @@ _BY_CODE: dict[str, ErrorKind] = {
         "MissingAuthenticationToken RequestExpired UnrecognizedClientException InvalidSignatureException",
         ErrorKind.QUOTA: "InstanceLimitExceeded VcpuLimitExceeded AddressLimitExceeded VpcLimitExceeded "
         "LimitExceeded LimitExceededException SubnetLimitExceeded InternetGatewayLimitExceeded "
-        "SecurityGroupLimitExceeded VolumeLimitExceeded ResourceLimitExceeded",
+        "SecurityGroupLimitExceeded VolumeLimitExceeded ResourceLimitExceeded TooManyHostedZones "
+        "RulesPerSecurityGroupLimitExceeded",
         ErrorKind.CAPACITY: "InsufficientInstanceCapacity InsufficientHostCapacity InsufficientAddressCapacity "
         "InsufficientCapacity",
         ErrorKind.DEPENDENCY: "DependencyViolation DeleteConflict VolumeInUse InvalidNetworkInterface.InUse "
-        "CannotDelete",
+        "CannotDelete HostedZoneNotEmpty",
         ErrorKind.PROTECTED: "OperationNotPermitted",
         ErrorKind.TOKEN_SPENT: "IdempotentParameterMismatch IdempotentInstanceTerminated "
-        "IdempotencyParameterMismatch",
+        "IdempotencyParameterMismatch HostedZoneAlreadyExists",
     }.items()
     for code in codes.split()
 }

@@ -1,4 +1,4 @@
-"""Keys and roles for Vault's auto-unseal: a KMS key, and an instance profile that may use it and nothing else."""
+"""KMS keys, for disks and for Vault's auto-unseal; and an instance profile that may use Vault's and nothing else."""
 
 from __future__ import annotations
 
@@ -49,28 +49,46 @@ def enable_rotation(aws: AwsSession, key: str) -> None:
     aws.call("kms", "enable_key_rotation", KeyId=key)
 
 
+def revive(aws: AwsSession, found: Key) -> None:
+    """Makes a key serve again that was switched off, or is on its way out."""
+    if found.state == "PendingDeletion":
+        aws.call("kms", "cancel_key_deletion", KeyId=found.id)
+    aws.call("kms", "enable_key", KeyId=found.id)
+
+
 def create_alias(aws: AwsSession, alias: str, key: str) -> None:
     """Names a key (``alias/…``); a taken name is refused (EXISTS)."""
     aws.call("kms", "create_alias", AliasName=alias, TargetKeyId=key)
 
 
 def key(aws: AwsSession, name: str) -> Key | None:
-    """The key of an id, ARN or alias; None when there is none."""
+    """The key of an id or ARN, with its aliases, or of an alias, with that one; None when there is none."""
     try:
         row = aws.call("kms", "describe_key", KeyId=name)["KeyMetadata"]
     except AwsError as error:
         if error.kind is ErrorKind.NOT_FOUND:
             return None
         raise
+    if name.startswith("alias/"):
+        return Key(row["KeyId"], row["Arn"], row["KeyState"], (name,))
     aliases = aws.rows("kms", "list_aliases", "Aliases", KeyId=row["KeyId"])
     return Key(row["KeyId"], row["Arn"], row["KeyState"], tuple(sorted(a["AliasName"] for a in aliases)))
 
 
 def keys_tagged(aws: AwsSession, tags: Mapping[str, str]) -> list[Key]:
-    """The keys that carry all these tags, those pending deletion included."""
+    """The keys that carry all these tags, those pending deletion included.
+
+    One whose own policy keeps us from its tags is none that we made: AWS' key for certificates is such a one
+    (prowler-cloud/prowler issue 2467).
+    """
     found = []
     for row in aws.rows("kms", "list_keys", "Keys"):
-        on_key = aws.rows("kms", "list_resource_tags", "Tags", KeyId=row["KeyId"])
+        try:
+            on_key = aws.rows("kms", "list_resource_tags", "Tags", KeyId=row["KeyId"])
+        except AwsError as error:
+            if error.code not in ("AccessDeniedException", "NotFoundException"):
+                raise
+            continue
         there = {tag["TagKey"]: tag["TagValue"] for tag in on_key}
         if all(there.get(name) == value for name, value in tags.items()):
             one = key(aws, row["KeyId"])

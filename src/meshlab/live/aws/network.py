@@ -116,6 +116,18 @@ def authorize(aws: AwsSession, group: str, rule: GroupRule) -> None:
     )
 
 
+def let_out(aws: AwsSession, group: str, rule: GroupRule) -> None:
+    """Lets out what a rule says; the same rule twice is refused (EXISTS)."""
+    aws.call(
+        "ec2", "authorize_security_group_egress", GroupId=group, IpPermissions=[_permission(group, rule)]
+    )
+
+
+def keep_in(aws: AwsSession, group: str, rule: GroupRule) -> None:
+    """Takes back a rule that lets out."""
+    aws.call("ec2", "revoke_security_group_egress", GroupId=group, IpPermissions=[_permission(group, rule)])
+
+
 def revoke(aws: AwsSession, group: str, rule: GroupRule) -> None:
     """Takes a rule back."""
     aws.call("ec2", "revoke_security_group_ingress", GroupId=group, IpPermissions=[_permission(group, rule)])
@@ -157,10 +169,9 @@ def allocate_address(aws: AwsSession, tags: Mapping[str, str]) -> Address:
 
 
 def associate_address(aws: AwsSession, address: str, instance: str) -> str:
-    """Gives an instance a reserved address; may be repeated. Gives the association's id."""
-    return str(
-        aws.call("ec2", "associate_address", AllocationId=address, InstanceId=instance)["AssociationId"]
-    )
+    """Gives an instance a reserved address, whoever has it now; may be repeated. Gives the association's id."""
+    named = {"AllocationId": address, "InstanceId": instance}
+    return str(aws.call("ec2", "associate_address", AllowReassociation=True, **named)["AssociationId"])
 
 
 def disassociate_address(aws: AwsSession, association: str) -> None:
@@ -277,6 +288,7 @@ def _rule_key(rule: GroupRule) -> tuple[str, int, int, tuple[str, ...]]:
 
 def _rule_of(group: str, permission: Mapping[str, Any]) -> GroupRule:
     peers = [r["CidrIp"] for r in permission.get("IpRanges", [])]
+    peers += [r["PrefixListId"] for r in permission.get("PrefixListIds", [])]
     peers += [r["CidrIpv6"] for r in permission.get("Ipv6Ranges", [])]
     peers += [
         "self" if p["GroupId"] == group else p["GroupId"] for p in permission.get("UserIdGroupPairs", [])
@@ -297,13 +309,12 @@ def rule_description(why: str) -> str:
 def _permission(group: str, rule: GroupRule) -> dict[str, Any]:
     """A rule in the form of the API."""
     why = {"Description": said} if (said := rule_description(rule.why)) else {}
-    permission: dict[str, Any] = {
-        "IpProtocol": rule.protocol,
-        "FromPort": rule.first_port,
-        "ToPort": rule.last_port,
-    }
+    ports = {"FromPort": rule.first_port, "ToPort": rule.last_port} if rule.protocol != "-1" else {}
+    permission: dict[str, Any] = {"IpProtocol": rule.protocol, **ports}
     for peer in rule.peers:
-        if peer == "self" or peer.startswith("sg-"):
+        if peer.startswith("pl-"):
+            permission.setdefault("PrefixListIds", []).append({"PrefixListId": peer, **why})
+        elif peer == "self" or peer.startswith("sg-"):
             named = group if peer == "self" else peer
             permission.setdefault("UserIdGroupPairs", []).append({"GroupId": named, **why})
         elif ":" in peer:

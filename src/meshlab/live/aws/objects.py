@@ -74,7 +74,7 @@ class RouteTable:
 class GroupRule:
     """One permission: protocol ``tcp``, ``udp`` or ``-1`` (all), ports from-to, and who.
 
-    ``peers`` are IPv4 or IPv6 networks, group ids, or ``self`` for the group itself.
+    ``peers`` are IPv4 or IPv6 networks, ids of groups or prefix lists, or ``self`` for the group itself.
     """
 
     protocol: str

@@ -9,7 +9,9 @@ import re
 import threading
 import time
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from contextlib import contextmanager
+from copy import deepcopy
+from dataclasses import dataclass, field
 from functools import cache
 from ipaddress import ip_address
 from typing import Any
@@ -21,7 +23,7 @@ from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
 
-_READS = ("describe_", "get_", "list_", "lookup_", "search_")
+_READS = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATES = ("create_", "run_", "allocate_")
 _EC2_ID = re.compile(r"^[a-z]+(-[a-z]+)*-[0-9a-f]{8,17}$")
 _BOTO_VALUE = re.compile(r"value: .*?, type", re.DOTALL)
@@ -51,6 +53,14 @@ class Exchange:
     token: str | None
     code: str
     seconds: float
+
+
+@dataclass
+class _Read:
+    """One question of a look, and its answer once somebody has it."""
+
+    turn: threading.Lock = field(default_factory=threading.Lock)
+    answer: dict[str, Any] | None = None
 
 
 def _is_loopback(url: str) -> bool:
@@ -118,6 +128,7 @@ class AwsSession:
         self._boto: Any = None
         self._fresh: dict[str, float] = {}
         self._random = random.Random()
+        self._reads: dict[str, _Read] | None = None
 
     @classmethod
     def to(cls, target: Target, on_call: Callable[[Exchange], None] | None = None) -> AwsSession:
@@ -209,6 +220,20 @@ class AwsSession:
         answer = self.call("sts", "get_caller_identity")
         return Identity(answer["Account"], answer["Arn"], self.emulated)
 
+    @contextmanager
+    def one_look(self) -> Iterator[None]:
+        """Takes all reads in the block as one look: the same question is put to AWS once."""
+        before, self._reads = self._reads, {}
+        try:
+            yield
+        finally:
+            self._reads = before
+
+    def look_anew(self) -> None:
+        """Forgets the answers of this look so far."""
+        if self._reads is not None:
+            self._reads = {}
+
     def expect(self, *names: str) -> None:
         """Says that these objects exist although they may not be visible yet (known from a journal, say)."""
         for name in names:
@@ -244,6 +269,7 @@ class AwsSession:
             "resourcegroupstaggingapi": ("PaginationToken", "PaginationToken"),
             "iam": ("Marker", "Marker"),
             "kms": ("Marker", "NextMarker"),
+            "route53": ("Marker", "NextMarker"),
         }.get(service, ("NextToken", "NextToken"))
         while True:
             answer = self.call(service, operation, **params)
@@ -267,6 +293,16 @@ class AwsSession:
         ValueError
             The operation takes a client token and none was given: one made up by the SDK would not survive a restart.
         """
+        reads = self._reads
+        if reads is None or not operation.startswith(_READS):
+            return self._call(service, operation, params)
+        read = reads.setdefault(repr((service, operation, params)), _Read())
+        with read.turn:
+            if read.answer is None:
+                read.answer = self._call(service, operation, params)
+        return deepcopy(read.answer)
+
+    def _call(self, service: str, operation: str, params: dict[str, Any]) -> dict[str, Any]:
         client = self.client(service, repeat=operation.startswith(_READS) or "ClientToken" in params)
         _require_token(client, operation, params)
         began, pause = self._clock(), 0.1
@@ -315,7 +351,9 @@ class AwsSession:
             details, metadata = error.response.get("Error", {}), error.response.get("ResponseMetadata", {})
             code, message = str(details.get("Code", "")), str(details.get("Message", ""))
             kind = classify(code, message, int(metadata.get("HTTPStatusCode", 0)))
-            if kind is ErrorKind.NOT_FOUND and self._names_fresh(params):
+            # Rights that go by tags are refused on what cannot be seen yet.
+            unseen = kind is ErrorKind.NOT_FOUND or code == "UnauthorizedOperation"
+            if unseen and self._names_fresh(params):
                 kind = ErrorKind.LAGGING
             request_id = str(metadata.get("RequestId", ""))
         except exceptions.ParamValidationError as error:

@@ -18,22 +18,6 @@ from meshlab.live.aws.network import (
 )
 from meshlab.live.aws.session import AwsSession
 
-DESTROY_ORDER = (
-    "instance",
-    "elastic-ip",
-    "launch-template",
-    "security-group",
-    "route-table",
-    "internet-gateway",
-    "subnet",
-    "vpc",
-    "instance-profile",
-    "role",
-    "key-alias",
-    "key",
-)
-"""In which order kinds are removed (facts/live-bringup §1.10); instances are waited for before the next kind."""
-
 
 @dataclass(frozen=True)
 class _Kind:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, fields
+from typing import Any
 
 from meshlab.live.aws.session import AwsSession
 
@@ -43,12 +45,15 @@ class Volume:
 
 def root_volume(aws: AwsSession, instance_id: str) -> tuple[str, Volume] | None:
     """Gives the id of an instance's first volume, and what it is; None while it has none."""
-    found = aws.rows(
-        "ec2",
-        "describe_volumes",
-        "Volumes",
-        Filters=[{"Name": "attachment.instance-id", "Values": [instance_id]}],
-    )
+    of_it = [{"Name": "attachment.instance-id", "Values": [instance_id]}]
+    return root_among(aws.rows("ec2", "describe_volumes", "Volumes", Filters=of_it), instance_id)
+
+
+def root_among(rows: Iterable[Mapping[str, Any]], instance_id: str) -> tuple[str, Volume] | None:
+    """Gives the same of volumes that were listed."""
+    found = [
+        row for row in rows if any(a.get("InstanceId") == instance_id for a in row.get("Attachments", []))
+    ]
     if not found:
         return None
     row = min(found, key=lambda one: str(one["Attachments"][0]["Device"]))

@@ -70,7 +70,8 @@ def _components(spec: s.Spec) -> Iterator[c.Component]:
     yield from (_make(c.MachineGroup, group) for group in spec.groups)
     for firewall in spec.firewalls:
         rules = tuple(c.FirewallRule(r.protocol, r.ports, r.sources, r.reason) for r in firewall.rules)
-        yield _make(c.Firewall, firewall, rules=rules)
+        egress = tuple(c.EgressRule(r.protocol, r.ports, r.destinations, r.reason) for r in firewall.egress)
+        yield _make(c.Firewall, firewall, rules=rules, egress=egress)
 
 
 def link_name(a: str, b: str) -> str:

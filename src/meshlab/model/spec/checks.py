@@ -183,12 +183,14 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
     for i, firewall in enumerate(spec.firewalls):
         for j, name in enumerate(firewall.machines):
             yield from look(("firewalls", i, "machines", j), name, "machine")
-        for j, rule in enumerate(firewall.rules):
-            for k, source in enumerate(rule.sources):
-                if "/" not in source:
-                    yield from look(
-                        ("firewalls", i, "rules", j, "sources", k), source, "firewall", "site", "group"
-                    )
+        named = [(("rules", j, "sources"), rule.sources) for j, rule in enumerate(firewall.rules)]
+        named += [
+            (("egress", j, "destinations"), rule.destinations) for j, rule in enumerate(firewall.egress)
+        ]
+        for place, peers in named:
+            for k, peer in enumerate(peers):
+                if "/" not in peer:
+                    yield from look(("firewalls", i, *place, k), peer, "firewall", "site", "group")
     for i, edge in enumerate(spec.drawn):
         for key, name in (("source", edge.source), ("target", edge.target)):
             if name not in kinds:

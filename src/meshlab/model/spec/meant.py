@@ -153,6 +153,17 @@ def regions_are_regions(spec: Spec) -> Iterator[Found]:
             yield Found(("sites", i, "region"), f"{site.region!r} is no AWS region", "for example us-east-1")
 
 
+def elastic_addresses_are_public(spec: Spec) -> Iterator[Found]:
+    """A fixed public address is a public address."""
+    for i, machine in enumerate(spec.machines):
+        if machine.elastic_ip and not machine.public_address:
+            yield Found(
+                ("machines", i, "elastic-ip"),
+                f"{machine.name} has an elastic IP, and no public address",
+                "say `public-address: true`, or `elastic-ip: false`",
+            )
+
+
 def endpoints_are_addresses(spec: Spec) -> Iterator[Found]:
     """What clients connect to is a URL with a host."""
     given: list[tuple[Path, str]] = [(("networks", "endpoint"), spec.networks.endpoint)]
@@ -231,6 +242,7 @@ RULES: tuple[Callable[[Spec], Iterator[Found]], ...] = (
     zones_are_apart,
     addresses_can_be_given,
     regions_are_regions,
+    elastic_addresses_are_public,
     endpoints_are_addresses,
     versions_are_versions,
     what_is_there_is_more_than_nothing,

@@ -74,6 +74,7 @@ class MachineSpec(Named):
     other_addresses: tuple[Address, ...] = ()
     nat: bool = Field(False, description="peers cannot reach UDP 51820 from outside its site")
     public_address: bool = False
+    elastic_ip: bool = Field(default=False, description="on EC2: the public address is a fixed one")
     instance_type: str = ""
     cores: int = Field(0, ge=0)
     memory: Size = 0.0
@@ -190,9 +191,17 @@ class FirewallRuleSpec(Part):
     reason: str = ""
 
 
+class EgressRuleSpec(Part):
+    protocol: Literal["tcp", "udp"]
+    ports: Ports
+    destinations: tuple[Prefix | Name, ...] = Field(min_length=1)
+    reason: str = ""
+
+
 class FirewallSpec(Named):
     machines: tuple[Name, ...] = ()
     rules: tuple[FirewallRuleSpec, ...] = ()
+    egress: tuple[EgressRuleSpec, ...] = Field(default=(), description="none: everything may go out")
 
 
 class DrawnEdgeSpec(Part):

@@ -32,6 +32,7 @@ KUBECONFIG = "kubeconfig"
 JOIN_TOKEN = "omni join token"
 JOIN_CONFIG = "omni join configuration"
 """Names in the strongbox."""
+_ASKING = ("describe", "get", "list", "simulate")
 
 
 class Connections:
@@ -44,6 +45,7 @@ class Connections:
         self.reach = Ways(target, cluster)
         self._lock = threading.RLock()
         self._open = ExitStack()
+        self._looking = ExitStack()
         self._aws: AwsSession | None = None
         self._kubernetes: KubernetesApi | None = None
         self._asked_with: Secret[bytes] | None = None
@@ -67,10 +69,16 @@ class Connections:
 
     @contextmanager
     def one_look(self) -> Iterator[None]:
-        """Takes all questions in the block as one look: who is silent twice is not asked, and waited for, again."""
+        """Takes all questions in the block as one look: who is silent twice is not asked, and waited for, again.
+
+        AWS is not asked the same twice.
+        """
         before, self._silence = self._silence, Silence()
         try:
-            yield
+            with self._looking:
+                if self._aws is not None:
+                    self._looking.enter_context(self._aws.one_look())
+                yield
         finally:
             self._silence = before
 
@@ -84,10 +92,12 @@ class Connections:
         with self._lock:
             if self._aws is None:
                 self._aws = AwsSession.to(self.target, self._hear)
+                if self._silence is not None:
+                    self._looking.enter_context(self._aws.one_look())
             return self._aws
 
     def _hear(self, exchange: Exchange) -> None:
-        if exchange.request_id and not exchange.operation.partition(".")[2].startswith(("describe", "get")):
+        if exchange.request_id and not exchange.operation.partition(".")[2].startswith(_ASKING):
             heard = getattr(self._heard, "ids", [])
             self._heard.ids = [*heard, exchange.request_id][-20:]
 

@@ -10,18 +10,24 @@ import json
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import replace
+from functools import partial
 from ipaddress import ip_network
 from typing import Any
 
 from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_OWNER
 from meshlab.live.aws.keys import POLICY, TRUST, unseal_policy
+from meshlab.live.aws.names import TTL_S
 from meshlab.live.aws.network import rule_description
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.aws.access.keys import DiskKey, SealKey
+from meshlab.provision.systems.aws.addresses import zone_comment
 from meshlab.provision.systems.aws.calls import MACHINE, PART, TAG
+from meshlab.provision.systems.aws.firewall import EVERYTHING
 from meshlab.provision.systems.aws.volume import volume_of
 
+_NO_REASON = ("ami", "instance_type", "user_data", "root_block_device[0].kms_key_id")
 Attributes = dict[str, Any]
 Resources = dict[str, dict[str, Attributes]]
 """By type and name."""
@@ -36,7 +42,8 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
     CannotPlan
         Two parts of the design would have one name in Terraform.
     """
-    plan = replace(plan, steps=tuple(replace(step, settings=_literal(step.settings)) for step in plan))
+    steps = (replace(step, settings=_literal({**step.settings, "region": region})) for step in plan)
+    plan = replace(plan, steps=tuple(steps))
     region = _literal(region)
     made: Resources = {}
     for step in plan:
@@ -146,21 +153,29 @@ def _security_group(step: Step, plan: Plan) -> Written:
         "vpc_id": _id("aws_vpc", "vpc"),
         "tags": tags,
     }
-    # Terraform takes away the rule with which AWS makes each group: everything may go out.
-    out = {"security_group_id": group, "ip_protocol": "-1", "cidr_ipv4": "0.0.0.0/0"}
-    rules: dict[str, Attributes] = {}
-    for rule in step.settings["rules"]:
-        first, last, why = rule["first"], rule["last"], rule_description(rule["why"])
-        ports = {"ip_protocol": rule["protocol"], "from_port": first, "to_port": last}
-        for peer in rule["peers"]:
-            name = f"{rule['protocol']}-{first}{f'-{last}' * (last != first)}-from-{_word(peer)}"
-            more = {"description": why} if why else {}
-            rules.setdefault(name, {"security_group_id": group, **ports, **_source(peer, group), **more})
-    return [
-        ("aws_security_group", "control-plane", said),
-        ("aws_vpc_security_group_egress_rule", "everywhere", out),
-        *(("aws_vpc_security_group_ingress_rule", name, rule) for name, rule in rules.items()),
-    ]
+    written = [("aws_security_group", "control-plane", said)]
+    # Terraform takes away the rule with which AWS makes each group, so that one is written too.
+    for way, word, rules in (
+        ("ingress", "from", step.settings["rules"]),
+        ("egress", "to", step.settings["egress"]),
+    ):
+        named: dict[str, Attributes] = {}
+        for rule in rules:
+            for peer in rule["peers"]:
+                name, own = _rule(rule, f"{word}-{_word(peer)}")
+                named.setdefault(name, {"security_group_id": group, **own, **_source(peer, group)})
+        written += [(f"aws_vpc_security_group_{way}_rule", name, rule) for name, rule in named.items()]
+    return written
+
+
+def _rule(rule: Mapping[str, Any], peer: str) -> tuple[str, Attributes]:
+    """Gives what a rule for one peer is called, and its attributes but for group and peer."""
+    if rule == EVERYTHING:
+        return "everywhere", {"ip_protocol": "-1"}
+    first, last, why = rule["first"], rule["last"], rule_description(rule["why"])
+    ports = {"ip_protocol": rule["protocol"], "from_port": first, "to_port": last}
+    name = f"{rule['protocol']}-{first}{f'-{last}' * (last != first)}-{peer}"
+    return name, ports | ({"description": why} if why else {})
 
 
 def _source(peer: str, group: str) -> Attributes:
@@ -175,7 +190,11 @@ def _word(peer: str) -> str:
 
 def _disk(step: Step) -> Attributes:
     volume = volume_of(step.settings)
-    kept = {"encrypted": True, "delete_on_termination": True}
+    kept = {
+        "encrypted": True,
+        "kms_key_id": _id("aws_kms_key", "disks", "arn"),
+        "delete_on_termination": True,
+    }
     return {"volume_size": volume.gib, "volume_type": volume.type, **kept, **volume.bought}
 
 
@@ -229,22 +248,46 @@ def _instance(step: Step, plan: Plan) -> Written:
         **({"user_data": "${var.join_config}"} if step.settings.get("joins") else {}),
         "tags": tags,
         "volume_tags": tags,
-        # Terraform would replace or stop all voters of etcd at once: a new image, type or token is no reason.
-        "lifecycle": {"prevent_destroy": True, "ignore_changes": ["ami", "instance_type", "user_data"]},
+        # Terraform would replace or stop all voters of etcd at once: a new image, type, token or key is no reason.
+        "lifecycle": {"prevent_destroy": True, "ignore_changes": [*_NO_REASON]},
         "depends_on": ["aws_route.default", f"aws_route_table_association.{subnet}"],
     }
     return [("aws_instance", _called(step.id), said)]
 
 
-def _seal_key(step: Step, plan: Plan) -> Written:
+def _address(step: Step, plan: Plan) -> Written:
+    name = _called(step.settings["machine"])
+    said = {
+        "domain": "vpc",
+        "instance": _id("aws_instance", name),
+        "tags": _tags(step, plan),
+        "depends_on": ["aws_internet_gateway.gateway"],
+    }
+    return [("aws_eip", name, said)]
+
+
+def _endpoint(step: Step, plan: Plan) -> Written:
+    name, comment = step.settings["name"], zone_comment(plan.cluster, step.settings["region"])
+    zone = {"name": name, "comment": comment, "vpc": {"vpc_id": _id("aws_vpc", "vpc")}}
+    record = {
+        "zone_id": _id("aws_route53_zone", "endpoint", "zone_id"),
+        "name": name,
+        "type": "A",
+        "ttl": TTL_S,
+        "records": step.settings["addresses"],
+    }
+    return [("aws_route53_zone", "endpoint", zone), ("aws_route53_record", "endpoint", record)]
+
+
+def _key(name: str, describes: str, step: Step, plan: Plan) -> Written:
     key = {
-        "description": f"unseals Vault of {plan.cluster}",
+        "description": describes.format(plan.cluster),
         "enable_key_rotation": True,
         "tags": _tags(step, plan),
         "lifecycle": {"prevent_destroy": True},
     }
-    alias = {"name": step.settings["alias"], "target_key_id": _id("aws_kms_key", "vault")}
-    return [("aws_kms_key", "vault", key), ("aws_kms_alias", "vault", alias)]
+    alias = {"name": step.settings["alias"], "target_key_id": _id("aws_kms_key", name)}
+    return [("aws_kms_key", name, key), ("aws_kms_alias", name, alias)]
 
 
 def _seal_role(step: Step, plan: Plan) -> Written:
@@ -266,6 +309,9 @@ _WRITERS: Mapping[str, Callable[[Step, Plan], Written]] = {
     "aws.security-group": _security_group,
     "aws.launch-template": _template,
     "aws.instance": _instance,
-    "aws.seal-key": _seal_key,
+    "aws.address": _address,
+    "aws.endpoint": _endpoint,
+    "aws.disk-key": partial(_key, "disks", DiskKey.describes),
+    "aws.seal-key": partial(_key, "vault", SealKey.describes),
     "aws.seal-role": _seal_role,
 }

@@ -19,7 +19,7 @@ from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run.attach import attach, begun
-from meshlab.provision.systems.aws.sealing import access_removal, access_steps
+from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.planned import APPLY

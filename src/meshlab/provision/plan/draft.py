@@ -63,6 +63,12 @@ class Draft:
         regions = {site.name for site in self.topology.sites if site.place == "aws-region"}
         return tuple(m for m in self.topology.machines if m.site in regions)
 
+    def started(self, machine: Machine) -> tuple[str, ...]:
+        """Gives the steps after which an EC2 machine runs and has its addresses; none for another machine."""
+        if machine not in self.cloud:
+            return ()
+        return ("aws/running", *([f"aws/address-{machine.name}"] if machine.elastic_ip else []))
+
     @property
     def control_plane(self) -> list[str]:
         """The addresses of the control-plane machines, in the order of the spec."""

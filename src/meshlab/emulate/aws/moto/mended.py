@@ -12,6 +12,14 @@ def mend() -> None:
     _volumes_are_as_fast_as_the_launch_says()
     _only_gp3_has_a_throughput()
     _another_attribute_leaves_the_groups_alone()
+    _an_elastic_ip_is_called_so()
+
+
+def _an_elastic_ip_is_called_so() -> None:
+    """Source: EC2 API reference, TagDescription, resourceType."""
+    from moto.ec2.utils import EC2_PREFIX_TO_RESOURCE
+
+    EC2_PREFIX_TO_RESOURCE["eipalloc"] = "elastic-ip"
 
 
 def _rules_that_name_a_group_keep_their_description() -> None:

@@ -197,6 +197,16 @@ async def address_in_use_stays(call: Call, world: World) -> None:
             )
 
 
+async def addresses_are_within_the_quota(call: Call, world: World) -> None:
+    """Source: EC2 API errors, AddressLimitExceeded. The address is one of the range that moto gives to instances."""
+    if len(await world.listed("DescribeAddresses", "Addresses")) >= world.settings.addresses:
+        raise AwsFault("AddressLimitExceeded", "The maximum number of addresses has been reached.")
+    if "Address" not in call.params:
+        from moto.ec2.utils import random_public_ip
+
+        call.params["Address"], call.amended = random_public_ip(), True
+
+
 async def address_needs_a_ready_instance(call: Call, world: World) -> None:
     """An address is not associated with a pending instance, nor in a VPC without an internet gateway.
 
@@ -286,6 +296,7 @@ NETWORK_RULES: Rules = {
     "CreateRoute": (route_stays_in_its_network,),
     "DeleteRouteTable": (used_route_table_stays,),
     "DeleteNetworkInterface": (used_interface_stays,),
+    "AllocateAddress": (addresses_are_within_the_quota,),
     "ReleaseAddress": (address_in_use_stays,),
     "AssociateAddress": (address_needs_a_ready_instance,),
     "AttachVolume": (volume_stays_in_its_zone,),

@@ -18,6 +18,7 @@ class World:
     """The cloud as a rule sees it.
 
     ``profile_known_from``: monotonic time from which EC2 knows an instance profile.
+    ``references``: the caller references that zones were made with.
     """
 
     settings: AwsSettings
@@ -26,6 +27,7 @@ class World:
     faults: Faults
     clock: Callable[[], float]
     profile_known_from: dict[str, float] = field(default_factory=dict)
+    references: set[str] = field(default_factory=set)
 
     async def listed(self, operation: str, key: str, **filters: str) -> list[dict[str, Any]]:
         """The objects that an EC2 describe call lists under these filters (``vpc_id="…"`` is the filter vpc-id)."""

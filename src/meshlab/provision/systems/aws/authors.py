@@ -22,7 +22,7 @@ def last_change(context: Context, step: str) -> str:
     last = next((row for row in reversed(rows) if row.step == step and row.kind in SETTLED), None)
     if last is None or not last.data.get("id"):
         return ""
-    ours = str(last.data.get("request_id", "")).split()
+    ours = {one for row in rows for one in str(row.data.get("request_id", "")).split()}
     since = datetime.fromtimestamp(int(last.time), UTC)  # the trail has whole seconds
     try:
         for event in changes_of(context.connections.aws, str(last.data["id"]), since):

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 from meshlab.live import permission
 from meshlab.provision.cluster.journal import Fenced, Journal
 from meshlab.provision.cluster.records import SETTLED, open_intent
+from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.step import Step
 
 
+CALL = Takes(1.5, 0.5, 0.2)
 TAG = "meshlab:cluster"
 PART = "meshlab:part"
 MACHINE = "meshlab:machine"
@@ -72,11 +74,19 @@ def aws_errors(what: str) -> Iterator[None]:
         raise StepFailed(f"{what}: {error}", reaction, error.request_id, spent=spent, silent=silent) from None
 
 
+def ours(context: Context, kind: str) -> list[Any]:
+    """Gives the objects of one of EC2's kinds that have the cluster's tag: one question serves all steps of a look."""
+    from meshlab.live.aws.sweep import find_by_tag
+
+    return find_by_tag(context.connections.aws, kind, {TAG: context.cluster})
+
+
 class AwsLook(Waiting):
     """A look at the account; `looks` are the IAM actions that it takes, `makes` those whose right it asks for."""
 
     looks: ClassVar[tuple[str, ...]] = ()
     makes: ClassVar[tuple[str, ...]] = ()
+    mends: ClassVar[tuple[str, ...]] = ()
     removes: ClassVar[tuple[str, ...]] = ()
 
     def __init__(self, step: Step, clock: Callable[[], float] = time.monotonic) -> None:
@@ -111,13 +121,15 @@ class AwsLook(Waiting):
 class AwsOperation(Operation):
     """An operation on one AWS object of one kind, which carries our tags; `kind` is EC2's name of it.
 
-    ``looks``, ``makes`` and ``removes`` are the IAM actions that looking, making and removing take.
+    ``looks``, ``makes`` and ``removes`` are the IAM actions that looking, making and removing take; ``mends`` those
+    that it takes only where the object is there and differs.
     """
 
     lags = True
     kind: ClassVar[str] = ""
     looks: ClassVar[tuple[str, ...]] = ()
     makes: ClassVar[tuple[str, ...]] = ()
+    mends: ClassVar[tuple[str, ...]] = ()
     removes: ClassVar[tuple[str, ...]] = ()
 
     def tags(self, context: Context) -> dict[str, str]:
@@ -127,10 +139,7 @@ class AwsOperation(Operation):
 
     def find_all(self, context: Context) -> list[Any]:
         """Gives every object with our tags."""
-        from meshlab.live.aws.sweep import find_by_tag
-
-        tags = {TAG: context.cluster, PART: str(self.settings["part"])}
-        return find_by_tag(context.connections.aws, self.kind, tags)
+        return [thing for thing in ours(context, self.kind) if thing.tags.get(PART) == self.settings["part"]]
 
     def find(self, context: Context) -> Any:
         """Gives the one object with our tags; None where there is none.
@@ -165,9 +174,14 @@ class AwsOperation(Operation):
         times = [row.time for row in rows if row.step == before and row.kind in SETTLED]
         lag = context.target.patience.read_lag
         left = min(times[-1] + lag - time.time(), lag) if times else 0.0
-        if left > 0 and context.stop.wait(left):
-            raise StepFailed(f"{self.step.title}: the run was stopped", "retry")
+        if left > 0:
+            self._wait(context, left)
+            context.connections.aws.look_anew()
         return left > 0
+
+    def _wait(self, context: Context, seconds: float) -> None:
+        if context.stop.wait(seconds):
+            raise StepFailed(f"{self.step.title}: the run was stopped", "retry")
 
     def probe(self, context: Context) -> Probe:
         with aws_errors(self.step.title):
@@ -205,14 +219,29 @@ class AwsOperation(Operation):
         while True:
             begun = time.monotonic()
             with aws_errors(self.step.title):
-                found = self.find_all(context)
-                for thing in found:
-                    gone(lambda thing=thing: self.remove(thing, context.connections.aws, context))
+                found = self._remove_all(context)
             if found or begun >= until:
                 return {"request_id": context.connections.request_ids()}
             context.say(_BEGUN)
-            if context.stop.wait(patience.poll):
-                raise StepFailed(f"{self.step.title}: the run was stopped", "retry")
+            self._wait(context, patience.poll)
+
+    def _remove_all(self, context: Context, *, sure: bool = False) -> list[Any]:
+        """Removes what is shown, and gives it.
+
+        Where rights go by tags, what is gone and still shown is not "not found" but forbidden: it has no tag any more.
+        """
+        from meshlab.live.aws.errors import AwsError
+
+        found = self.find_all(context)
+        try:
+            for thing in found:
+                gone(lambda thing=thing: self.remove(thing, context.connections.aws, context))
+        except AwsError as error:
+            if sure or error.code != "UnauthorizedOperation":
+                raise
+            self._wait(context, context.target.patience.read_lag)
+            self._remove_all(context, sure=True)
+        return found
 
     def only(self, made: Any, context: Context) -> Any:
         """Gives what was just made without a client token, unless another runner has taken over meanwhile.

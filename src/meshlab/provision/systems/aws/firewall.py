@@ -3,51 +3,95 @@
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterator, Sequence
 from typing import Any
 
-from meshlab.model import Firewall, Topology
+from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
 from meshlab.provision.plan.draft import CannotPlan, Draft
 
 _ANYWHERE = ("0.0.0.0/0", "::/0")
 NEVER_PUBLIC = {6443: "the Kubernetes API", 50000: "the Talos API"}
+EVERYTHING = {"protocol": "-1", "first": -1, "last": -1, "peers": ["0.0.0.0/0"], "why": ""}
+"""The rule with which AWS makes each group: all may go out."""
+_AWS_TIME = "169.254.169.123"
+"""Like its resolver and its metadata service, it is reached past any security group."""
 
 
 def security_rules(draft: Draft) -> list[dict[str, Any]]:
-    """Gives the rules of the EC2 machines' firewall, in AWS's terms.
+    """Gives what the EC2 machines' firewall lets in, in AWS's terms.
 
     Raises
     ------
     CannotPlan
         There is no firewall in the spec, or it opens 6443 or 50000 to the world.
     """
+    firewall = _firewall(draft)
+    rules = [_rule(draft.topology, firewall, rule, rule.sources) for rule in firewall.rules]
+    for port, what in NEVER_PUBLIC.items():
+        if any(_opens(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
+            raise CannotPlan(
+                f"{firewall.name} opens {what} (tcp {port}) to the world; name the operators' ranges instead"
+            )
+    return rules
+
+
+def egress_rules(draft: Draft) -> list[dict[str, Any]]:
+    """Gives what it lets out.
+
+    Raises
+    ------
+    CannotPlan
+        It keeps in what no master comes up without.
+    """
+    firewall = _firewall(draft)
+    if not firewall.egress:
+        return [dict(EVERYTHING)]
+    rules = [_rule(draft.topology, firewall, rule, rule.destinations) for rule in firewall.egress]
+    lacking = [
+        f"{protocol} {port} ({what})"
+        for protocol, port, what in _going_out(draft.topology)
+        if not any(_opens(rule, protocol, port) for rule in rules)
+    ]
+    if lacking:
+        raise CannotPlan(f"{firewall.name} does not let out {', '.join(lacking)}: add that to its `egress`")
+    return rules
+
+
+def _going_out(topology: Topology) -> Iterator[tuple[str, int, str]]:
+    """Gives the ports that a master calls, wherever that is (facts: live-bringup 1.5)."""
+    yield "tcp", 443, "images, discovery"
+    if topology.overlay is not None:
+        yield "udp", 51820, "KubeSpan"
+    else:
+        yield from (("tcp", 2380, "etcd"), ("tcp", 10250, "kubelets"), ("tcp", 50000, "the Talos API"))
+    if set(topology.networks.time_servers) - {_AWS_TIME}:
+        yield "udp", 123, "the time servers"
+
+
+def _firewall(draft: Draft) -> Firewall:
     names = {m.name for m in draft.cloud}
     firewall = next((f for f in draft.topology.of(Firewall) if names & set(f.machines)), None)
     if firewall is None:
         raise CannotPlan(
             "no firewall in the spec guards the EC2 machines: write one, so that what is open is said"
         )
-    rules = []
-    for rule in firewall.rules:
-        peers = [_peer(draft.topology, firewall, source) for source in rule.sources]
-        for port, what in NEVER_PUBLIC.items():
-            if (
-                rule.ports[0] <= port <= rule.ports[1]
-                and rule.protocol == "tcp"
-                and set(peers) & set(_ANYWHERE)
-            ):
-                raise CannotPlan(
-                    f"{firewall.name} opens {what} (tcp {port}) to the world; name the operators' ranges instead"
-                )
-        rules.append(
-            {
-                "protocol": rule.protocol,
-                "first": rule.ports[0],
-                "last": rule.ports[1],
-                "peers": sorted(peers),
-                "why": rule.reason,
-            }
-        )
-    return rules
+    return firewall
+
+
+def _rule(
+    topology: Topology, firewall: Firewall, rule: FirewallRule | EgressRule, peers: Sequence[str]
+) -> dict[str, Any]:
+    return {
+        "protocol": rule.protocol,
+        "first": rule.ports[0],
+        "last": rule.ports[1],
+        "peers": sorted(_peer(topology, firewall, peer) for peer in peers),
+        "why": rule.reason,
+    }
+
+
+def _opens(rule: dict[str, Any], protocol: str, port: int) -> bool:
+    return bool(rule["protocol"] == protocol and rule["first"] <= port <= rule["last"])
 
 
 def _peer(topology: Topology, firewall: Firewall, source: str) -> str:

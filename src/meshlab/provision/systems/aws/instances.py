@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.cluster.connections import JOIN_CONFIG
 from meshlab.provision.plan.edit import Edit
-from meshlab.provision.systems.aws.calls import MACHINE, PART, TAG, AwsLook, AwsOperation, aws_errors
+from meshlab.provision.systems.aws.access.keys import DISK_KEY
+from meshlab.provision.systems.aws.addresses import zones_of
+from meshlab.provision.systems.aws.calls import MACHINE, PART, TAG, AwsLook, AwsOperation, aws_errors, ours
 from meshlab.provision.systems.aws.volume import volume_of
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
@@ -16,6 +18,7 @@ if TYPE_CHECKING:
     from meshlab.live.aws.compute import LaunchSpec
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.aws.volumes import Volume
+    from meshlab.provision.plan.step import Step
 
 
 def living(context: Context) -> dict[str, str]:
@@ -26,10 +29,8 @@ def living(context: Context) -> dict[str, str]:
     StepFailed
         AWS did not answer, or refused.
     """
-    from meshlab.live.aws.sweep import find_by_tag
-
     with aws_errors("looking for instances"):
-        found = find_by_tag(context.connections.aws, Instance.kind, {TAG: context.cluster})
+        found = ours(context, Instance.kind)
     return {one.private_ip: one.id for one in found if one.state != "shutting-down"}
 
 
@@ -43,17 +44,22 @@ def terminated(context: Context, ids: Collection[str]) -> set[str]:
     """
     from meshlab.live.aws.sweep import existing
 
-    ours = _made(context).intersection(ids)
-    if not ours:
+    made = _made(context).intersection(ids)
+    if not made:
         return set()
     with aws_errors("looking for instances"):
-        return ours - set(existing(context.connections.aws, ours))
+        return made - set(existing(context.connections.aws, made))
 
 
 def _made(context: Context) -> set[str]:
     """Gives the ids of what was made on AWS in all lives of the cluster, as its journal has them."""
     rows = context.journal.records() if context.journal else []
     return {str(row.data.get("id", "")) for row in rows if row.step.startswith("aws/")}
+
+
+def _disk_key(step: Step, context: Context) -> str | None:
+    """Gives the key for a step's disks; None in a plan from before they had one."""
+    return str(context.result(DISK_KEY)["arn"]) if DISK_KEY in step.needs else None
 
 
 class LaunchTemplate(AwsOperation):
@@ -63,12 +69,8 @@ class LaunchTemplate(AwsOperation):
     kind = "launch-template"
     repeatable = True
     looks = ("ec2:DescribeLaunchTemplates", "ec2:DescribeLaunchTemplateVersions")
-    makes = (
-        "ec2:CreateLaunchTemplate",
-        "ec2:CreateLaunchTemplateVersion",
-        "ec2:ModifyLaunchTemplate",
-        "ec2:CreateTags",
-    )
+    makes = ("ec2:CreateLaunchTemplate", "ec2:CreateTags")
+    mends = ("ec2:CreateLaunchTemplateVersion", "ec2:ModifyLaunchTemplate")
     removes = ("ec2:DeleteLaunchTemplate",)
 
     def describe(self, thing: Any) -> Result:
@@ -79,12 +81,13 @@ class LaunchTemplate(AwsOperation):
         from meshlab.live.aws.compute import template_data
 
         image, group = context.known("aws/preflight", "image"), context.known("aws/security-group", "id")
-        wanted = self._spec(image, group).data()
-        unknown = [key for key, known in (("ImageId", image), ("SecurityGroupIds", group)) if not known]
+        key = "the cluster's own" if DISK_KEY in context.absent else context.known(DISK_KEY, "arn")
+        wanted = self._spec(image, group, key).data()
+        unknown = [name for name, known in (("ImageId", image), ("SecurityGroupIds", group)) if not known]
         there = template_data(context.connections.aws, thing.id)
-        yield from _apart({key: value for key, value in wanted.items() if key not in unknown}, there)
+        yield from _apart({name: value for name, value in wanted.items() if name not in unknown}, there)
 
-    def _spec(self, image: str, group: str) -> LaunchSpec:
+    def _spec(self, image: str, group: str, key: str | None) -> LaunchSpec:
         from meshlab.live.aws.compute import LaunchSpec
 
         return LaunchSpec(
@@ -92,6 +95,7 @@ class LaunchTemplate(AwsOperation):
             instance_type=str(self.settings["instance_type"]),
             security_groups=(group,),
             volume=volume_of(self.settings),
+            kms_key=key,
             hop_limit=int(self.settings["hop_limit"]),
             profile=self.settings["profile"],
         )
@@ -99,9 +103,8 @@ class LaunchTemplate(AwsOperation):
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.compute import create_launch_template, renew_launch_template
 
-        spec = self._spec(
-            context.result("aws/preflight")["image"], context.result("aws/security-group")["id"]
-        )
+        image, group = context.result("aws/preflight")["image"], context.result("aws/security-group")["id"]
+        spec = self._spec(image, group, _disk_key(self.step, context))
         tags, thing = self.tags(context), self.find(context)
         if thing is None:
             return self.describe(create_launch_template(aws, tags["Name"], spec, tags, token=context.token))
@@ -120,16 +123,19 @@ class Instance(AwsOperation):
     name = "aws.instance"
     kind = "instance"
     repeatable = True
-    looks = ("ec2:DescribeInstances", "ec2:DescribeVolumes")
+    looks = ("ec2:DescribeInstances", "ec2:DescribeInstanceAttribute", "ec2:DescribeVolumes")
     makes = (
         "ec2:RunInstances",
-        "ec2:ModifyVolume",
-        "ec2:StartInstances",
-        "ec2:StopInstances",
-        "ec2:ModifyInstanceAttribute",
         "ec2:CreateTags",
         "ec2:GetConsoleOutput",  # by which the machine is known before it gets its configuration
+        # EC2 calls these in our name; without them a launch is taken, and the instance ends at once.
+        "kms:CreateGrant",
+        "kms:Decrypt",
+        "kms:GenerateDataKeyWithoutPlaintext",
+        "kms:ReEncryptFrom",
+        "kms:ReEncryptTo",
     )
+    mends = ("ec2:ModifyVolume", "ec2:StartInstances", "ec2:StopInstances", "ec2:ModifyInstanceAttribute")
     removes = ("ec2:TerminateInstances", "ec2:ModifyInstanceAttribute")
 
     def find_all(self, context: Context) -> list[Any]:
@@ -144,6 +150,8 @@ class Instance(AwsOperation):
         }
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+        from meshlab.live.aws.compute import is_protected
+
         if thing.state in ("stopping", "stopped"):
             yield Edit("the state", thing.state, "running")
         if thing.type != self.settings["instance_type"]:
@@ -154,16 +162,22 @@ class Instance(AwsOperation):
                 " member cannot change its address",
                 "needs-you",
             )
-        disk = self._disk(thing, context.connections.aws)
+        disk = self._disk(thing, context)
         if disk is not None:
             for name, value in disk[1].changes(volume_of(self.settings)).items():
                 yield Edit(_DISK[name], getattr(disk[1], name), value)
+        if not is_protected(context.connections.aws, thing.id):
+            yield Edit(
+                _NAMES["DisableApiTermination"], False, True, "it is not protected against termination"
+            )
 
-    def _disk(self, thing: Any, aws: AwsSession) -> tuple[str, Volume] | None:
+    def _disk(self, thing: Any, context: Context) -> tuple[str, Volume] | None:
         """Gives the machine's disk; None where it has none yet, or was planned before disks were compared."""
-        from meshlab.live.aws.volumes import root_volume
+        from meshlab.live.aws.volumes import root_among, root_volume
 
-        return root_volume(aws, thing.id) if "volume_gib" in self.settings else None
+        if "volume_gib" not in self.settings:
+            return None
+        return root_among(ours(context, "volume"), thing.id) or root_volume(context.connections.aws, thing.id)
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.compute import run_instance
@@ -185,12 +199,13 @@ class Instance(AwsOperation):
             tags=self.tags(context) | {MACHINE: str(self.settings["machine"])},
             user_data=joins,
             volume=volume_of(self.settings) if "volume_gib" in self.settings else None,
+            kms_key=_disk_key(self.step, context),
         )
         return self.describe(made)
 
     def _change(self, thing: Any, context: Context, aws: AwsSession) -> None:
         """Brings an instance to the disk of the spec, then to its type, for which it must be off, and lets it run."""
-        from meshlab.live.aws.compute import change_type, instance, start, stop
+        from meshlab.live.aws.compute import change_type, instance, set_termination_protection, start, stop
         from meshlab.live.aws.volumes import modify_volume
 
         def off() -> Probe:
@@ -200,12 +215,13 @@ class Instance(AwsOperation):
 
         def as_wanted() -> Probe:
             with aws_errors(self.step.title):
-                now = self._disk(thing, aws)
+                now = self._disk(thing, context)
             # Asked again too soon, AWS would refuse: the next change of a volume is taken after six hours.
             late = now[1].changes(volume_of(self.settings)) if now else {}
             return Absent(f"{thing.id}'s disk is still changed") if late else Found()
 
-        disk = self._disk(thing, aws)
+        set_termination_protection(aws, thing.id, True)
+        disk = self._disk(thing, context)
         if disk is not None and (changes := disk[1].changes(volume_of(self.settings))):
             modify_volume(aws, disk[0], changes)
             context.wait_until(as_wanted, context.target.patience.instance_running, self.step.title)
@@ -249,9 +265,12 @@ class InstancesRunning(AwsLook):
         from meshlab.live.aws.compute import instance
 
         addresses: Result = {}
+        with aws_errors(self.step.title):
+            listed = {one.id: one for one in ours(context, Instance.kind)}
         for step in self.settings["instances"]:
+            launched = context.result(step)["id"]
             with aws_errors(self.step.title):
-                now = instance(context.connections.aws, context.result(step)["id"])
+                now = listed.get(launched) or instance(context.connections.aws, launched)
             if now.state in ("shutting-down", "terminated", "stopping", "stopped"):
                 why = now.state_reason or "AWS gives no reason"
                 return self.lasting(context, StepFailed(f"{now.id} is {now.state}: {why}"))
@@ -281,6 +300,10 @@ class NothingLeft(AwsLook):
         "ec2:DescribeInstances",
         "ec2:DescribeNetworkInterfaces",
         "ec2:DescribeVolumes",
+        "ec2:DescribeAddresses",
+        "kms:DescribeKey",
+        "kms:ListAliases",
+        "route53:ListHostedZones",
         "iam:GetRole",
         "iam:GetInstanceProfile",
     )
@@ -300,8 +323,10 @@ class NothingLeft(AwsLook):
                     {str(r.data["id"]) for r in rows if r.step == "aws/vault-role" and "id" in r.data}
                 ),
             )
-            if left:
-                return Absent(f"still there: {', '.join((*left.resources, *left.interfaces, *left.roles))}")
+            zones = [f"the zone {zone.name}" for zone in zones_of(context)]
+            if left or zones:
+                there = (*left.resources, *left.interfaces, *left.roles, *zones)
+                return Absent(f"still there: {', '.join(there)}")
             untagged = existing(aws, made)
         if untagged:
             text = f"{', '.join(untagged)}: made for this cluster, but our tag {TAG} is gone from it: remove it by hand"
@@ -326,6 +351,7 @@ _NAMES = {
     "Iops": _DISK["iops"],
     "Throughput": _DISK["throughput"],
     "Encrypted": "the disk's encryption",
+    "KmsKeyId": "the disk's key",
     "HttpTokens": "the metadata service's tokens",
     "HttpPutResponseHopLimit": "the metadata service's hops",
     "DisableApiTermination": "the protection against termination",

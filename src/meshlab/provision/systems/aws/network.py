@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.plan.edit import Edit
@@ -13,6 +14,7 @@ if TYPE_CHECKING:
     from meshlab.live.aws.objects import GroupRule
     from meshlab.live.aws.session import AwsSession
 from meshlab.provision.systems.aws.calls import AwsOperation, aws_errors, gone
+from meshlab.provision.systems.aws.firewall import EVERYTHING
 
 
 class Vpc(AwsOperation):
@@ -78,7 +80,7 @@ class VpcDns(AwsOperation):
 
 
 class Subnet(AwsOperation):
-    """A subnet in one zone, whose machines get public addresses (they must take part in the mesh)."""
+    """A subnet in one zone, which may give its machines public addresses (they must take part in the mesh)."""
 
     name = "aws.subnet"
     kind = "subnet"
@@ -194,7 +196,7 @@ class RouteTable(AwsOperation):
 
 
 class SecurityGroup(AwsOperation):
-    """The control plane's security group, with exactly the rules of the spec."""
+    """The control plane's security group, with exactly the rules of the spec, in and out."""
 
     name = "aws.security-group"
     kind = "security-group"
@@ -202,49 +204,50 @@ class SecurityGroup(AwsOperation):
     makes = (
         "ec2:CreateSecurityGroup",
         "ec2:AuthorizeSecurityGroupIngress",
-        "ec2:RevokeSecurityGroupIngress",
+        "ec2:AuthorizeSecurityGroupEgress",
+        "ec2:RevokeSecurityGroupEgress",
         "ec2:CreateTags",
     )
+    mends = ("ec2:RevokeSecurityGroupIngress",)
     removes = ("ec2:DeleteSecurityGroup",)
 
-    def rules(self) -> tuple[GroupRule, ...]:
-        from meshlab.live.aws.objects import GroupRule
-
-        return tuple(
-            GroupRule(r["protocol"], r["first"], r["last"], tuple(r["peers"]), r["why"])
-            for r in self.settings["rules"]
+    def _ways(self, thing: Any) -> tuple[tuple[str, tuple[GroupRule, ...], tuple[GroupRule, ...]], ...]:
+        """Gives for `in` and `out` the rules that are wanted and those that are there; of None, a new group's."""
+        there = (thing.ingress, thing.egress) if thing else ((), _rules([EVERYTHING]))
+        return (
+            ("in", _rules(self.settings["rules"]), there[0]),
+            ("out", _rules(self.settings.get("egress", [EVERYTHING])), there[1]),
         )
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        wanted, there = single_rules(self.rules()), single_rules(thing.ingress)
-        for rule in map(_rule, sorted(wanted - there)):
-            yield Edit("lets in", wanted=rule, words=f"it does not let in {rule}")
-        for rule in map(_rule, sorted(there - wanted)):
-            yield Edit("lets in", there=rule, words=f"it lets in {rule}, which the spec does not")
+        for way, rules, held in self._ways(thing):
+            wanted, there = single_rules(rules), single_rules(held)
+            for rule in (_rule(one, way) for one in sorted(wanted - there)):
+                yield Edit(f"lets {way}", wanted=rule, words=f"it does not let {way} {rule}")
+            for rule in (_rule(one, way) for one in sorted(there - wanted)):
+                yield Edit(f"lets {way}", there=rule, words=f"it lets {way} {rule}, which the spec does not")
 
     def make(self, context: Context, aws: AwsSession) -> Result:
-        from meshlab.live.aws.network import authorize, create_security_group, revoke
+        """New rules come before old ones go: nothing that both allow is ever cut."""
+        from meshlab.live.aws import network
         from meshlab.live.aws.objects import GroupRule
 
-        thing = self.find(context)
-        there = single_rules(thing.ingress) if thing else set()
-        tags = self.tags(context)
+        thing, tags = self.find(context), self.tags(context)
         if thing is None:
-            vpc = context.result("aws/vpc")["id"]
-            group = create_security_group(aws, vpc, tags["Name"], str(self.settings["description"]), tags)
+            vpc, said = context.result("aws/vpc")["id"], str(self.settings["description"])
+            group = network.create_security_group(aws, vpc, tags["Name"], said, tags)
         else:
             group = thing.id
-        wanted = single_rules(self.rules())
-        for rule in self.rules():
-            peers = tuple(
-                p for p in rule.peers if (rule.protocol, rule.first_port, rule.last_port, p) not in there
-            )
-            if peers:
-                authorize(
-                    aws, group, GroupRule(rule.protocol, rule.first_port, rule.last_port, peers, rule.why)
-                )
-        for protocol, first, last, peer in sorted(there - wanted):
-            revoke(aws, group, GroupRule(protocol, first, last, (peer,)))
+        calls = {"in": (network.authorize, network.revoke), "out": (network.let_out, network.keep_in)}
+        for way, rules, held in self._ways(thing):
+            (allow, forbid), there = calls[way], single_rules(held)
+            for rule in rules:
+                peers = tuple(peer for *_, peer in sorted(single_rules((rule,)) - there))
+                if peers:
+                    allow(aws, group, replace(rule, peers=peers))
+                there |= single_rules((rule,))
+            for protocol, first, last, peer in sorted(there - single_rules(rules)):
+                forbid(aws, group, GroupRule(protocol, first, last, (peer,)))
         return {"id": group}
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
@@ -258,10 +261,16 @@ def single_rules(rules: tuple[GroupRule, ...]) -> set[tuple[str, int, int, str]]
     return {(r.protocol, r.first_port, r.last_port, peer) for r in rules for peer in r.peers}
 
 
-def _rule(rule: tuple[str, int, int, str]) -> str:
+def _rules(said: Iterable[Mapping[str, Any]]) -> tuple[GroupRule, ...]:
+    from meshlab.live.aws.objects import GroupRule
+
+    return tuple(GroupRule(r["protocol"], r["first"], r["last"], tuple(r["peers"]), r["why"]) for r in said)
+
+
+def _rule(rule: tuple[str, int, int, str], way: str) -> str:
     protocol, first, last, peer = rule
     ports = str(first) if first == last else f"{first}-{last}"
-    return f"{protocol} {ports} from {peer}"
+    return f"{'everything' if protocol == '-1' else f'{protocol} {ports}'} {'from' if way == 'in' else 'to'} {peer}"
 
 
 OPERATIONS = (

@@ -1,22 +1,33 @@
-"""AWS' part of the plans: network, firewall, launch template and three instances; their removal and its proof."""
+"""AWS' part of the plans: network, firewall, keys, instances and their addresses; their removal and its proof."""
 
 from __future__ import annotations
 
 import re
 from dataclasses import replace
+from typing import Any
 
 from meshlab.live.aws.volumes import Volume
-from meshlab.model import Machine, State, Zone
+from meshlab.model import Machine, Site, State, Zone
 from meshlab.planning.tables import PRICED_REGION, priced_in, prices
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Cost, Effect, Step
-from meshlab.provision.systems.aws.calls import REMOVE
-from meshlab.provision.systems.aws.firewall import security_rules
-from meshlab.provision.systems.aws.sealing import seal_name, seal_steps
+from meshlab.provision.systems.aws import addresses, instances, network, preflight
+from meshlab.provision.systems.aws.access import keys, sealing
+from meshlab.provision.systems.aws.access.keys import DAYS, DISK_KEY, disk_key_step
+from meshlab.provision.systems.aws.access.policy import document, rights, statements
+from meshlab.provision.systems.aws.access.sealing import seal_name, seal_steps
+from meshlab.provision.systems.aws.addresses import ENDPOINT, address_step, endpoint_step, own_name
+from meshlab.provision.systems.aws.calls import CALL, REMOVE
+from meshlab.provision.systems.aws.firewall import egress_rules, security_rules
 from meshlab.provision.systems.aws.volume import monthly, system_volume, volume_of
 
-CALL = Takes(1.5, 0.5, 0.2)
+OPERATIONS = {
+    kind.name: kind
+    for part in (preflight, network, keys, sealing, instances, addresses)
+    for kind in part.OPERATIONS
+}
 INSTANCES = Takes(25.0, 0.4, 1.0)
 TERMINATE = Takes(45.0, 0.4, 1.0)
 
@@ -30,35 +41,62 @@ def aws_steps(draft: Draft) -> None:
     """Adds the steps from an empty account to running machines; nothing where no machine is on AWS."""
     if not draft.cloud:
         return
-    topology, machines = draft.topology, draft.cloud
-    _check(machines)
-    site = next(s for s in topology.sites if s.name == machines[0].site)
-    zones = [z for z in topology.of(Zone) if any(m.zone == z.name for m in machines)]
-    kind = machines[0].instance_type
-    preflight = draft.add(
+    _check(draft.cloud)
+    first = len(draft.steps)
+    _network(draft, _preflight(draft))
+    _machines(draft)
+    # The first step asks for the rights of all.
+    asks = list(rights(draft.steps[first:], OPERATIONS, mending=False))
+    draft.steps[first] = replace(draft.steps[first], settings={**draft.steps[first].settings, "rights": asks})
+
+
+def policy(plan: Plan, region: str) -> dict[str, Any]:
+    """Gives the IAM policy that running a plan takes: on what has the cluster's tag or name, in its region."""
+    name = next((step.settings["name"] for step in plan if step.operation == addresses.PrivateName.name), "")
+    return document(statements(rights(plan, OPERATIONS), plan.cluster, region, name))
+
+
+def _zones(draft: Draft) -> list[Zone]:
+    return [z for z in draft.topology.of(Zone) if any(m.zone == z.name for m in draft.cloud)]
+
+
+def _site(draft: Draft) -> Site:
+    return next(s for s in draft.topology.sites if s.name == draft.cloud[0].site)
+
+
+def _preflight(draft: Draft) -> str:
+    machines = draft.cloud
+    return draft.add(
         "aws/preflight",
         "aws.preflight",
         "Look at the account",
-        "Zones, image, instance type and quota are checked before anything is made, so that nothing is left half done.",
+        "Zones, image, instance type, quotas and rights are checked before anything is made.",
         CALL,
         settings={
-            "zones": {z.name: z.zone_id for z in zones},
-            "instance_type": kind,
-            "talos": topology.versions.talos,
+            "zones": {z.name: z.zone_id for z in _zones(draft)},
+            "instance_type": machines[0].instance_type,
+            "talos": draft.topology.versions.talos,
             "cores": sum(m.cores for m in machines),
+            "machines": len(machines),
+            "addresses": sum(m.elastic_ip for m in machines),
+            "name": own_name(draft),
         },
     )
+
+
+def _network(draft: Draft, checked: str) -> None:
+    topology, machines, site = draft.topology, draft.cloud, _site(draft)
     vpc = draft.add(
         "aws/vpc",
         "aws.vpc",
         f"Make the VPC {site.network}",
         "A network of our own for the control plane, which overlaps neither pods nor services.",
         CALL,
-        preflight,
+        checked,
         settings={"part": "vpc", "cidr": site.network},
         natural_key="tag meshlab:part=vpc",
     )
-    draft.add(
+    resolving = draft.add(
         "aws/vpc-dns",
         "aws.vpc-dns",
         "Turn name resolution on in the VPC",
@@ -68,6 +106,8 @@ def aws_steps(draft: Draft) -> None:
         reads=(vpc,),
         settings={"part": "vpc"},
     )
+    if name := own_name(draft):
+        endpoint_step(draft, name, vpc, resolving)
     subnets = [
         draft.add(
             f"aws/subnet-{zone.name}",
@@ -80,11 +120,11 @@ def aws_steps(draft: Draft) -> None:
                 "part": f"subnet-{zone.name}",
                 "zone": zone.name,
                 "cidr": zone.subnet,
-                "public": any(m.public_address for m in machines if m.zone == zone.name),
+                "public": any(m.public_address and not m.elastic_ip for m in machines if m.zone == zone.name),
             },
             natural_key=f"tag meshlab:part=subnet-{zone.name}; VPC and {zone.subnet}",
         )
-        for zone in zones
+        for zone in _zones(draft)
     ]
     gateway = draft.add(
         "aws/gateway",
@@ -97,7 +137,7 @@ def aws_steps(draft: Draft) -> None:
         settings={"part": "gateway"},
         natural_key="tag meshlab:part=gateway; one per VPC",
     )
-    routes = draft.add(
+    draft.add(
         "aws/routes",
         "aws.route-table",
         "Make the route table: default route to the gateway",
@@ -109,7 +149,7 @@ def aws_steps(draft: Draft) -> None:
         settings={"part": "routes", "subnets": subnets},
         natural_key="client token; tag meshlab:part=routes",
     )
-    group = draft.add(
+    draft.add(
         "aws/security-group",
         "aws.security-group",
         "Make the security group",
@@ -121,11 +161,17 @@ def aws_steps(draft: Draft) -> None:
             "part": "control-plane",
             "description": f"control plane of {topology.name}",
             "rules": security_rules(draft),
+            "egress": egress_rules(draft),
         },
         natural_key="VPC and name; tag meshlab:part=control-plane",
     )
+
+
+def _machines(draft: Draft) -> None:
+    machines, checked, group = draft.cloud, "aws/preflight", "aws/security-group"
+    key = disk_key_step(draft, checked)
     volumes = {machine.name: system_volume(machine) for machine in machines}
-    sealing = seal_steps(draft, preflight)
+    sealed = seal_steps(draft, checked)
     template = draft.add(
         "aws/launch-template",
         "aws.launch-template",
@@ -134,20 +180,21 @@ def aws_steps(draft: Draft) -> None:
         " it), protected against termination.",
         CALL,
         group,
-        preflight,
-        *sealing,
-        reads=(preflight, group),
+        checked,
+        key,
+        *sealed,
+        reads=(checked, group, key),
         settings={
             "part": "template",
-            "instance_type": kind,
+            "instance_type": machines[0].instance_type,
             **volumes[machines[0].name],
             # With a role to use, Vault's pods must reach the metadata service: one hop further than the machine.
-            "hop_limit": 2 if sealing else 1,
-            "profile": seal_name(draft) if sealing else None,
+            "hop_limit": 2 if sealed else 1,
+            "profile": seal_name(draft) if sealed else None,
         },
         natural_key="client token; its name",
     )
-    instances = [
+    launched = [
         draft.add(
             f"aws/{m.name}",
             "aws.instance",
@@ -155,7 +202,8 @@ def aws_steps(draft: Draft) -> None:
             _NOT_A_GROUP,
             CALL,
             template,
-            routes,
+            key,
+            "aws/routes",
             f"aws/subnet-{m.zone}",
             *(["omni/join-token"] if draft.mode == "omni" else []),
             settings={
@@ -169,20 +217,23 @@ def aws_steps(draft: Draft) -> None:
             },
             natural_key=f"client token; tag meshlab:part={m.name}",
             effects=(Effect(m.name, after=State.BOOTING),),
-            cost=_cost(m, site.region, volume_of(volumes[m.name])),
+            cost=_cost(m, _site(draft).region, volume_of(volumes[m.name])),
         )
         for m in machines
     ]
-    draft.add(
+    running = draft.add(
         "aws/running",
         "aws.running",
         "Wait for the instances",
         "A launch can still fail after it was accepted (capacity, disk key); then the reason is read, not guessed.",
         INSTANCES,
-        *instances,
-        reads=tuple(instances),
-        settings={"instances": instances},
+        *launched,
+        reads=tuple(launched),
+        settings={"instances": launched},
     )
+    for machine in machines:
+        if machine.elastic_ip:
+            address_step(draft, machine, running, f"aws/{machine.name}")
 
 
 def _check(machines: tuple[Machine, ...]) -> None:
@@ -194,19 +245,27 @@ def _check(machines: tuple[Machine, ...]) -> None:
         raise CannotPlan(f"{', '.join(lost)}: no zone in the spec")
 
 
-def aws_removal(draft: Draft) -> None:
-    """Adds the steps that take everything on AWS away, in the order in which AWS lets go."""
+def _what_may_be_there(draft: Draft) -> dict[str, Step]:
+    """Gives the steps that make things by their ids; also those of addresses and a zone that the spec has no more."""
     made = Draft(draft.topology, draft.target, mode=draft.mode)
     aws_steps(made)
-    by_id = {step.id: step for step in made.steps}
+    for machine in made.cloud:
+        address_step(made, machine)
+    if made.cloud:
+        endpoint_step(made, own_name(made), "aws/vpc")
+    return {step.id: step for step in made.steps}
+
+
+def aws_removal(draft: Draft) -> None:
+    """Adds the steps that take everything on AWS away, in the order in which AWS lets go."""
+    by_id = _what_may_be_there(draft)
     before = [step.id for step in draft.steps]
-    instances = [f"aws/{m.name}" for m in draft.cloud]
     subnets = [step for step in by_id if step.startswith("aws/subnet-")]
-    last = [_remove(draft, by_id[i], TERMINATE, *before) for i in instances]
+    last = [_remove(draft, by_id[f"aws/{m.name}"], TERMINATE, *before) for m in draft.cloud]
     for group in (
-        ["aws/launch-template"],
+        [*(f"aws/address-{m.name}" for m in draft.cloud), ENDPOINT, "aws/launch-template"],
         ["aws/vault-role"],
-        ["aws/vault-key"],
+        ["aws/vault-key", DISK_KEY],
         ["aws/security-group"],
         ["aws/routes"],
         ["aws/gateway"],
@@ -217,11 +276,10 @@ def aws_removal(draft: Draft) -> None:
 
 
 def remove_instance(draft: Draft, machine: Machine, *needs: str) -> str:
-    """Adds the step that terminates one machine's instance, and gives its id."""
-    made = Draft(draft.topology, draft.target, mode=draft.mode)
-    aws_steps(made)
-    step = next(step for step in made.steps if step.id == f"aws/{machine.name}")
-    return _remove(draft, step, TERMINATE, *needs)
+    """Adds the steps that terminate one machine's instance and give its address back; gives the last one's id."""
+    by_id = _what_may_be_there(draft)
+    ended = _remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs)
+    return _remove(draft, by_id[f"aws/address-{machine.name}"], CALL, ended) if machine.elastic_ip else ended
 
 
 def aws_gone(draft: Draft) -> None:
@@ -240,7 +298,14 @@ def aws_gone(draft: Draft) -> None:
     )
 
 
-_OPPOSITE = {"Make": "Remove", "Launch": "Terminate", " and attach it": ""}
+_OPPOSITE = {
+    "Make": "Remove",
+    "Launch": "Terminate",
+    " and attach it": "",
+    "Give": "Release",
+    " a fixed": "'s fixed",
+}
+_LOST_WITH = {DISK_KEY: "Snapshots of the masters' disks", "aws/vault-key": "Copies of Vault"}
 _UNDONE = re.compile("|".join(_OPPOSITE))
 
 
@@ -259,6 +324,9 @@ def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
         natural_key=step.natural_key,
         effects=effects,
         cost=replace(step.cost),
+        caution=f"{_LOST_WITH[step.id]} are lost with this key, in {DAYS} days; `aws kms cancel-key-deletion` keeps it"
+        if step.id in _LOST_WITH
+        else "",
     )
     return f"{REMOVE}{step.id}"
 

@@ -6,18 +6,20 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.provision.cluster.records import SETTLED
-from meshlab.provision.systems.aws.calls import TAG, AwsLook, aws_errors
+from meshlab.provision.systems.aws.access.policy import statements
+from meshlab.provision.systems.aws.calls import TAG, AwsLook, aws_errors, ours
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 
 if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
+    from meshlab.live.aws.session import AwsSession, Identity
 
 MAKES = {
-    "ec2:CreateVpc": ("create_vpc", {"CidrBlock": "10.0.0.0/16"}),
-    "ec2:CreateInternetGateway": ("create_internet_gateway", {}),
+    "ec2:CreateVpc": ("create_vpc", "vpc", {"CidrBlock": "10.0.0.0/16"}),
+    "ec2:CreateInternetGateway": ("create_internet_gateway", "internet-gateway", {}),
 }
 """Calls whose right can be asked for by a dry run while nothing exists yet: who may only read fails at each."""
+_NO_DRY_RUN = ("iam:", "kms:", "route53:")
 
 
 class Preflight(AwsLook):
@@ -31,6 +33,7 @@ class Preflight(AwsLook):
         "ec2:DescribeInstanceTypes",
         "ec2:DescribeInstances",
         "ec2:DescribeImages",
+        "ec2:DescribeAddresses",
     )
 
     def look(self, context: Context) -> Probe:
@@ -39,21 +42,30 @@ class Preflight(AwsLook):
         aws, kind = context.connections.aws, str(self.settings["instance_type"])
         with aws_errors(self.step.title):
             identity = aws.identity()
-            wrong = [*self._zones(aws, kind), *self._quotas(aws, context)]
+            launches = self._launches(context)
+            wrong = [*self._zones(aws, kind, launches), *self._addresses(aws, context)]
+            if launches:
+                wrong += self._cores(aws, context)
             if not _begun(context):
-                wrong += _rights(aws)
+                wrong += self._rights(aws, identity, context)
             if wrong:
                 raise StepFailed(f"account {identity.account}: {'; '.join(wrong)}")
             architecture = compute.architecture(aws, kind)
             image = compute.talos_image(aws, str(self.settings["talos"]), architecture)
         return Found({"account": identity.account, "image": image.id, "image_name": image.name})
 
-    def _zones(self, aws: AwsSession, kind: str) -> Iterator[str]:
+    def _launches(self, context: Context) -> bool:
+        """Whether a machine is still to be launched or started: else its type and its cores are there already."""
+        there = [one for one in ours(context, "instance") if one.state in ("pending", "running")]
+        alike = [one for one in there if one.type == self.settings["instance_type"]]
+        return len(alike) != self.settings.get("machines")
+
+    def _zones(self, aws: AwsSession, kind: str, launches: bool) -> Iterator[str]:
         """Zones go by their id: a name means another place in another account."""
         from meshlab.live.aws import compute, network
 
         here = {zone.name: zone.id for zone in network.zones(aws)}
-        offering = compute.zones_offering(aws, kind)
+        offering = compute.zones_offering(aws, kind) if launches else tuple(here)
         for name, wanted in dict(self.settings["zones"]).items():
             if name not in here:
                 yield f"it has no zone {name} in {aws.region}"
@@ -66,7 +78,7 @@ class Preflight(AwsLook):
             elif name not in offering:
                 yield f"{kind} cannot be had in {name}; choose another instance type or zone"
 
-    def _quotas(self, aws: AwsSession, context: Context) -> Iterator[str]:
+    def _cores(self, aws: AwsSession, context: Context) -> Iterator[str]:
         from meshlab.live.aws import compute
 
         quota, need = compute.vcpu_quota(aws), float(self.settings["cores"])
@@ -77,6 +89,52 @@ class Preflight(AwsLook):
                 " the quota L-1216C47A"
             )
 
+    def _addresses(self, aws: AwsSession, context: Context) -> Iterator[str]:
+        from meshlab.live.aws import compute, sweep
+
+        wanted = int(self.settings.get("addresses", 0))
+        need = wanted - len(ours(context, "elastic-ip")) if wanted else 0
+        if need > 0:
+            quota, used = compute.address_quota(aws), len(sweep.find_by(aws, "elastic-ip"))
+            if quota < used + need:
+                yield (
+                    f"it may have {quota:.0f} elastic IPs and has {used}, {need} more are needed: raise the quota"
+                    f" {compute.ADDRESS_QUOTA}, or say `elastic-ip: false` in the spec"
+                )
+
+    def _rights(self, aws: AwsSession, identity: Identity, context: Context) -> Iterator[str]:
+        from meshlab.live.aws.objects import tagged
+
+        tags = {TAG: context.cluster}
+        lacking = [
+            right
+            for right, (call, made, given) in MAKES.items()
+            if not aws.allowed("ec2", call, TagSpecifications=tagged(made, tags), **given)
+        ]
+        lacking += self._simulated(aws, identity, context)
+        if lacking:
+            yield f"these credentials may not {', '.join(dict.fromkeys(lacking))} (`meshlab plan --policy` has all)"
+
+    def _simulated(self, aws: AwsSession, identity: Identity, context: Context) -> list[str]:
+        """Gives the rights without a dry run that are sure to lack; none where IAM does not tell these credentials."""
+        from meshlab.live.aws import rights
+        from meshlab.live.aws.errors import AwsError
+
+        actions = [one for one in self.settings.get("rights", ()) if one.startswith(_NO_DRY_RUN)]
+        lacking: list[str] = []
+        try:
+            who = rights.principal(aws, identity)
+            for one in (
+                statements(actions, context.cluster, aws.region, self.settings.get("name", "")) if who else ()
+            ):
+                resource = one.resources[0].replace(":*:", f":{identity.account}:")
+                given = {"aws:RequestedRegion": (aws.region,), **one.conditions}
+                lacking += rights.refused(aws, who, one.actions, resource, given)
+        except AwsError as error:
+            if not rights.may_not_ask(error):
+                raise
+        return lacking
+
 
 def _begun(context: Context) -> bool:
     """Whether something was made on AWS in this life of the cluster: then we have the rights."""
@@ -85,12 +143,6 @@ def _begun(context: Context) -> bool:
         return False
     life = journal.life()
     return any(r.life == life and r.kind in SETTLED and r.step == "aws/vpc" for r in journal.records())
-
-
-def _rights(aws: AwsSession) -> Iterator[str]:
-    lacking = [right for right, (call, given) in MAKES.items() if not aws.allowed("ec2", call, **given)]
-    if lacking:
-        yield f"these credentials may not {', '.join(lacking)}"
 
 
 OPERATIONS = (Preflight,)

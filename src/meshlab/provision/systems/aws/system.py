@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.systems.aws import claims, instances, network, preflight, sealing
-from meshlab.provision.systems.aws.planned import aws_gone, aws_removal, aws_steps
+from meshlab.provision.systems.aws import claims
+from meshlab.provision.systems.aws.planned import OPERATIONS, aws_gone, aws_removal, aws_steps
 from meshlab.provision.systems.interface import System
 
 
@@ -17,12 +17,7 @@ def _claimed(draft: Draft) -> Any:
 
 SYSTEM = System(
     "aws",
-    operations=(
-        *preflight.OPERATIONS,
-        *network.OPERATIONS,
-        *sealing.OPERATIONS,
-        *instances.OPERATIONS,
-    ),
+    operations=tuple(OPERATIONS.values()),
     bring_up=aws_steps,
     removal=aws_removal,
     gone=aws_gone,

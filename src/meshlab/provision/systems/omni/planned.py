@@ -122,7 +122,7 @@ def _joined(draft: Draft, machine: Machine) -> str:
         else "Somebody boots it from Omni's media: `meshlab media` says how.",
         BOOT if made_by else INSTALL,
         JOIN_TOKEN,
-        *(("aws/running",) if made_by else ()),
+        *draft.started(machine),
         reads=made_by,
         settings={
             "address": machine.address,

@@ -31,13 +31,10 @@ def talos_steps(draft: Draft) -> None:
     if draft.mode == "omni":
         return
     topology, masters = draft.topology, draft.control_plane
-    started = ["aws/running"] if draft.cloud else []
     credentials = "strongbox/talosconfig"
-    of_masters = [_configure(draft, machine, started, credentials) for machine in topology.control_plane]
+    of_masters = [_configure(draft, machine, credentials) for machine in topology.control_plane]
     # A worker gets its certificate from a configured master; without one its own step could not end.
-    of_workers = [
-        _configure(draft, machine, started, credentials, *of_masters) for machine in topology.workers
-    ]
+    of_workers = [_configure(draft, machine, credentials, *of_masters) for machine in topology.workers]
     configured = [*of_masters, *of_workers]
     group = {"control_plane": masters, "configured_by": dict(zip(masters, of_masters, strict=True))}
     ready = draft.add(
@@ -115,7 +112,7 @@ def _check(topology: Topology) -> None:
         raise CannotPlan(f"{why}: name one of them in the spec (versions: kubernetes)")
 
 
-def _configure(draft: Draft, machine: Machine, started: list[str], credentials: str, *after: str) -> str:
+def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) -> str:
     in_cloud = machine in draft.cloud
     made_by = (f"aws/{machine.name}",) if in_cloud else ()
     waits = draft.add(
@@ -124,7 +121,7 @@ def _configure(draft: Draft, machine: Machine, started: list[str], credentials: 
         f"Wait until {machine.name} asks for its configuration",
         "A machine without one boots into maintenance mode and answers on port 50000.",
         BOOT,
-        *(started if in_cloud else ()),
+        *draft.started(machine),
         reads=made_by,
         settings={"address": machine.address, "made_by": list(made_by)},
         effects=() if in_cloud else (Effect(machine.name, after=State.BOOTING),),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from meshlab.model.components import Firewall, FirewallRule, LoadBalancer
+from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBalancer
 from meshlab.model.exchange.files.aws.resources import INSTANCES, Resource, Resources
 from meshlab.model.exchange.files.shapes import number, text, texts
 from meshlab.model.exchange.files.texts import name_of, range_of
@@ -13,6 +13,7 @@ from meshlab.model.exchange.stated import Part
 
 Names = Callable[[Iterable[Resource]], tuple[str, ...]]
 """Gives what the machines of some resources are called."""
+_ALL = (1, 65535)
 _TARGET_GROUPS = ("aws_lb_target_group", "aws_alb_target_group")
 _ATTACHMENTS = tuple(f"{kind}_attachment" for kind in _TARGET_GROUPS)
 
@@ -30,8 +31,10 @@ def firewalls(resources: Resources, names: Names, file: str, left_out: list[str]
         for address, group in groups.items()
     }
     rules = {address: list(_rules(resources, one, called)) for address, one in groups.items()}
+    out = {address: _egress(resources, one, called) for address, one in groups.items()}
     wanted = {address for address, machines in inside.items() if machines}
     sources = {source for address in wanted for rule in rules[address] for source in rule.sources}
+    sources |= {peer for address in wanted for rule in out[address] for peer in rule.destinations}
     found = []
     for address in groups:
         if address not in wanted and called[address] not in sources:
@@ -39,11 +42,14 @@ def firewalls(resources: Resources, names: Names, file: str, left_out: list[str]
         kept = tuple(rule for rule in rules[address] if rule.sources) if address in wanted else ()
         if address in wanted and len(kept) < len(rules[address]):
             left_out.append(f"{file}: {address}: rules whose sources are not ranges or groups of this file")
-        found.append(
-            Part(
-                Firewall, called[address], {"machines": inside[address], "rules": kept}, f"{file}: {address}"
-            )
-        )
+        said: dict[str, Any] = {"machines": inside[address], "rules": kept}
+        if address in wanted and out[address]:
+            said["egress"] = tuple(rule for rule in out[address] if rule.destinations)
+            if len(said["egress"]) < len(out[address]):
+                left_out.append(
+                    f"{file}: {address}: rules whose destinations are not ranges or groups of this file"
+                )
+        found.append(Part(Firewall, called[address], said, f"{file}: {address}"))
     return found
 
 
@@ -57,16 +63,27 @@ def _groups_of(resources: Resources, one: Resource) -> list[Resource]:
     return [group for holder in holders for group in resources.linked(holder, "vpc_security_group_ids")]
 
 
-def _rules(resources: Resources, group: Resource, called: dict[str, str]) -> Iterator[FirewallRule]:
-    """What a group lets in, by the rules in it and by those that name it."""
-    for block in group.blocks("ingress"):
+def _egress(resources: Resources, group: Resource, called: dict[str, str]) -> list[EgressRule]:
+    """What a group lets out; nothing is said of one that lets out everything."""
+    rules = list(_rules(resources, group, called, "egress"))
+    everywhere = {rule.protocol for rule in rules if rule.ports == _ALL and "0.0.0.0/0" in rule.sources}
+    if everywhere == {"tcp", "udp"}:
+        return []
+    return [EgressRule(rule.protocol, rule.ports, rule.sources, rule.reason) for rule in rules]
+
+
+def _rules(
+    resources: Resources, group: Resource, called: dict[str, str], way: str = "ingress"
+) -> Iterator[FirewallRule]:
+    """What a group lets in or out, by the rules in it and by those that name it."""
+    for block in group.blocks(way):
         named = (resources.by_id(one) for one in texts(block.get("security_groups")))
         yield from _rule(block, [*named, group if block.get("self") else None], called)
     for one in resources.tied(group, "security_group_id", "aws_security_group_rule"):
-        if one.text("type") == "ingress":
+        if one.text("type") == way:
             others = resources.linked(one, "source_security_group_id")
             yield from _rule(one.values, [*others, group if one.values.get("self") else None], called)
-    for one in resources.tied(group, "security_group_id", "aws_vpc_security_group_ingress_rule"):
+    for one in resources.tied(group, "security_group_id", f"aws_vpc_security_group_{way}_rule"):
         ranges = {"cidr_blocks": [one.text("cidr_ipv4")], "ipv6_cidr_blocks": [one.text("cidr_ipv6")]}
         values = {**one.values, "protocol": one.text("ip_protocol"), **ranges}
         yield from _rule(values, resources.linked(one, "referenced_security_group_id"), called)
@@ -83,7 +100,7 @@ def _rule(block: Any, groups: Iterable[Resource | None], called: dict[str, str])
     for one in ("tcp", "udp"):
         if every or (protocol == one and ports[0] <= ports[1]):
             reason = text(block.get("description"))
-            yield FirewallRule(one, (1, 65535) if every else ports, sources, reason)
+            yield FirewallRule(one, _ALL if every else ports, sources, reason)
 
 
 def balancers(resources: Resources, names: Names, file: str) -> list[Part]:

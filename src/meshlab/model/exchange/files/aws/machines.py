@@ -136,6 +136,8 @@ def _instance(
     for tie in resources.tied(one, "instance_id", "aws_eip_association"):
         own += resources.linked(tie, "allocation_id", "aws_eip")
     public = one.text("public_ip") or next((ip.text("public_ip") for ip in own), "")
+    if own:
+        said["elastic_ip"] = True
     if public or own or one.values.get("associate_public_ip_address") is True:
         said["public_address"] = True
     elif one.values.get("associate_public_ip_address") is False:

@@ -9,9 +9,11 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from test_egress import kept_in
 from test_steps_aws import Account, account, steps
 
 from awslab import Lab, Loop, refused
+from meshlab.emulate.aws.rules.keys import OF_AWS
 from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
 from meshlab.model.exchange import import_design
@@ -28,8 +30,8 @@ JOIN = "apiVersion: v1alpha1\nkind: SideroLinkConfig\napiUrl: https://omni.examp
 
 
 def sealed(cluster: Topology) -> Topology:
-    """Vault unseals itself by KMS."""
-    return cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms"))
+    """Vault unseals itself by KMS, and the masters may call only some ports."""
+    return kept_in(cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms")))
 
 
 def uneven(cluster: Topology) -> Topology:
@@ -37,8 +39,8 @@ def uneven(cluster: Topology) -> Topology:
     first, second, third = (replace(m, instance_type="m7g.xlarge") for m in cluster.control_plane)
     masters = (
         replace(first, disks=(Disk("xvda", 200 * GIB, "gp3", system=True, iops=6000, throughput=250 * MIB),)),
-        second,
-        replace(third, public_address=False),
+        replace(second, elastic_ip=False),
+        replace(third, public_address=False, elastic_ip=False),
         replace(first, name="4th.master", address="10.20.1.12"),
         replace(
             second,
@@ -82,12 +84,25 @@ def held(lab: Lab) -> dict[str, Any]:
                 name = f"{kind} {next(tag['Value'] for tag in row['Tags'] if tag['Key'] == 'Name')}"
                 names[own := row.get(f"{kind}Id") or row["GroupId"]] = name
                 found[name] = row | _attributes(ec2, kind, own)
-    for key in (kms.describe_key(KeyId=one["KeyId"])["KeyMetadata"] for one in kms.list_keys()["Keys"]):
+    for address in ec2.describe_addresses(**ours)["Addresses"]:
+        names[address["AllocationId"]] = name = f"Address at {address['PrivateIpAddress']}"
+        found[name] = address
+    route53 = lab.client("route53")
+    for zone in route53.list_hosted_zones()["HostedZones"]:
+        records = route53.list_resource_record_sets(HostedZoneId=zone["Id"])["ResourceRecordSets"]
+        found["Zone"] = [
+            zone["Name"],
+            zone["Config"],
+            route53.get_hosted_zone(Id=zone["Id"])["VPCs"],
+            records,
+        ]
+    made = [one["KeyId"] for one in kms.list_keys()["Keys"] if one["KeyId"] != OF_AWS]
+    for key in (kms.describe_key(KeyId=one)["KeyMetadata"] for one in made):
         own = {"KeyId": key["KeyId"]}
         names[key["KeyId"]] = key["Description"]
         if key["KeyState"] == "Enabled" and (tags := kms.list_resource_tags(**own)["Tags"]):
             more = kms.get_key_rotation_status(**own) | kms.list_aliases(**own)
-            found["Key"] = key | more | {"Tags": tags}
+            found[key["Description"]] = key | more | {"Tags": tags}
     for role in iam.list_roles()["Roles"]:
         own = {"RoleName": role["RoleName"]}
         policies = [
@@ -140,10 +155,13 @@ def planned(cluster: Topology) -> list[Any]:
     """Gives what a plan would make on AWS, without the words that explain it."""
 
     def of(settings: Any) -> Any:
-        rules = settings.get("rules", ())
+        rules = (*settings.get("rules", ()), *settings.get("egress", ()))
         single = {(r["protocol"], r["first"], r["last"], peer) for r in rules for peer in r["peers"]}
-        return {key: one for key, one in settings.items() if key != "zones"} | {"rules": single}
+        return {key: one for key, one in settings.items() if key not in ("zones", "egress")} | {
+            "rules": single
+        }
 
+    cluster = replace(cluster, networks=replace(cluster.networks, endpoint=""))  # through Omni it is Omni's
     return sorted((step.id, of(step.settings)) for step in steps(cluster, Target.live(), "bring-up"))
 
 

@@ -14,10 +14,12 @@ from pathlib import Path
 from zlib import crc32
 
 import pytest
+from test_rights import whole
 from test_steps_aws import Account, account, steps
 
 import fake_world
 from meshlab.emulate.network.weather import Weather
+from meshlab.live.aws import keys, names
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
@@ -26,6 +28,7 @@ from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.systems.aws.calls import TAG
 from own_time import PATIENCE_S, until
 
 __all__ = ["account"]
@@ -40,7 +43,20 @@ WHOLE = {
     "security-group": 1,
     "launch-template": 1,
     "instance": 3,
+    "elastic-ip": 3,
+    "key": 2,
+    "zone": 1,
 }
+
+
+def counted(account: Account) -> Counter[str]:
+    """Gives how many there are of each kind; a key that was given up is none."""
+    with account.connections() as connections:
+        serving = [
+            key for key in keys.keys_tagged(connections.aws, {TAG: "hybrid"}) if key.state == "Enabled"
+        ]
+        others = {"key": serving, "zone": names.private_zones(connections.aws)}
+    return Counter({kind: len(others[kind] if kind in others else account.ours(kind)) for kind in WHOLE})
 
 
 def kills() -> list[tuple[Purpose, str, str]]:
@@ -49,7 +65,7 @@ def kills() -> list[tuple[Purpose, str, str]]:
     every = [
         (purpose, step.id, boundary)
         for purpose in purposes
-        for step in steps(reference(), Target.live(), purpose)
+        for step in steps(whole(reference()), Target.live(), purpose)
         for boundary in BOUNDARIES
         if step.id not in ("aws/preflight", "aws/running", "verify/nothing-left")
     ]
@@ -87,6 +103,7 @@ def test_a_runner_killed_around_an_effect_leaves_no_orphan_no_double_and_no_ques
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    cluster = whole(cluster)
     if purpose == "destroy":
         assert patient.carry(patient.plan(cluster)) is Outcome.DONE
     patient.cloud.faults.weather = Weather(crc32(f"{step} {boundary}".encode()))
@@ -98,6 +115,4 @@ def test_a_runner_killed_around_an_effect_leaves_no_orphan_no_double_and_no_ques
     assert (tmp_path / "killed").exists()
     patient.cloud.faults.weather = Weather()
     wanted = WHOLE if purpose == "bring-up" else {}
-    until(
-        lambda: Counter({kind: len(patient.ours(kind)) for kind in WHOLE}) == Counter(wanted), "what is there"
-    )
+    until(lambda: counted(patient) == Counter(wanted), "what is there")

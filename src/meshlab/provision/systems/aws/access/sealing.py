@@ -8,19 +8,15 @@ from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit
-from meshlab.provision.systems.aws.calls import REMOVE, AwsOperation
+from meshlab.provision.systems.aws.access.keys import DAYS, alias_of, key_cost
+from meshlab.provision.systems.aws.calls import CALL, REMOVE, AwsOperation
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
 
-CALL = Takes(1.5, 0.5, 0.2)
-GOING = "PendingDeletion"
-DAYS = 30
-"""How long a key that is to go can still be had back; the longest that AWS offers."""
 _TAKEN_BACK = {
     "aws.seal-access": ("Take the role from {part}", ""),
     "aws.seal-role": ("Remove the masters' role", ""),
@@ -92,8 +88,9 @@ def _key_and_role(draft: Draft, *needs: str) -> str:
         " `aws kms cancel-key-deletion` keeps it, and every backup of Vault that only it can open.",
         CALL,
         *needs,
-        settings={"part": "vault-key", "alias": f"alias/{name}"},
+        settings={"part": "vault-key", "alias": alias_of(draft.topology.name, "vault")},
         natural_key=f"alias/{name}; tag meshlab:part=vault-key",
+        cost=key_cost(),
     )
     return draft.add(
         "aws/vault-role",
@@ -106,60 +103,6 @@ def _key_and_role(draft: Draft, *needs: str) -> str:
         settings={"part": "vault-role", "name": name},
         natural_key=f"role and instance profile {name}",
     )
-
-
-class SealKey(AwsOperation):
-    """A KMS key with an alias. CreateKey has no token: the alias finds it, or the tag after a lost reply."""
-
-    name = "aws.seal-key"
-    looks = ("kms:DescribeKey", "kms:ListAliases", "kms:ListKeys", "kms:ListResourceTags")
-    makes = (
-        "kms:CreateKey",
-        "kms:TagResource",
-        "kms:DeleteAlias",
-        "kms:CreateAlias",
-        "kms:EnableKeyRotation",
-    )
-    removes = ("kms:DeleteAlias", "kms:ScheduleKeyDeletion")
-
-    def find_all(self, context: Context) -> list[Any]:
-        from meshlab.live.aws import keys
-
-        aws = context.connections.aws
-        named = keys.key(aws, str(self.settings["alias"]))
-        if named is not None and named.state != GOING:
-            return [named]
-        return [key for key in keys.keys_tagged(aws, self.tags(context)) if key.state != GOING]
-
-    def describe(self, thing: Any) -> Result:
-        return {"id": thing.id, "arn": thing.arn}
-
-    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
-        if self.settings["alias"] not in thing.aliases:
-            yield Edit("the alias", ", ".join(thing.aliases) or None, self.settings["alias"])
-
-    def make(self, context: Context, aws: AwsSession) -> Result:
-        from meshlab.live.aws import keys
-
-        thing = self.find(context)
-        if thing is None:
-            made = keys.create_key(aws, f"unseals Vault of {context.cluster}", self.tags(context))
-            thing = self.only(made, context)
-        alias = str(self.settings["alias"])
-        if alias not in thing.aliases:
-            if keys.key(aws, alias) is not None:  # a key that is on its way out still has the name
-                keys.delete_alias(aws, alias)
-            keys.create_alias(aws, alias, thing.id)
-        keys.enable_rotation(aws, thing.id)
-        return self.describe(thing)
-
-    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
-        from meshlab.live.aws import keys
-
-        for alias in thing.aliases:
-            keys.delete_alias(aws, alias)
-        # The approved plan names this step, and what goes with the key.
-        keys.schedule_key_deletion(aws, thing.id, days=DAYS, approved_key=thing.id)
 
 
 class SealRole(AwsOperation):
@@ -272,6 +215,5 @@ class SealAccess(AwsOperation):
 
 OPERATIONS = (
     SealAccess,
-    SealKey,
     SealRole,
 )

@@ -1,16 +1,16 @@
 """What the pods of an instance may do in the cloud: what its role may, and nothing where they do not reach the role.
 
 Sources: EC2 user guide, "IAM roles for Amazon EC2", and "Instance metadata access considerations": with one hop the
-answer to the request for a token does not reach a container. Of policies, inline ones that allow are understood.
+answer to the request for a token does not reach a container. Of policies, inline ones are understood.
 """
 
 from __future__ import annotations
 
 import json
-from fnmatch import fnmatchcase
 from typing import Any
 from urllib.parse import unquote
 
+from meshlab.emulate.aws.iam.policies import Request, allows
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.signature import new_credentials
 from meshlab.emulate.aws.wire import AwsFault, Call
@@ -44,13 +44,8 @@ class Roles:
         if not instance:
             return
         action, resource = f"{call.service}:{call.operation}", await self._resource(call)
-        for statement in await self._statements(instance):
-            if (
-                statement["Effect"] == "Allow"
-                and _among(action, statement["Action"])
-                and _among(resource, statement["Resource"])
-            ):
-                return
+        if allows(await self._statements(instance), Request(action, resource)):
+            return
         said = f"The pods of {instance} are not authorized to perform: {action} on resource: {resource}"
         raise AwsFault("AccessDeniedException", said, 400)
 
@@ -83,7 +78,3 @@ class Roles:
                 policy = await self._ask("iam", "GetRolePolicy", RoleName=role, PolicyName=name)
                 statements += json.loads(unquote(policy["PolicyDocument"]))["Statement"]
         return statements
-
-
-def _among(name: str, patterns: str | list[str]) -> bool:
-    return any(fnmatchcase(name, one) for one in ([patterns] if isinstance(patterns, str) else patterns))

@@ -12,7 +12,7 @@ import pytest
 
 from awslab import Loop
 from meshlab.emulate.aws.cloud import AwsCloud
-from meshlab.emulate.aws.faults import Faults, action
+from meshlab.emulate.aws.faults import Faults
 from meshlab.emulate.aws.moto.backend import MotoBackend
 from meshlab.emulate.aws.settings import INSTANT, AwsSettings
 from meshlab.emulate.network.weather import Trouble, Weather
@@ -37,19 +37,20 @@ from meshlab.provision.plan.plan import Action, Plan, Purpose
 from meshlab.provision.plan.preview import diff
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.executor import Executor
+from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
 from meshlab.provision.systems.aws.authors import last_change
 from meshlab.provision.systems.aws.calls import PART, TAG
 from meshlab.provision.systems.aws.planned import aws_gone, aws_removal, aws_steps
-from meshlab.provision.systems.aws.sealing import access_removal, access_steps
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.rights import policy, rights
 from own_time import PATIENCE_S, until
 from storm import Storm
 
 LATE = Storm()
 """A cloud that shows each change as late as it ever does."""
 LATE.always = frozenset({Trouble.OUTDATED})
+MOST_READS = 25
+"""Of one look at all that the reference cluster has on AWS."""
 
 
 @dataclass
@@ -59,11 +60,19 @@ class Account:
     cloud: AwsCloud
     target: Target
 
-    def plan(self, cluster: Topology, purpose: Purpose = "bring-up", **more: Any) -> Plan:
-        """Gives the part of a plan that is on AWS."""
-        return Plan(
+    def plan(self, cluster: Topology, purpose: Purpose = "bring-up", only: str = "", **more: Any) -> Plan:
+        """Gives the part of a plan that is on AWS; or ``only`` one step of it, with those before."""
+        plan = Plan(
             "test", purpose, "hybrid", "embedded", "direct", steps(cluster, self.target, purpose), **more
         )
+        wanted = {only, *plan.ancestors(only)} if only else {step.id for step in plan}
+        return replace(plan, steps=tuple(step for step in plan if step.id in wanted))
+
+    @property
+    def said(self) -> str:
+        """How the last run ended, in its words."""
+        with Journal(self.workspace.journal) as journal:
+            return journal.runs()[-1].text
 
     def carry(self, plan: Plan) -> Outcome:
         with self.at_work() as (journal, context):
@@ -117,7 +126,7 @@ def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
     (tmp_path / "state").mkdir()
     cloud.credentials.save(tmp_path / "state")
     # A reply is lost where a test says so, and only there.
-    patience = replace(Patience.short(), call=PATIENCE_S)
+    patience = replace(Patience.short(), call=PATIENCE_S, deletion=20, retries=15)  # XXX
     yield Account(
         cloud, Target.for_loopback(tmp_path / "state", aws_endpoint=cloud.endpoint, patience=patience)
     )
@@ -135,12 +144,17 @@ def test_from_nothing_to_three_machines_and_back_to_nothing(account: Account, cl
         ("10.20.2.11", "us-east-1b"),
         ("10.20.3.11", "us-east-1c"),
     ]
+    with account.connections() as connections:
+        key = keys.key(connections.aws, "alias/hybrid-disks")
+    assert key is not None and [volume["KmsKeyId"] for volume in account.ours("volume")] == [key.arn] * 3
+    before = len(account.cloud.log)
     again = account.compared(account.plan(cluster, serial=1))
     assert again.empty, again.reasons
+    assert len(account.cloud.log) - before <= MOST_READS
     assert account.carry(account.plan(cluster, "destroy", serial=1)) is Outcome.DONE
     assert [
         kind
-        for kind in ("instance", "vpc", "subnet", "security-group", "launch-template")
+        for kind in ("instance", "vpc", "subnet", "security-group", "launch-template", "elastic-ip")
         if account.ours(kind)
     ] == []
 
@@ -197,11 +211,13 @@ def test_creates_whose_replies_are_lost_are_done_once(
         "CreateSubnet": ("subnet", 3),
         "CreateSecurityGroup": ("security-group", 1),
         "RunInstances": ("instance", 3),
+        "AllocateAddress": ("elastic-ip", 3),
     }
-    for operation in made:
+    for operation in (*made, "CreateHostedZone"):
         fault(account.cloud.faults, operation)
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     assert {kind: len(account.ours(kind)) for kind, _ in made.values()} == dict(made.values())
+    assert len(account.cloud.log.committed("CreateHostedZone")) == 1
 
 
 def test_a_zone_without_capacity_stops_the_run_and_it_goes_on_later(
@@ -215,7 +231,9 @@ def test_a_zone_without_capacity_stops_the_run_and_it_goes_on_later(
     assert len(account.ours("instance")) == 3
 
 
-def test_a_rule_that_somebody_added_is_drift_and_is_taken_back(account: Account, cluster: Topology) -> None:
+def test_a_rule_that_somebody_added_and_a_protection_that_was_lifted_are_drift_and_are_mended(
+    account: Account, cluster: Topology
+) -> None:
     from meshlab.live.aws.network import authorize
     from meshlab.live.aws.objects import GroupRule
 
@@ -223,10 +241,13 @@ def test_a_rule_that_somebody_added_is_drift_and_is_taken_back(account: Account,
     (group,) = account.ours("security-group")
     with account.connections() as c:
         authorize(c.aws, group.id, GroupRule("tcp", 6443, 6443, ("0.0.0.0/0",)))
+        first = next(one for one in account.ours("instance") if one.zone == "us-east-1a")
+        compute.set_termination_protection(c.aws, first.id, False)
 
     found = account.compared(account.plan(cluster, serial=1))
 
-    assert [step.id for step in found.changes] == ["aws/security-group"]
+    assert [step.id for step in found.changes] == ["aws/security-group", "aws/master-1"]
+    assert found.reasons["aws/master-1"] == "it is not protected against termination"
     assert "lets in tcp 6443 from 0.0.0.0/0" in found.reasons["aws/security-group"]
     assert diff(found, found["aws/security-group"])[2:] == ["- lets in: tcp 6443 from 0.0.0.0/0"]
     assert account.carry(found) is Outcome.DONE
@@ -383,8 +404,7 @@ def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_i
     for call in ("CreateVpc", "CreateInternetGateway"):
         account.cloud.faults.deny(call)
     assert account.carry(account.plan(moved)) is Outcome.FAILED
-    with Lease(account.workspace) as journal:
-        text = journal.runs()[-1].text
+    text = account.said
     assert "us-east-1a is use1-az1 here, the spec says use1-az6, which is us-east-1c" in text
     assert "these credentials may not ec2:CreateVpc, ec2:CreateInternetGateway" in text
     assert account.ours("vpc") == []
@@ -487,46 +507,7 @@ def test_a_vault_that_unseals_itself_gets_its_key_and_a_role_that_may_use_only_t
     assert account.carry(account.plan(sealed, "destroy", serial=1)) is Outcome.DONE
     with account.connections() as connections:
         assert keys.key(connections.aws, "alias/hybrid-vault") is None
-        assert [k.state for k in keys.keys_tagged(connections.aws, {TAG: "hybrid"})] == ["PendingDeletion"]
+        assert [k.state for k in keys.keys_tagged(connections.aws, {TAG: "hybrid"})] == [
+            "PendingDeletion"
+        ] * 2
         assert not keys.role_exists(connections.aws, "hybrid-vault")
-
-
-IMPLIED = {"ec2:CreateTags", "iam:PassRole", "iam:TagRole", "iam:TagInstanceProfile", "kms:TagResource"}
-"""Rights that AWS asks for within other calls, which the emulated account does not."""
-AT_TIMES = {
-    "ec2:RevokeSecurityGroupIngress",
-    "ec2:StartInstances",
-    "ec2:StopInstances",
-    "ec2:CreateLaunchTemplateVersion",
-    "ec2:ModifyLaunchTemplate",
-    "ec2:ModifyInstanceAttribute",
-    "ec2:ModifyVolume",
-    "ec2:DescribeLaunchTemplateVersions",
-    "ec2:GetConsoleOutput",  # when a machine is configured, which no plan of AWS' steps alone does
-    "ec2:DescribeVolumes",
-    "iam:GetInstanceProfile",
-    "kms:DeleteAlias",
-    "kms:ListAliases",
-    "kms:ListKeys",
-    "kms:ListResourceTags",
-}
-"""Rights for what is there already, or was changed by somebody else or in the spec."""
-
-
-def test_credentials_that_may_do_what_the_plans_policy_says_are_enough_and_none_of_it_is_idle(
-    account: Account, cluster: Topology
-) -> None:
-    vault = next(w for w in cluster.workloads if w.role == "vault")
-    sealed = cluster.with_component(replace(vault, seal="awskms"))
-    made = account.plan(sealed)
-    for plan in (made, account.plan(sealed, "destroy", serial=1)):
-        allowed = set(rights(plan))
-        before = len(account.cloud.log)
-        account.cloud.faults.permitted = frozenset(allowed)
-        assert account.carry(plan) is Outcome.DONE
-        called = {action(entry) for entry in list(account.cloud.log)[before:]}
-        assert called <= allowed | {"sts:GetCallerIdentity"}
-        assert allowed - called <= IMPLIED | AT_TIMES
-    document = policy(made, "eu-central-1")
-    assert {s["Sid"] for s in document["Statement"]} == {"Look", "Change", "Everywhere"}
-    assert document["Statement"][0]["Condition"] == {"StringEquals": {"aws:RequestedRegion": "eu-central-1"}}

@@ -12,7 +12,8 @@ from collections.abc import Callable
 from random import Random
 
 import pytest
-from test_crash_matrix import WHOLE, patient
+from test_crash_matrix import WHOLE, counted, patient
+from test_rights import whole
 from test_steps_aws import Account, account
 
 from meshlab.emulate.network.weather import Weather
@@ -72,7 +73,7 @@ def interfere(account: Account, chance: Random) -> None:
 def test_whatever_comes_between_there_is_one_of_each_in_the_end_and_then_nothing(
     seed: int, patient: Account, cluster: Topology
 ) -> None:
-    chance = Random(seed)
+    chance, cluster = Random(seed), whole(cluster)
     serial = 0
     purposes: tuple[tuple[Purpose, dict[str, int]], ...] = (("bring-up", WHOLE), ("destroy", {}))
     for purpose, wanted in purposes:
@@ -89,4 +90,4 @@ def test_whatever_comes_between_there_is_one_of_each_in_the_end_and_then_nothing
             serial += 1
             plan = patient.compared(patient.plan(cluster, purpose, serial=serial))
             assert carried(patient, plan, lambda *_: None) is Outcome.DONE
-        assert Counter({kind: len(patient.ours(kind)) for kind in WHOLE}) == Counter(wanted)
+        assert counted(patient) == Counter(wanted)

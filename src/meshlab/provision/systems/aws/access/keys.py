@@ -1,0 +1,122 @@
+"""Keys of KMS: the one of the masters' disks, and the one that unseals Vault."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any, ClassVar
+
+from meshlab.planning.tables import prices
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.step import Cost
+from meshlab.provision.systems.aws.calls import CALL, AwsOperation, gone
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.outcome import Result
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.session import AwsSession
+
+DISK_KEY = "aws/disk-key"
+GOING = "PendingDeletion"
+DAYS = 30
+"""How long a key that is to go can still be had back; the longest that AWS offers."""
+
+
+def alias_of(cluster: str, what: str) -> str:
+    """Gives the alias of a cluster's key for ``disks`` or for ``vault``."""
+    return f"alias/{cluster}-{what}"
+
+
+def key_cost() -> Cost:
+    """Gives what a key costs."""
+    row = prices()["kms-key"]
+    return Cost(per_month=row.mid, source=row.source)
+
+
+def disk_key_step(draft: Draft, *needs: str) -> str:
+    """Adds the key that the masters' disks are encrypted with, and gives the step's id."""
+    alias = alias_of(draft.topology.name, "disks")
+    return draft.add(
+        DISK_KEY,
+        DiskKey.name,
+        "Make the key of the masters' disks",
+        "They hold etcd and the cluster's keys. Under the account's common key, who may copy a disk reads them.",
+        CALL,
+        *needs,
+        settings={"part": "disk-key", "alias": alias},
+        natural_key=f"{alias}; tag meshlab:part=disk-key",
+        cost=key_cost(),
+    )
+
+
+class Key(AwsOperation):
+    """A KMS key with an alias. CreateKey has no token: the alias finds it, or the tag after a lost reply.
+
+    A key that has the alias is in use, whatever its state, since we take the alias away before we give a key up. What
+    was encrypted with it no other key opens, so it is made to serve again and never replaced.
+    """
+
+    describes: ClassVar[str]
+    looks = ("kms:DescribeKey", "kms:ListAliases", "kms:ListKeys", "kms:ListResourceTags")
+    makes = ("kms:CreateKey", "kms:TagResource", "kms:CreateAlias", "kms:EnableKeyRotation")
+    mends = ("kms:CancelKeyDeletion", "kms:EnableKey")
+    removes = ("kms:DeleteAlias", "kms:ScheduleKeyDeletion")
+
+    def find_all(self, context: Context) -> list[Any]:
+        from meshlab.live.aws import keys
+
+        aws = context.connections.aws
+        named = keys.key(aws, str(self.settings["alias"]))
+        if named is not None:
+            return [named]
+        return [key for key in keys.keys_tagged(aws, self.tags(context)) if key.state != GOING]
+
+    def describe(self, thing: Any) -> Result:
+        return {"id": thing.id, "arn": thing.arn}
+
+    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+        if self.settings["alias"] not in thing.aliases:
+            yield Edit("the alias", ", ".join(thing.aliases) or None, self.settings["alias"])
+        if thing.state != "Enabled":
+            yield Edit("the state", thing.state, "Enabled")
+
+    def make(self, context: Context, aws: AwsSession) -> Result:
+        from meshlab.live.aws import keys
+
+        thing = self.find(context)
+        if thing is None:
+            made = keys.create_key(aws, self.describes.format(context.cluster), self.tags(context))
+            thing = self.only(made, context)
+        if thing.state != "Enabled":
+            keys.revive(aws, thing)
+        # The alias last: with it the key counts as made.
+        keys.enable_rotation(aws, thing.id)
+        if self.settings["alias"] not in thing.aliases:
+            keys.create_alias(aws, str(self.settings["alias"]), thing.id)
+        return self.describe(thing)
+
+    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+        from meshlab.live.aws import keys
+
+        if self.settings["alias"] in thing.aliases:
+            gone(lambda: keys.delete_alias(aws, str(self.settings["alias"])))
+        if thing.state != GOING:
+            # The approved plan names this step, and what goes with the key.
+            keys.schedule_key_deletion(aws, thing.id, days=DAYS, approved_key=thing.id)
+
+
+class DiskKey(Key):
+    """The key of the masters' disks."""
+
+    name = "aws.disk-key"
+    describes = "encrypts the disks of {}"
+
+
+class SealKey(Key):
+    """The key that unseals Vault."""
+
+    name = "aws.seal-key"
+    describes = "unseals Vault of {}"
+
+
+OPERATIONS = (DiskKey, SealKey)

@@ -1,0 +1,166 @@
+"""What the credentials of a run must be allowed to do on AWS: the IAM policy for exactly one plan.
+
+Which resources and condition keys an action has: AWS, "Service Authorization Reference".
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from typing import Any
+
+from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.aws.access.keys import alias_of
+from meshlab.provision.systems.aws.calls import TAG, AwsLook, AwsOperation
+
+_MADE = {
+    "ec2:CreateSubnet": ("subnet",),
+    "ec2:CreateInternetGateway": ("internet-gateway",),
+    "ec2:CreateRouteTable": ("route-table",),
+    "ec2:CreateSecurityGroup": ("security-group",),
+    "ec2:CreateLaunchTemplate": ("launch-template",),
+    "ec2:AllocateAddress": ("elastic-ip",),
+    "ec2:RunInstances": ("instance", "volume", "network-interface"),
+}
+"""What each call makes. CreateVpc stands apart: by a VPC among these, a subnet could be made in anybody's."""
+_KINDS = ("vpc", *(kind for kinds in _MADE.values() for kind in kinds))
+_FROM_NOTHING = [
+    "ec2:CreateVpc",
+    "ec2:CreateInternetGateway",
+    "ec2:CreateLaunchTemplate",
+    "ec2:AllocateAddress",
+    "ec2:CreateTags",
+]
+_LISTINGS = [
+    "ec2:Describe*s",
+    "ec2:DescribeInstanceStatus",
+    "kms:ListKeys",
+    "kms:ListAliases",
+    "servicequotas:*",
+]
+_THROUGH_EC2 = ["kms:CreateGrant", "kms:GenerateDataKeyWithoutPlaintext", "kms:Decrypt", "kms:ReEncrypt*"]
+
+
+@dataclass(frozen=True)
+class Statement:
+    """Some actions that are allowed on some resources, where each condition key has one of its values."""
+
+    name: str
+    actions: tuple[str, ...]
+    resources: tuple[str, ...]
+    conditions: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Gives it in IAM's own words."""
+        said: dict[str, Any] = {
+            "Sid": self.name,
+            "Effect": "Allow",
+            "Action": list(self.actions),
+            "Resource": list(self.resources),
+        }
+        for key, values in self.conditions.items():
+            operator = "ForAllValues:StringEquals" if key.startswith("route53:") else "StringEquals"
+            said.setdefault("Condition", {}).setdefault(operator, {})[key] = list(values)
+        return said
+
+
+def rights(steps: Iterable[Step], kinds: Mapping[str, Any], *, mending: bool = True) -> tuple[str, ...]:
+    """Gives the actions that some steps may call, by name; what they look at included.
+
+    Parameters
+    ----------
+    kinds
+        The operations by their names.
+    mending
+        Whether also those that only put right what somebody has changed.
+    """
+    found: set[str] = set()
+    for step in steps:
+        kind = kinds.get(step.operation, object)
+        if issubclass(kind, (AwsOperation, AwsLook)):
+            making = (*kind.makes, *(kind.mends if mending else ()))
+            found |= {*kind.looks, *(kind.removes if step.intent == "remove" else making)}
+    return tuple(sorted(found))
+
+
+def document(statements: Iterable[Statement]) -> dict[str, Any]:
+    """Gives statements as a policy of IAM."""
+    return {"Version": "2012-10-17", "Statement": [one.to_dict() for one in statements]}
+
+
+def statements(actions: Collection[str], cluster: str, region: str, name: str = "") -> list[Statement]:
+    """Gives the statements that allow these actions on what is the cluster's, as far as AWS can tell that.
+
+    Parameters
+    ----------
+    name
+        The endpoint's name, where a record of it is made.
+    """
+    every = (
+        *_of_ec2(actions, cluster, region),
+        *_of_keys(actions, cluster, region),
+        *_global(actions, cluster, name),
+    )
+    return [one for one in every if one.actions]
+
+
+def _among(actions: Collection[str], *patterns: str) -> tuple[str, ...]:
+    return tuple(sorted(one for one in actions if any(fnmatchcase(one, pattern) for pattern in patterns)))
+
+
+def _of_ec2(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
+    def arns(*kinds: str) -> tuple[str, ...]:
+        return tuple(f"arn:aws:ec2:{region}:*:{kind}/*" for kind in kinds)
+
+    tagged, ours = {f"aws:RequestTag/{TAG}": (cluster,)}, {f"aws:ResourceTag/{TAG}": (cluster,)}
+    listings, making = _among(actions, *_LISTINGS, "tag:*"), _among(actions, *_MADE)
+    yield Statement("List", listings, ("*",), {"aws:RequestedRegion": (region,)})
+    yield Statement("MakeVpc", _among(actions, "ec2:CreateVpc"), arns("vpc"), tagged)
+    yield Statement("MakeWithOurTag", making, arns(*(kind for one in making for kind in _MADE[one])), tagged)
+    as_made = tuple(one.partition(":")[2] for one in _among(actions, "ec2:CreateVpc", *_MADE))
+    yield Statement(
+        "TagAsItIsMade", _among(actions, "ec2:CreateTags"), arns(*_KINDS), {"ec2:CreateAction": as_made}
+    )
+    rest = tuple(one for one in _among(actions, "ec2:*") if one not in (*listings, *_FROM_NOTHING))
+    yield Statement("WorkOnWhatHasOurTag", rest, arns(*_KINDS), ours)
+    images = tuple(f"arn:aws:ec2:{region}::{kind}/*" for kind in ("image", "snapshot"))
+    yield Statement("BootFromAnImage", _among(actions, "ec2:RunInstances"), images)
+
+
+def _of_keys(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
+    """A key's tag counts for rights only after up to five minutes (KMS developer guide, "ABAC for AWS KMS").
+
+    So nothing that is done to a new key can depend on it; giving a key up does.
+    """
+    keys = (f"arn:aws:kms:{region}:*:key/*",)
+    tagged = {f"aws:RequestTag/{TAG}": (cluster,)}
+    yield Statement(
+        "MakeKey", _among(actions, "kms:CreateKey"), ("*",), tagged | {"aws:RequestedRegion": (region,)}
+    )
+    yield Statement("TagKey", _among(actions, "kms:TagResource"), keys, tagged)
+    fresh = ("kms:DescribeKey", "kms:ListResourceTags", "kms:EnableKeyRotation", "kms:CreateAlias")
+    yield Statement("SetKeyUp", _among(actions, *fresh), keys)
+    aliases = (f"arn:aws:kms:{region}:*:{alias_of(cluster, what)}" for what in ("disks", "vault"))
+    yield Statement("NameKey", _among(actions, "kms:CreateAlias", "kms:DeleteAlias"), tuple(aliases))
+    through = {"kms:ViaService": (f"ec2.{region}.amazonaws.com",)}
+    yield Statement("EncryptDisks", _among(actions, *_THROUGH_EC2), keys, through)
+    old = ("kms:DeleteAlias", "kms:*KeyDeletion", "kms:EnableKey")
+    yield Statement("DecideOnOurKeys", _among(actions, *old), keys, {f"aws:ResourceTag/{TAG}": (cluster,)})
+
+
+def _global(actions: Collection[str], cluster: str, name: str) -> Iterator[Statement]:
+    role, profile = (f"arn:aws:iam::*:{kind}/{cluster}-vault" for kind in ("role", "instance-profile"))
+    of_profile, passing = _among(actions, "iam:*InstanceProfile"), _among(actions, "iam:PassRole")
+    of_role = tuple(one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing))
+    yield Statement("VaultRole", of_role, (role,))
+    yield Statement("VaultProfile", of_profile, (profile,))
+    yield Statement("PassVaultRole", passing, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})
+    zones, change = ("arn:aws:route53:::hostedzone/*",), "route53:ChangeResourceRecordSets"
+    anywhere = _among(actions, "route53:ListHostedZones", "route53:CreateHostedZone")
+    yield Statement("ListAndMakeZones", anywhere, ("*",))
+    yield Statement(
+        "Zone", tuple(a for a in _among(actions, "route53:*") if a not in (*anywhere, change)), zones
+    )
+    only = {f"{change}NormalizedRecordNames": (name,), f"{change}RecordTypes": ("A",)}
+    yield Statement("EndpointRecord", _among(actions, change) if name else (), zones, only)

@@ -1,0 +1,216 @@
+"""How the masters are found: a fixed public address for each, and the endpoint's name for all."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from meshlab.model import Machine
+from meshlab.model.components import LoadBalancer
+from meshlab.model.review.endpoint.host import address, host, machine_at
+from meshlab.planning.tables import prices
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.step import Cost
+from meshlab.provision.systems.aws.calls import CALL, AwsOperation, aws_errors
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.names import PrivateZone
+    from meshlab.live.aws.session import AwsSession
+
+ENDPOINT = "aws/endpoint"
+
+
+def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
+    """Adds the step that gives a machine its elastic IP, and gives the step's id; its price is with the machine's."""
+    return draft.add(
+        f"aws/address-{machine.name}",
+        ElasticAddress.name,
+        f"Give {machine.name} a fixed public address",
+        "It stays when the instance is stopped or replaced: peers and people's firewalls need not learn another.",
+        CALL,
+        *needs,
+        reads=(f"aws/{machine.name}",),
+        settings={"part": f"address-{machine.name}", "machine": machine.name},
+        natural_key=f"tag meshlab:part=address-{machine.name}",
+    )
+
+
+def own_name(draft: Draft) -> str:
+    """Gives the endpoint's name where it is for us to make it resolve; else nothing.
+
+    It is not where people come in through Omni, where it is an address, a machine's name or one of AWS' own, and where
+    something else than a DNS record stands before the masters.
+    """
+    topology, name = draft.topology, host(draft.topology).rstrip(".")
+    others = [one for one in topology.of(LoadBalancer) if one.technology != "dns"]
+    if draft.mode == "omni" or others or address(name) or machine_at(topology, name):
+        return ""
+    return name if "." in name and not name.endswith(".amazonaws.com") else ""
+
+
+def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
+    """Adds the step that makes a name lead to the masters, and gives the step's id."""
+    row = prices()["hosted-zone"]
+    return draft.add(
+        ENDPOINT,
+        PrivateName.name,
+        f"Make the private zone {name or 'of the endpoint'}",
+        "In the VPC, and for whoever asks its resolver, the endpoint's name leads to every master: a client tries one"
+        " after the other. The zone has this one name, and hides no other.",
+        CALL,
+        vpc,
+        *needs,
+        reads=(vpc,),
+        settings={"part": "endpoint", "name": name, "addresses": sorted(draft.control_plane)},
+        natural_key="VPC and name; the zone's comment",
+        cost=Cost(per_month=row.mid, source=row.source),
+    )
+
+
+class ElasticAddress(AwsOperation):
+    """An elastic IP at one machine. AllocateAddress has neither token nor natural key: the tag is all there is."""
+
+    name = "aws.address"
+    kind = "elastic-ip"
+    looks = ("ec2:DescribeAddresses",)
+    makes = ("ec2:AllocateAddress", "ec2:AssociateAddress", "ec2:CreateTags")
+    removes = ("ec2:ReleaseAddress",)
+
+    @property
+    def _launch(self) -> str:
+        return f"aws/{self.settings['machine']}"
+
+    def probe(self, context: Context) -> Probe:
+        found, has = super().probe(context), context.known(self._launch, "public_ip")
+        if isinstance(found, Absent) and has and self.step.intent != "remove":
+            return Absent(
+                f"it loses {has}, and its tunnels to other sites until they have learnt the new one"
+            )
+        return found
+
+    def describe(self, thing: Any) -> Result:
+        return {"id": thing.id, "public_ip": thing.public_ip}
+
+    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+        wanted = context.known(self._launch, "id")
+        if not thing.instance or self._launch in context.absent or wanted not in (None, thing.instance):
+            there = thing.instance or "no instance"
+            words = f"{thing.public_ip} leads to {there}"
+            yield Edit("its instance", thing.instance or None, wanted or self.settings["machine"], words)
+
+    def make(self, context: Context, aws: AwsSession) -> Result:
+        from meshlab.live.aws.network import allocate_address, associate_address
+
+        thing = self.find(context) or self.only(allocate_address(aws, self.tags(context)), context)
+        associate_address(aws, thing.id, context.result(self._launch)["id"])
+        return self.describe(thing)
+
+    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+        from meshlab.live.aws.network import release_address
+
+        if thing.association:  # a terminated instance lets go of it by itself; from another it is not taken
+            raise StepFailed(f"{thing.public_ip} still leads to {thing.instance or 'an interface'}", "retry")
+        release_address(aws, thing.id)
+
+
+def mark(context: Context) -> str:
+    """Gives the comment by which the cluster's zone is known; a zone has no region, and is made without tags."""
+    return zone_comment(context.cluster, context.target.region)
+
+
+def zone_comment(cluster: str, region: str) -> str:
+    """Gives that comment for a cluster in a region."""
+    return f"meshlab:cluster={cluster} in {region}"
+
+
+def zones_of(context: Context) -> list[PrivateZone]:
+    """Gives the private zones that were made for the cluster."""
+    from meshlab.live.aws.names import private_zones
+
+    return [zone for zone in private_zones(context.connections.aws) if zone.comment == mark(context)]
+
+
+class PrivateName(AwsOperation):
+    """A private zone of the endpoint's name, whose one record has the masters' addresses.
+
+    Where somebody has made a zone of that name for our VPC, it is theirs: it is left as it is.
+    """
+
+    name = "aws.endpoint"
+    looks = ("route53:ListHostedZones", "route53:GetHostedZone", "route53:ListResourceRecordSets")
+    makes = ("route53:CreateHostedZone", "route53:ChangeResourceRecordSets", "ec2:DescribeVpcs")
+    mends = ("route53:AssociateVPCWithHostedZone",)
+    removes = ("route53:ChangeResourceRecordSets", "route53:DeleteHostedZone")
+
+    def find_all(self, context: Context) -> list[Any]:
+        return zones_of(context)
+
+    def probe(self, context: Context) -> Probe:
+        found = super().probe(context)
+        if not isinstance(found, Absent) or self.step.intent == "remove":
+            return found
+        with aws_errors(self.step.title):
+            theirs = self._of_others(context)
+        return Found({"of_others": theirs}) if theirs else found
+
+    def _of_others(self, context: Context) -> str:
+        from meshlab.live.aws import names
+
+        aws, vpc = context.connections.aws, context.known("aws/vpc", "id")
+        alike = (zone.id for zone in names.private_zones(aws) if zone.name == self.settings["name"])
+        return next((zone for zone in alike if vpc in names.networks_of(aws, zone)), "")
+
+    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+        from meshlab.live.aws import names
+
+        if thing.name != self.settings["name"]:
+            raise StepFailed(
+                f"the zone {thing.id} is {thing.name}, the spec's endpoint {self.settings['name']}; a zone cannot be"
+                " renamed: remove it when nobody asks for that name any more",
+                "needs-you",
+            )
+        aws, vpc = context.connections.aws, context.known("aws/vpc", "id")
+        if "aws/vpc" in context.absent or (vpc and vpc not in names.networks_of(aws, thing.id)):
+            yield Edit("its VPC", None, vpc or "ours", "it does not resolve in our VPC")
+        there = sorted(value for one in self._own(thing, aws) for value in one.values)
+        if there != list(self.settings["addresses"]):
+            yield Edit(
+                "where the name leads", ", ".join(there) or None, ", ".join(self.settings["addresses"])
+            )
+
+    def _own(self, zone: PrivateZone, aws: AwsSession) -> list[Any]:
+        from meshlab.live.aws.names import records
+
+        return [one for one in records(aws, zone.id) if (one.name, one.type) == (zone.name, "A")]
+
+    def make(self, context: Context, aws: AwsSession) -> Result:
+        from meshlab.live.aws import names
+
+        thing, vpc = self.find(context), context.result("aws/vpc")["id"]
+        if thing is None:
+            thing = names.create_zone(
+                aws, str(self.settings["name"]), vpc, mark(context), token=context.token
+            )
+        elif vpc not in names.networks_of(aws, thing.id):
+            names.associate_zone(aws, thing.id, vpc)
+        names.point(aws, thing, self.settings["addresses"])
+        return self.describe(thing)
+
+    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+        from meshlab.live.aws import names
+
+        held = names.records(aws, thing.id)
+        if others := [f"{one.type} {one.name}" for one in held if (one.name, one.type) != (thing.name, "A")]:
+            raise StepFailed(
+                f"the zone {thing.id} has records that are not ours: {', '.join(others)}; remove them first",
+                "needs-you",
+            )
+        for one in held:
+            names.delete_record(aws, thing.id, one)
+        names.delete_zone(aws, thing.id)
+
+
+OPERATIONS = (ElasticAddress, PrivateName)

@@ -1,0 +1,159 @@
+"""Fixed addresses and the endpoint's name, on the emulated cloud."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+from test_steps_aws import Account, account
+
+from meshlab.live.aws import compute, names, network
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.model.components import LoadBalancer
+from meshlab.model.spec import data_file, parse
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.plan import Action
+from meshlab.provision.systems.aws.addresses import ENDPOINT
+from own_time import until
+
+__all__ = ["account"]
+NAME = "kubernetes.hybrid.internal"
+MASTERS = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
+
+
+def resolves_to(account: Account) -> dict[str, list[str]]:
+    with account.connections() as connections:
+        zones = names.private_zones(connections.aws)
+        return {r.name: sorted(r.values) for zone in zones for r in names.records(connections.aws, zone.id)}
+
+
+def test_the_endpoints_name_leads_to_the_masters_that_the_spec_has(
+    account: Account, cluster: Topology
+) -> None:
+    assert account.carry(account.plan(cluster, only=ENDPOINT)) is Outcome.DONE
+    assert resolves_to(account) == {NAME: list(MASTERS)}
+    moved = cluster.with_component(replace(cluster.machine("master-3"), address="10.20.3.12"))
+
+    plan = account.compared(account.plan(moved, only=ENDPOINT, serial=1))
+
+    assert [step.id for step in plan.changes] == [ENDPOINT]
+    assert account.carry(plan) is Outcome.DONE
+    assert resolves_to(account) == {NAME: [*MASTERS[:2], "10.20.3.12"]}
+
+
+def test_a_zone_that_somebody_made_for_that_name_is_left_as_it_is(
+    account: Account, cluster: Topology
+) -> None:
+    assert account.carry(account.plan(cluster, only="aws/vpc-dns")) is Outcome.DONE
+    with account.connections() as connections:
+        zone = names.create_zone(connections.aws, NAME, account.ours("vpc")[0].id, "mine", token="theirs")
+        names.point(connections.aws, zone, ["10.20.9.9"])
+
+    assert account.carry(account.plan(cluster, only=ENDPOINT, serial=1)) is Outcome.DONE
+    assert (
+        account.carry(account.plan(cluster, "destroy", only=f"remove/{ENDPOINT}", serial=2)) is Outcome.DONE
+    )
+
+    assert resolves_to(account) == {NAME: ["10.20.9.9"]}
+
+
+def test_records_of_others_in_our_zone_are_named_and_not_destroyed(
+    account: Account, cluster: Topology
+) -> None:
+    assert account.carry(account.plan(cluster, only=ENDPOINT)) is Outcome.DONE
+    with account.connections() as connections:
+        (zone,) = names.private_zones(connections.aws)
+        names.point(connections.aws, replace(zone, name=f"grafana.{NAME}"), ["10.20.9.9"])
+
+    outcome = account.carry(account.plan(cluster, "destroy", only=f"remove/{ENDPOINT}", serial=1))
+
+    assert (outcome, f"A grafana.{NAME}" in account.said) == (Outcome.NEEDS_YOU, True)
+    assert set(resolves_to(account)) == {NAME, f"grafana.{NAME}"}
+
+
+@pytest.mark.parametrize(
+    ("endpoint", "mode", "before", "made"),
+    [
+        (f"https://{NAME}:6443", "direct", "dns", True),
+        (f"https://{NAME}:6443", "direct", "haproxy", False),
+        (f"https://{NAME}:6443", "omni", "", False),
+        ("https://10.20.1.11:6443", "direct", "", False),
+        ("https://master-1.example.net:6443", "direct", "", False),
+        ("https://api-123.elb.us-east-1.amazonaws.com:6443", "direct", "", False),
+        ("", "direct", "", False),
+    ],
+)
+def test_a_zone_is_made_only_for_a_name_that_nothing_else_answers_for(
+    cluster: Topology, target: Target, endpoint: str, mode: Mode, before: str, made: bool
+) -> None:
+    cluster = replace(cluster, networks=replace(cluster.networks, endpoint=endpoint))
+    if before:
+        cluster = cluster.with_component(LoadBalancer(name="front", technology=before, targets=("master-1",)))
+    plan = plan_bringup(cluster, target, mode, looked=False)
+    assert (ENDPOINT in {step.id for step in plan}) == made
+
+
+def test_a_master_that_is_replaced_has_the_address_of_the_one_before(
+    account: Account, cluster: Topology
+) -> None:
+    assert account.carry(account.plan(cluster)) is Outcome.DONE
+    before = {one.private_ip: one for one in account.ours("instance")}
+    assert {one.public_ip for one in before.values()} == {one.public_ip for one in account.ours("elastic-ip")}
+    with account.connections() as connections:
+        compute.set_termination_protection(connections.aws, before[MASTERS[1]].id, False)
+        compute.terminate(connections.aws, before[MASTERS[1]].id)
+    until(lambda: len(account.ours("instance")) == 2, "the instance to end")
+
+    plan = account.compared(account.plan(cluster, serial=1))
+
+    assert {step.id: plan.actions[step.id] for step in plan.changes} == {
+        "aws/master-2": Action.CREATE,
+        "aws/running": Action.WAIT,
+        "aws/address-master-2": Action.CHANGE,
+    }
+    assert account.carry(plan) is Outcome.DONE
+    after = {one.private_ip: one.public_ip for one in account.ours("instance")}
+    assert after == {address: one.public_ip for address, one in before.items()}
+
+
+@pytest.mark.long
+def test_who_gives_running_masters_fixed_addresses_is_told_what_they_lose(
+    account: Account, cluster: Topology
+) -> None:
+    loose = cluster
+    for master in cluster.control_plane:
+        loose = loose.with_component(replace(master, elastic_ip=False))
+    assert account.carry(account.plan(loose)) is Outcome.DONE
+    first = next(one for one in account.ours("instance") if one.private_ip == MASTERS[0])
+
+    plan = account.compared(account.plan(cluster, serial=1))
+
+    assert plan.reasons["aws/address-master-1"].startswith(f"it loses {first.public_ip}, and its tunnels")
+    assert account.carry(plan) is Outcome.DONE
+    assert account.carry(account.plan(loose, "destroy", serial=2)) is Outcome.DONE, (
+        "also what the spec has no more"
+    )
+    assert account.ours("elastic-ip") == []
+
+
+def test_too_few_addresses_are_said_before_anything_is_made(account: Account, cluster: Topology) -> None:
+    with account.connections() as connections:
+        for _ in range(3):
+            network.allocate_address(connections.aws, {"of": "others"})
+    account.ours("vpc")
+
+    assert account.carry(account.plan(cluster)) is Outcome.FAILED
+
+    assert (
+        "it may have 5 elastic IPs and has 3, 3 more are needed: raise the quota L-0263D0A3" in account.said
+    )
+    assert account.ours("vpc") == []
+
+
+def test_an_elastic_ip_without_a_public_address_is_a_mistake_in_the_spec() -> None:
+    text = data_file("reference.yaml").read_text().replace("public-address: true", "public-address: false")
+    with pytest.raises(InputError, match="master-1 has an elastic IP, and no public address"):
+        parse(text)

@@ -1,0 +1,54 @@
+"""The key of the masters' disks: one, used, never replaced by another."""
+
+from __future__ import annotations
+
+import pytest
+from test_steps_aws import Account, account
+
+from meshlab.live.aws import keys
+from meshlab.live.aws.objects import Key
+from meshlab.model import Topology
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.systems.aws.access.keys import DISK_KEY
+from meshlab.provision.systems.aws.calls import TAG
+
+__all__ = ["account"]
+
+
+def ours(account: Account) -> list[Key]:
+    with account.connections() as connections:
+        return keys.keys_tagged(connections.aws, {TAG: "hybrid"})
+
+
+def test_a_key_whose_reply_was_lost_is_found_beside_one_that_aws_keeps_to_itself(
+    account: Account, cluster: Topology
+) -> None:
+    """An account that ever had a certificate has such a key, and asking for its tags ended the run."""
+    account.cloud.faults.lose_reply("CreateKey")
+    assert account.carry(account.plan(cluster, only=DISK_KEY)) is Outcome.DONE
+    assert [key.aliases for key in ours(account)] == [("alias/hybrid-disks",)]
+    assert "AccessDeniedException" in {entry.code for entry in account.cloud.log.of("ListResourceTags")}
+
+
+@pytest.mark.parametrize(
+    ("call", "state"), [("disable_key", "Disabled"), ("schedule_key_deletion", "PendingDeletion")]
+)
+def test_a_key_that_somebody_switched_off_or_gave_up_is_had_back_and_not_replaced(
+    account: Account, cluster: Topology, call: str, state: str
+) -> None:
+    """Another key under its name opens nothing that the first one has closed."""
+    assert account.carry(account.plan(cluster, only=DISK_KEY)) is Outcome.DONE
+    (key,) = ours(account)
+    with account.connections() as connections:
+        connections.aws.call("kms", call, KeyId=key.id)
+
+    plan = account.compared(account.plan(cluster, only=DISK_KEY, serial=1))
+
+    assert plan.reasons[DISK_KEY] == f"the state is {state}, not Enabled"
+    assert account.carry(plan) is Outcome.DONE
+    assert ours(account) == [key]
+
+
+def test_a_destroy_says_what_goes_with_the_key(account: Account, cluster: Topology) -> None:
+    step = account.plan(cluster, "destroy")[f"remove/{DISK_KEY}"]
+    assert step.caution.startswith("Snapshots of the masters' disks are lost with this key, in 30 days")

@@ -1,0 +1,88 @@
+"""What the masters' security group lets out is what the spec says, and nothing else."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from test_steps_aws import Account, account, steps
+
+from meshlab.live.aws.network import keep_in
+from meshlab.live.aws.objects import GroupRule
+from meshlab.live.target import Target
+from meshlab.model import EgressRule, Firewall, Topology
+from meshlab.model.exchange import import_design
+from meshlab.model.spec import dump, parse
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.export.files import AWS, OMNI, exported
+from meshlab.provision.plan.draft import CannotPlan
+
+__all__ = ["account"]
+GROUP = "aws/security-group"
+NEEDED = (
+    EgressRule("tcp", (443, 443), ("0.0.0.0/0",), "images"),
+    EgressRule("udp", (51820, 51820), ("0.0.0.0/0",)),
+    EgressRule("tcp", (2379, 2380), ("control-plane-firewall",)),
+)
+
+
+def kept_in(cluster: Topology, rules: tuple[EgressRule, ...] = NEEDED) -> Topology:
+    (wall,) = cluster.of(Firewall)
+    return cluster.with_component(replace(wall, egress=rules))
+
+
+def goes_out(account: Account) -> set[tuple[str, int, tuple[str, ...]]]:
+    (group,) = account.ours("security-group")
+    return {(rule.protocol, rule.first_port, rule.peers) for rule in group.egress}
+
+
+def test_the_rule_that_lets_everything_out_goes_after_the_specs_have_come(
+    account: Account, cluster: Topology
+) -> None:
+    assert account.carry(account.plan(kept_in(cluster), only=GROUP)) is Outcome.DONE
+    assert goes_out(account) == {
+        ("tcp", 443, ("0.0.0.0/0",)),
+        ("udp", 51820, ("0.0.0.0/0",)),
+        ("tcp", 2379, ("self",)),
+    }
+    changes = [
+        entry.operation for entry in account.cloud.log if entry.committed and "Egress" in entry.operation
+    ]
+    assert changes == ["AuthorizeSecurityGroupEgress"] * 3 + ["RevokeSecurityGroupEgress"]
+    assert account.compared(account.plan(kept_in(cluster), only=GROUP, serial=1)).empty
+
+
+def test_where_the_spec_says_nothing_a_closed_way_out_is_drift(account: Account, cluster: Topology) -> None:
+    assert account.carry(account.plan(cluster, only=GROUP)) is Outcome.DONE
+    with account.connections() as connections:
+        keep_in(
+            connections.aws, account.ours("security-group")[0].id, GroupRule("-1", -1, -1, ("0.0.0.0/0",))
+        )
+
+    plan = account.compared(account.plan(cluster, only=GROUP, serial=1))
+
+    assert plan.reasons[GROUP] == "it does not let out everything to 0.0.0.0/0"
+    assert account.carry(plan) is Outcome.DONE
+    assert goes_out(account) == {("-1", -1, ("0.0.0.0/0",))}
+
+
+def test_rules_without_which_no_master_comes_up_are_asked_for(cluster: Topology, target: Target) -> None:
+    timed = replace(cluster, networks=replace(cluster.networks, time_servers=("time.example.net",)))
+    with pytest.raises(
+        CannotPlan, match=r"does not let out udp 51820 \(KubeSpan\), udp 123 \(the time servers\)"
+    ):
+        steps(kept_in(timed, NEEDED[:1]), target, "bring-up")
+
+
+def test_they_are_written_and_read_again_as_a_spec_and_through_terraform(
+    cluster: Topology, tmp_path: Path
+) -> None:
+    cluster = kept_in(cluster)
+    assert parse(dump(cluster)).of(Firewall) == cluster.of(Firewall)
+    files = exported(cluster, Target.live(), "omni")
+    for name in (OMNI, AWS):
+        (tmp_path / name).write_text(files[name])
+    back = import_design(tmp_path / OMNI, tmp_path / AWS).topology
+    assert exported(back, Target.live(), "omni")[AWS] == files[AWS]
+    assert "egress_rule" in files[AWS] and "everywhere" not in files[AWS]

@@ -1,0 +1,177 @@
+"""The policy of a plan is enough for it, has nothing idle, and gives nothing that is somebody else's."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import subprocess
+from collections.abc import Callable, Iterator
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from test_egress import kept_in
+from test_steps_aws import Account, account, steps
+
+import needs
+from awslab import Lab, Loop, refused
+from meshlab.emulate.aws.iam.policies import Request, allows
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.model.spec import reference
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.plan.plan import Plan, Purpose
+from meshlab.provision.systems.aws.planned import OPERATIONS, policy
+from own_time import PATIENCE_S
+
+__all__ = ["account"]
+REGION = "us-east-1"
+LONGEST = 6144
+"""Characters of a managed policy, without white space (IAM user guide, "IAM and STS quotas")."""
+MENDING = {right for kind in OPERATIONS.values() for right in kind.mends}
+NOT_IN_ONE_GO = {
+    *("ec2:DescribeInstanceAttribute", "ec2:DescribeLaunchTemplateVersions", "ec2:DescribeVolumes"),
+    *("route53:GetHostedZone", "route53:ListResourceRecordSets", "kms:ListAliases", "kms:ListResourceTags"),
+    "ec2:GetConsoleOutput",  # when a machine is configured, which no plan of AWS' steps alone does
+}
+"""Rights to look at what is there already."""
+
+
+def whole(cluster: Topology) -> Topology:
+    """Gives the cluster with all that a spec can ask of AWS."""
+    return kept_in(cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms")))
+
+
+def policy_of(purpose: Purpose) -> dict[str, Any]:
+    made = steps(whole(reference()), Target.live(), purpose)
+    return policy(Plan("test", purpose, "hybrid", "live", "direct", made), REGION)
+
+
+def without(document: dict[str, Any], name: str) -> dict[str, Any]:
+    return {**document, "Statement": [one for one in document["Statement"] if one["Sid"] != name]}
+
+
+def under_their_policies(
+    account: Account, cluster: Topology
+) -> Iterator[tuple[dict[str, Any], list[Request]]]:
+    """Brings up, looks again and destroys; gives each policy, and all that was asked of it."""
+    caller = account.cloud.caller
+    for serial, purpose in enumerate(("bring-up", "destroy")):
+        plan = account.plan(whole(cluster), purpose, serial=serial)
+        caller.policy, caller.judged = policy(plan, REGION), []
+        assert account.carry(plan) is Outcome.DONE, account.said
+        account.ours("instance")
+        assert account.compared(plan).empty
+        yield caller.policy, caller.judged
+
+
+def test_credentials_that_may_do_what_the_plans_policy_says_are_enough_and_none_of_it_is_idle(
+    account: Account, cluster: Topology
+) -> None:
+    for document, judged in under_their_policies(account, cluster):
+        used = [one for one in judged if allows(document["Statement"], one)]
+        for statement in document["Statement"]:
+            rest = without(document, statement["Sid"])["Statement"]
+            idle = set(statement["Action"]) - {one.action for one in used if not allows(rest, one)}
+            assert idle <= MENDING | NOT_IN_ONE_GO, statement["Sid"]
+        assert len(json.dumps(document, separators=(",", ":"))) <= LONGEST
+
+
+def _needed(purpose: Purpose) -> list[tuple[Purpose, str]]:
+    of_it = policy_of(purpose)["Statement"]
+    return [(purpose, one["Sid"]) for one in of_it if not set(one["Action"]) <= MENDING | NOT_IN_ONE_GO]
+
+
+@pytest.mark.nightly
+@pytest.mark.long
+@pytest.mark.parametrize(("purpose", "name"), [*_needed("bring-up"), *_needed("destroy")])
+def test_without_any_one_statement_the_run_fails(
+    account: Account, cluster: Topology, purpose: Purpose, name: str
+) -> None:
+    if purpose == "destroy":
+        assert account.carry(account.plan(whole(cluster))) is Outcome.DONE
+    account.cloud.caller.policy = without(policy_of(purpose), name)
+    assert account.carry(account.plan(whole(cluster), purpose, serial=1)) is Outcome.FAILED
+    assert "not authorized" in account.said or "may not" in account.said or "error on launch" in account.said
+
+
+def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) -> None:
+    lab = Lab(account.cloud, loop.run)
+    ec2, kms, iam, route53 = (lab.client(name) for name in ("ec2", "kms", "iam", "route53"))
+    vpc = ec2.create_vpc(CidrBlock="10.9.0.0/16")["Vpc"]["VpcId"]
+    key = kms.create_key()["KeyMetadata"]["KeyId"]
+    zone = route53.create_hosted_zone(Name="example.net", CallerReference="theirs")["HostedZone"]["Id"]
+    account.ours("vpc")
+    both = [*policy_of("bring-up")["Statement"], *policy_of("destroy")["Statement"]]
+    account.cloud.caller.policy = {"Statement": both}
+    tags = [{"Key": "meshlab:cluster", "Value": "hybrid"}]
+    record = {"Name": "www.example.net", "Type": "A", "TTL": 1, "ResourceRecords": [{"Value": "10.0.0.1"}]}
+    tried: list[tuple[Callable[..., Any], dict[str, Any]]] = [
+        (ec2.delete_vpc, {"VpcId": vpc}),
+        (ec2.create_tags, {"Resources": [vpc], "Tags": tags}),
+        (ec2.create_vpc, {"CidrBlock": "10.8.0.0/16"}),
+        (
+            ec2.create_subnet,
+            {
+                "VpcId": vpc,
+                "CidrBlock": "10.9.1.0/24",
+                "TagSpecifications": [{"ResourceType": "subnet", "Tags": tags}],
+            },
+        ),
+        (kms.schedule_key_deletion, {"KeyId": key}),
+        (kms.generate_data_key_without_plaintext, {"KeyId": key, "KeySpec": "AES_256"}),
+        (kms.create_alias, {"AliasName": "alias/theirs", "TargetKeyId": key}),
+        (iam.create_role, {"RoleName": "admin", "AssumeRolePolicyDocument": "{}"}),
+        (
+            route53.change_resource_record_sets,
+            {
+                "HostedZoneId": zone,
+                "ChangeBatch": {"Changes": [{"Action": "UPSERT", "ResourceRecordSet": record}]},
+            },
+        ),
+    ]
+    codes = {refused(call, **params) for call, params in tried}
+    assert codes == {"UnauthorizedOperation", "AccessDeniedException", "AccessDenied"}
+
+
+def test_rights_without_a_dry_run_are_asked_of_iam_before_anything_is_made(
+    account: Account, cluster: Topology
+) -> None:
+    asking = {"Effect": "Allow", "Action": "iam:SimulatePrincipalPolicy", "Resource": "*"}
+    lacking = without(without(policy_of("bring-up"), "EndpointRecord"), "PassVaultRole")
+    account.cloud.caller.policy = {"Statement": [*lacking["Statement"], asking]}
+
+    assert account.carry(account.plan(whole(cluster))) is Outcome.FAILED
+
+    assert "these credentials may not iam:PassRole, route53:ChangeResourceRecordSets (" in account.said
+    assert not any(entry.committed for entry in account.cloud.log)
+
+
+@pytest.mark.vendor
+def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
+    account: Account, cluster: Topology
+) -> None:
+    """It knows from AWS' own reference which resources and condition keys each action has, and drops any other key."""
+    folder, node = os.environ.get("MESHLAB_IAM_SIMULATE"), shutil.which("node")
+    if not folder or not node:
+        needs.skip("iam-simulate")
+    for document, judged in under_their_policies(account, cluster):
+        requests = list({repr(one): one for one in judged}.values())
+        policies = [document, *(without(document, one["Sid"]) for one in document["Statement"])]
+        asked = json.dumps({"policies": policies, "requests": [asdict(one) for one in requests]})
+        command = [node, Path(__file__).with_name("ask_iam.mjs"), folder]
+        said = subprocess.run(
+            command, input=asked, capture_output=True, text=True, check=True, timeout=PATIENCE_S
+        )
+        answers = json.loads(said.stdout)
+        apart = {
+            (one.action, one.resource.split(":", 5)[-1].partition("/")[0], str(theirs))
+            for each, row in zip(policies, answers, strict=True)
+            for one, theirs in zip(requests, row, strict=True)
+            if theirs != allows(each["Statement"], one)
+        }
+        # The emulated cloud asks for more than AWS here.
+        assert apart <= {("ec2:CreateRoute", "internet-gateway", "no.resource.types")}
+        assert len(requests) > 40
