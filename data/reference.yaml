@@ -135,7 +135,7 @@ services:
 
 # Anza publishes no image of Agave since 3.1: docs/how-to.md has the recipe of your own.
 workloads:
-  - {name: vault-server, role: vault, group: vault, replicas: 3, machines: [master-1, master-2, master-3], storage: 10GiB, seal: shamir, image: "openbao/openbao:2.7.2", cores: 0.5, memory: 1GiB}
+  - {name: vault-server, role: vault, group: vault, replicas: 3, machines: [master-1, master-2, master-3], storage: 10GiB, audit-storage: 2GiB, snapshot-storage: 4GiB, snapshot-every: 6h, seal: shamir, image: "openbao/openbao:2.7.2", cores: 0.5, memory: 1GiB}
   - {name: solana, role: solana, machines: [worker-1], storage: 2TiB, image: "registry.hybrid.internal/agave:v4.2.2", cores: 16, memory: 384GiB}
   - {name: ethereum, role: ethereum, machines: [worker-2], storage: 2TiB, image: "ethereum/client-go:v1.17.0", cores: 6, memory: 48GiB}
   - {name: tron, role: tron, machines: [worker-3], storage: 4TiB, image: "tronprotocol/java-tron:GreatVoyage-v4.8.2.1", cores: 12, memory: 40GiB}

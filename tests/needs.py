@@ -51,6 +51,7 @@ NEEDS = {
     "openssl": "apt install openssl",
     "unshare and ip": "apt install util-linux iproute2",
     "a network namespace": "a kernel that lets users have one",
+    "a loop device": "root on Linux, with e2fsprogs",
     "a disk that takes time": "nothing to install: here every write is over at once",
     "free addresses": "end the other embedded cluster: meshlab emulate down",
 }

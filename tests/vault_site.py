@@ -22,6 +22,7 @@ from meshlab.emulate.processes.binaries import MissingBinary, find
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.vault import InitKeys, VaultClient, VaultError
+from meshlab.provision.manifests.keeper import AUDIT_FILE
 
 SERVERS = ("bao", pytest.param("vault", marks=pytest.mark.vendor))
 """What a test that runs on real servers is given: each judges it."""
@@ -44,6 +45,7 @@ storage "raft" {{
 }}
 """
 _AUDIT = 'audit "file" "stdout" {\n  options {\n    file_path = "stdout"\n  }\n}\n'
+_AUDIT += f'audit "file" "file" {{\n  options {{\n    file_path = "{AUDIT_FILE}"\n  }}\n}}\n'
 
 
 def program(server: str) -> Path:
@@ -75,7 +77,7 @@ class VaultSite:
                 usage="both",
                 common_name="vault",
                 addresses=["127.0.0.1"],
-                names=["localhost"],
+                names=["localhost", "vault"],
             )
         )
         (self.folder / "ca.crt").write_text(self.authority.certificate)
@@ -108,7 +110,16 @@ class VaultSite:
     def _run(self, number: int) -> subprocess.Popen[bytes]:
         with (self.folder / f"{number}.log").open("ab") as log:
             argv = [str(program(self.server)), "server", f"-config={self.folder}/{number}.hcl"]
-            return subprocess.Popen(argv, stdout=log, stderr=log)
+            return subprocess.Popen(argv, stdout=log, stderr=log, cwd=self.pod(number))
+
+    def pod(self, number: int) -> Path:
+        """Gives the folder in which a server works, with what a pod has mounted there."""
+        folder = self.folder / f"pod-{number}"
+        if not folder.exists():
+            for name in ("audit", "snapshots"):
+                (folder / name).mkdir(parents=True)
+            (folder / "tls").symlink_to(self.folder)
+        return folder
 
     def restart(self, number: int) -> None:
         """Ends a server and starts it again on its data: it comes back sealed."""

@@ -276,7 +276,7 @@ def pod(api: KubernetesApi) -> Iterator[Pod]:
 def test_pod_proxy_reaches_what_listens_at_the_pods_address(api: KubernetesApi, pod: Pod) -> None:
     import urllib3
 
-    url = api.pod_proxy_url("default", "vault-0", pod.port, "http")
+    url = f"{api.server}/api/v1/namespaces/default/pods/http:vault-0:{pod.port}/proxy"
     with urllib3.PoolManager(ssl_context=api.tls()) as other:
         answer = other.request(
             "GET",

@@ -28,6 +28,7 @@ SMALL_RUN = {
     "faults": ("--check",),
     "growth": ("--small",),
     "incidents": ("--check",),
+    "mutants": ("check",),
     "notebooks": ("check",),
     "protoc": ("--check",),
     "published": ("--count", "5"),

@@ -18,12 +18,16 @@ from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
 from meshlab.live import yaml_text
 from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.secret import Secret
+from meshlab.live.talos import pki
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.target import Target
 from meshlab.live.vault import VaultError
+from meshlab.live.vault.archive import examined
 from meshlab.model import LiveError, State, Topology
 from meshlab.provision.bringup import Difference, destroy, drift, plan_bringup
 from meshlab.provision.cluster.approval import phrase
+from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import plan_reboot
@@ -116,6 +120,38 @@ def test_no_secret_is_in_any_file_but_the_strongbox(moved: Topology, embedded: T
             content = path.read_bytes()
             assert not any(canary in content for canary in canaries), path
             assert b"PRIVATE KEY" not in content, path
+
+
+def test_each_vault_pod_has_an_audit_log_and_a_snapshot_on_volumes_of_their_own(embedded: Target) -> None:
+    machines = embedded.directory / "machines"
+    saved = sorted(machines.rglob("u-vault-snapshots/vault-*.snap"))
+    assert len({file.parent for file in saved}) == 3
+    assert all(examined([file.read_bytes()]).index > 0 for file in saved)
+    logs = [file.read_text() for file in machines.rglob("u-vault-audit/audit.log")]
+    assert any('"auth/keeper/login"' in log for log in logs)
+
+
+def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
+    moved: Topology, embedded: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Whoever answers in a pod's place, an API server too, has no certificate of Vault's authority."""
+    other = pki.new_authority("ecdsa", organization="vault").certificate
+    with opened(embedded, moved.name) as context:
+        token, kept = good(context.strongbox).root_token, context.strongbox.get
+        monkeypatch.setattr(
+            context.strongbox, "get", lambda name: Secret(other) if name == VAULT_AUTHORITY else kept(name)
+        )
+
+        def refused() -> bool:
+            try:
+                with context.connections.vault("vault-0", token) as client:
+                    assert client.health().initialized, "that much anybody may say"
+                    client.policies()
+            except LiveError as error:  # in bad weather it may be another
+                return "nothing secret is sent to it" in str(error)
+            pytest.fail("the token was sent")
+
+        until(refused, "a pod that is not trusted")
 
 
 def meshlab(target: Target, *words: str) -> subprocess.CompletedProcess[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import fcntl
 import json
 import os
+import struct
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -24,6 +26,8 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, Step
 
 CANARY = "canary-7f3a91-must-never-be-seen"
 LAG_S = 0.4
+_SHUTDOWN, _WITHOUT_FLUSH = 0x8004587D, 2
+"""EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH of linux/ext4.h."""
 
 
 class World:
@@ -191,6 +195,15 @@ class SecretMaker(_Fake):
         return {"id": self.world.create(self.step.id)}
 
 
+@operation("fake.kept")
+class Kept(Named):
+    """Keeps a secret, and then makes what only that one opens."""
+
+    def perform(self, context: Context) -> Result:
+        context.strongbox.put("kept", Secret(CANARY))
+        return super().perform(context)
+
+
 @operation("fake.caller")
 class Caller(_Fake):
     """Acts while connections with every kind of key are open, as the real operations do."""
@@ -263,11 +276,22 @@ def kill_inside(step: str) -> None:
     boundary("inside-effect", step)
 
 
+def lose_power(folder: Path) -> None:
+    """Ends the file system at a folder at once: nothing more reaches its disk."""
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.ioctl(descriptor, _SHUTDOWN, struct.pack("I", _WITHOUT_FLUSH))
+    finally:
+        os.close(descriptor)
+
+
 def boundary(name: str, step: str) -> None:
     """Kills (or stops) this process, once, at the boundary that the test names in the environment."""
     wanted, mark = os.environ.get("MESHLAB_TEST_KILL"), os.environ.get("MESHLAB_TEST_KILL_MARK")
     if wanted == f"{name}:{step}" and mark and not Path(mark).exists():
         Path(mark).touch()
+        if disk := os.environ.get("MESHLAB_TEST_POWER"):
+            lose_power(Path(disk))
         os.kill(os.getpid(), int(os.environ.get("MESHLAB_TEST_SIGNAL", "9")))
 
 

@@ -12,7 +12,7 @@ class Storm(Weather):
     always: frozenset[Trouble] = frozenset()
     fair = False
 
-    def strikes(self, system: str, *, only_once: bool = False) -> Trouble | None:
+    def strikes(self, system: str) -> Trouble | None:
         if self.trouble in OF_SOME:
             return None
         trouble, self.trouble = self.trouble, None

@@ -57,7 +57,7 @@ class World:
         Whether the EC2 machines' own addresses can be dialled from outside, as through a VPN; if not, only their public
         ones can be.
     weather
-        Seed of the trouble that strikes a small share of a user's calls to AWS, Talos and Kubernetes; None for none.
+        Seed of the trouble that strikes some of a user's calls to AWS, Talos, Kubernetes and Vault; None for none.
     omni
         Whether the racked machines boot from Omni's media and join it; EC2 machines do as their user data says.
     """

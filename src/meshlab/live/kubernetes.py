@@ -100,10 +100,6 @@ class KubernetesApi(Transport):
         path += f"/{resource['name']}"
         return path + f"/{quote(name)}" if name else path
 
-    def pod_proxy_url(self, namespace: str, pod: str, port: int, scheme: str = "https") -> str:
-        """The base URL at which the API server passes HTTP on to a port of a pod; use :meth:`tls` for it."""
-        return f"{self.server}/api/v1/namespaces/{quote(namespace)}/pods/{scheme}:{quote(pod)}:{port}/proxy"
-
     # --- objects -----------------------------------------------------------------------------------------------
 
     def server_side_apply(

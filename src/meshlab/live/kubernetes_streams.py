@@ -7,10 +7,12 @@ Each message begins with the number of its channel (subprotocol v4.channel.k8s.i
 from __future__ import annotations
 
 import json
+import selectors
 import socket
 import ssl
+import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 from typing import Any
 from urllib.parse import quote, urlencode, urlsplit
 
@@ -21,6 +23,7 @@ from meshlab.live.kubernetes_transport import KubernetesError, refusal
 _PROTOCOL = "v4.channel.k8s.io"
 _OUT, _ERRORS, _STATUS = 1, 2, 3
 _DATA, _PORT_ERRORS = 0, 1
+_PIECE = 1 << 16
 _PORT_BYTES = 2
 """A channel of a port begins with the port's number."""
 
@@ -36,6 +39,7 @@ def run(api: KubernetesApi, namespace: str, pod: str, container: str, command: S
     query = [("container", container), ("stdout", "true"), ("stderr", "true")]
     query += [("command", word) for word in command]
     written = {_OUT: b"", _ERRORS: b"", _STATUS: b""}
+    api.text("GET", "/version")  # the API server in use answers now, or this moves on to one that does
     with _channels(api, namespace, pod, "exec", query) as channels:
         for channel, data in channels:
             written[channel] = written.get(channel, b"") + data
@@ -57,30 +61,97 @@ def certificate(api: KubernetesApi, namespace: str, pod: str, port: int) -> str:
     KubernetesError
         Nobody speaks TLS there, or nobody answered.
     """
+    api.text("GET", "/version")  # the API server in use answers now, or this moves on to one that does
+    with secured(api, namespace, pod, port, None) as connection:
+        return ssl.DER_cert_to_PEM_cert(connection.getpeercert(binary_form=True) or b"")
+
+
+def secured(
+    api: KubernetesApi, namespace: str, pod: str, port: int, trusted: tuple[str, str] | None
+) -> ssl.SSLSocket:
+    """Gives a connection in the pod's own TLS, through the API server in use: that one reads nothing of it.
+
+    Parameters
+    ----------
+    trusted
+        The authority (PEM) and the name that the pod's certificate must have; None takes any.
+
+    Raises
+    ------
+    ssl.SSLCertVerificationError
+        The certificate is not as it must be.
+    KubernetesError
+        Nobody speaks TLS there, or nobody answered.
+    """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    come, go = ssl.MemoryBIO(), ssl.MemoryBIO()
-    tls = context.wrap_bio(come, go)
-    with _channels(api, namespace, pod, "portforward", [("ports", str(port))]) as channels:
-        greeted = {_DATA: b"", _PORT_ERRORS: b""}
-        while True:
-            try:
-                tls.do_handshake()
-                break
-            except ssl.SSLWantReadError:
-                if hello := go.read():
-                    channels.send(_DATA, hello)
-            except ssl.SSLError as error:
-                raise KubernetesError(f"{pod} port {port}: TLS: {error.reason}", 502, "BadGateway") from None
-            channel, data = next(channels, (_PORT_ERRORS, b"\0\0the connection was closed"))
-            missing = max(0, _PORT_BYTES - len(greeted[channel]))
-            greeted[channel] += data[:missing]
-            if channel == _PORT_ERRORS and data[missing:]:
-                said = data[missing:].decode(errors="replace")
-                raise KubernetesError(f"{pod} port {port}: {said}", 502, "BadGateway")
-            come.write(data[missing:])
-        channels.send(_DATA, go.read())  # the end of the handshake: a server would log one that is broken off
-    return ssl.DER_cert_to_PEM_cert(tls.getpeercert(binary_form=True) or b"")
+    if trusted is None:
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    else:
+        context.load_verify_locations(cadata=trusted[0])
+    with ExitStack() as failed:
+        channels = failed.enter_context(_channels(api, namespace, pod, "portforward", [("ports", str(port))]))
+        near, far = socket.socketpair()
+        relay = _Relay(channels, far, failed.pop_all())
+    near.settimeout(api.timeouts.answer_s)
+    relay.start()
+    connection = context.wrap_socket(
+        near, server_hostname=trusted[1] if trusted else None, do_handshake_on_connect=False
+    )
+    try:
+        connection.do_handshake()
+    except OSError as error:
+        connection.close()
+        if isinstance(error, ssl.SSLCertVerificationError):
+            raise
+        if isinstance(error, TimeoutError):
+            raise KubernetesError(f"no answer from {pod} through the Kubernetes API") from None
+        why = relay.refusal or f"TLS: {getattr(error, 'reason', None) or 'the connection was closed'}"
+        raise KubernetesError(f"{pod} port {port}: {why}", 502, "BadGateway") from None
+    return connection
+
+
+class _Relay(threading.Thread):
+    """Passes bytes between a socket and one forwarded port, until either ends; then it closes both."""
+
+    def __init__(self, channels: _Channels, end: socket.socket, opened: ExitStack) -> None:
+        super().__init__(name="port-forward", daemon=True)
+        self._channels, self._end, self._opened = channels, end, opened
+        self._greeted = {_DATA: 0, _PORT_ERRORS: 0}
+        self.refusal = ""
+        """What the kubelet said where the port could not be reached."""
+
+    def run(self) -> None:
+        with suppress(KubernetesError), self._opened, self._end, selectors.DefaultSelector() as waiting:
+            waiting.register(self._end, selectors.EVENT_READ, self._send)
+            waiting.register(self._channels.socket, selectors.EVENT_READ, self._receive)
+            while True:
+                # What TLS has read already is no news to the system.
+                ready = (
+                    [self._receive]
+                    if self._channels.socket.pending()
+                    else [k.data for k, _ in waiting.select()]
+                )
+                if not all(act() for act in ready):
+                    return
+
+    def _send(self) -> bool:
+        data = self._end.recv(_PIECE)
+        if data:
+            self._channels.send(_DATA, data)
+        return bool(data)
+
+    def _receive(self) -> bool:
+        message = self._channels.next()
+        if message is None:
+            return False
+        channel, data = message
+        skipped = min(len(data), _PORT_BYTES - self._greeted.get(channel, 0))
+        self._greeted[channel] = self._greeted.get(channel, 0) + skipped
+        if channel == _DATA:
+            self._end.sendall(data[skipped:])
+        elif channel == _PORT_ERRORS:
+            self.refusal = data[skipped:].decode(errors="replace")
+        return not self.refusal
 
 
 class _Channels:
@@ -88,17 +159,23 @@ class _Channels:
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
+        self.socket: ssl.SSLSocket = connection.sock
 
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
-        return self
+        return iter(self.next, None)
 
-    def __next__(self) -> tuple[int, bytes]:
-        while True:
-            message = self._connection.recv()
-            if not message:
-                raise StopIteration
-            data = message.encode() if isinstance(message, str) else bytes(message)
-            return data[0], data[1:]
+    def next(self) -> tuple[int, bytes] | None:
+        """Gives the next message, of no channel where it only keeps the websocket alive; None at the end."""
+        from websocket import ABNF
+
+        kind, data = self._connection.recv_data(control_frame=True)
+        if kind == ABNF.OPCODE_CLOSE:
+            return None
+        return (
+            (data[0], bytes(data[1:]))
+            if data and kind in (ABNF.OPCODE_BINARY, ABNF.OPCODE_TEXT)
+            else (-1, b"")
+        )
 
     def send(self, channel: int, data: bytes) -> None:
         self._connection.send_binary(bytes([channel]) + data)
@@ -117,18 +194,17 @@ def _channels(
     """
     import websocket
 
-    api.text("GET", "/version")  # the API server in use answers now, or this moves on to one that does
     server, limits = urlsplit(api.server), api.timeouts
     path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{what}?{urlencode(query)}"
     permission.insist()
     try:
         plain = socket.create_connection((server.hostname, server.port or 443), limits.connect_s)
-        with api.tls().wrap_socket(plain, server_hostname=api.host) as secured:
-            secured.settimeout(limits.answer_s)
+        with api.tls().wrap_socket(plain, server_hostname=api.host) as to_api:
+            to_api.settimeout(limits.answer_s)
             connection: Any = websocket.WebSocket()
             connection.connect(
                 f"wss://{server.netloc}{path}",
-                socket=secured,
+                socket=to_api,
                 subprotocols=[_PROTOCOL],
                 header=[f"{name}: {value}" for name, value in api.proof.items()],
             )

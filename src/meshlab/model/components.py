@@ -220,7 +220,8 @@ class Workload(Component):
 
     `machines` are where the replicas are placed (in order), `seal` is Vault's, `storage` in bytes each. `mode` is how
     a chain's client runs. `audit_devices` are Vault's by their kinds (file, syslog, socket), `grace_period` how long a
-    pod gets to stop, in seconds. Empty, none and 0 where the design does not say.
+    pod gets to stop, in seconds. Empty, none and 0 where the design does not say. `audit_storage` and
+    `snapshot_storage` are further volumes of each Vault pod; it saves a snapshot each `snapshot_every` seconds.
     """
 
     kind: ClassVar[str] = "workload"
@@ -231,12 +232,23 @@ class Workload(Component):
     volume: Literal["local", "network"] = "local"
     seal: Literal["shamir", "awskms", ""] = ""
     audit_devices: tuple[str, ...] = ()
+    audit_storage: float = 0.0
+    snapshot_storage: float = 0.0
+    snapshot_every: float = 0.0
     grace_period: float = 0.0
     group: str = ""
     image: str = ""
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = ""
     cores: float = 0.0
     memory: float = 0.0
+
+    @property
+    def volumes(self) -> dict[str, float]:
+        """The bytes of each volume of one pod, by the name that its machine has for it."""
+        more = {"audit": self.audit_storage, "snapshots": self.snapshot_storage}
+        return {self.role: self.storage} | {
+            f"{self.role}-{name}": size for name, size in more.items() if size
+        }
 
 
 @dataclass(frozen=True, kw_only=True)

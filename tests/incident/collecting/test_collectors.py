@@ -23,10 +23,10 @@ from meshlab.incident.observe.api_door import Reply
 from meshlab.live._generated import machine_pb2
 from meshlab.live.metrics import MetricsError
 from meshlab.live.omni.client import OmniError
-from meshlab.live.secret import Secret
 from meshlab.live.talos.client import MachineEvent
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.resources import Resource
+from meshlab.live.vault import VaultError
 from meshlab.model import Topology
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Kind
@@ -124,30 +124,27 @@ def test_pods_of_a_machine_that_only_the_api_reaches_are_read_through_it(
     assert outcomes(found)["all of pods on master-2"] is Outcome.SILENT  # its kubelet is not heard of either
 
 
-def test_vault_is_asked_more_with_a_token_which_is_written_nowhere(cluster: Topology, tmp_path: Path) -> None:
+def test_vault_is_asked_more_with_a_token_which_no_proxy_sees(cluster: Topology, tmp_path: Path) -> None:
     proxy = "/api/v1/namespaces/vault/pods/https:vault-0:8200/proxy/v1/sys"
     door = Door(
-        {
-            f"{proxy}/health": {"initialized": True, "sealed": True, "standby": True, "version": "2.7.2"},
-            f"{proxy}/storage/raft/configuration": {"errors": ["Vault is sealed"]},
-            f"{proxy}/ha-status": {
-                "nodes": [
-                    {
-                        "hostname": "vault-0",
-                        "api_address": "https://10.244.1.5:8200",
-                        "cluster_address": "https://10.244.1.5:8201",
-                        "active_node": True,
-                    }
-                ]
-            },
-        }
+        {f"{proxy}/health": {"initialized": True, "sealed": True, "standby": True, "version": "2.7.2"}}
     )
-    token = Secret("s.canary-of-the-token", name="Vault root token")
-    found = outcomes(collect(Sources(cluster, door=lambda: door, vault_token=lambda: token), tmp_path))
+    node = {
+        "hostname": "vault-0",
+        "api_address": "https://10.244.1.5:8200",
+        "cluster_address": "https://10.244.1.5:8201",
+        "active_node": True,
+    }
+
+    def as_root(pod: str, path: str) -> dict[str, object]:
+        if path != "sys/ha-status":
+            raise VaultError("sealed" if pod == "vault-0" else "unreachable", "no", pod)
+        return {"nodes": [node]}
+
+    found = outcomes(collect(Sources(cluster, door=lambda: door, vault=lambda: as_root), tmp_path))
     assert lines(tmp_path / "health/vault-0.txt")[0]["sealed"] is True
-    assert found["raft/vault-0.txt"] is Outcome.REFUSED
-    assert (f"{proxy}/health", {"X-Vault-Token": token.reveal()}) in door.asked
-    assert not any(b"canary" in file.read_bytes() for file in tmp_path.rglob("*") if file.is_file())
+    assert (found["raft/vault-0.txt"], found["raft/vault-1.txt"]) == (Outcome.REFUSED, Outcome.SILENT)
+    assert not any("X-Vault-Token" in (headers or ()) for _, headers in door.asked)
 
     read = ingest([tmp_path], tmp_path.parent / "incident")
     assert not any(

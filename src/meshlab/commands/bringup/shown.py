@@ -103,6 +103,15 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
         for disk in machine.disks
         if machine.site in clouds and disk.system and disk.medium not in ("gp3", "io2")
     ]
+    for vault in (one for one in topology.workloads if one.role == "vault"):
+        if not vault.audit_storage:
+            lines.append(
+                f"{vault.name} is audited on standard output only; `audit-storage` gives it a volume for that"
+            )
+        if not vault.snapshot_storage:
+            lines.append(
+                f"{vault.name} saves no snapshots by itself; `snapshot-storage` and `snapshot-every` make it"
+            )
     manager = topology.orchestrator
     if manager is not None and plan.mode == "direct":
         plain = ", and disks that are not encrypted" if manager.disk_encryption else ""

@@ -61,14 +61,8 @@ class Weather:
         """Whether nothing will go wrong."""
         return self.seed is None
 
-    def strikes(self, system: str, *, only_once: bool = False) -> Trouble | None:
-        """Gives what becomes of the next call to a system; mostly nothing.
-
-        Parameters
-        ----------
-        only_once
-            The call's answer cannot be had again (a new Vault's keys): it is struck before it does anything, or not.
-        """
+    def strikes(self, system: str) -> Trouble | None:
+        """Gives what becomes of the next call to a system; mostly nothing."""
         if self.seed is None:
             return None
         chance = self._chance.setdefault(system, Random(f"{self.seed}/{system}"))
@@ -76,8 +70,6 @@ class Weather:
         for trouble, share in SHARES.items():
             drawn -= share
             if drawn < 0:
-                if only_once and trouble in (Trouble.DONE_AND_FAILED, Trouble.UNANSWERED):
-                    return None
                 self.struck[system] = self.struck.get(system, 0) + 1
                 return trouble
         return None

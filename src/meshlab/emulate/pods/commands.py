@@ -1,7 +1,7 @@
 """What commands of a pod's containers do here: a file copied, a mounted one read, a signal sent. No other is run.
 
-Nothing of a pod runs in a shell, and no program is started. An init container's script of another kind does nothing,
-and its log says so; another command in a container is not found.
+Nothing that a pod brings runs in a shell: the one script that is run is Vault's keeper, as meshlab has it. An init
+container's script of another kind does nothing, and its log says so; another command in a container is not found.
 """
 
 from __future__ import annotations
@@ -14,8 +14,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshlab.emulate.pods.pod_spec import Spec, inside, local_path, mounts
+from meshlab.model.spec import data_file
 
 _COPY = re.compile(r"cp (?:-f )?(\S+) (\S+)( \|\| true)?")
+_BESIDE = re.compile(r"sh (config/keeper\.sh) (?:bao|vault) 1 (\d+) (\d+) (\d+) & exec [^;&|]*")
 _SIGNALS = {"-HUP": signal.SIGHUP, "-1": signal.SIGHUP, "-TERM": signal.SIGTERM, "-15": signal.SIGTERM}
 
 
@@ -49,6 +51,20 @@ def prepare(
     log.write_text(f"cp: can't copy '{found[1]}' to '{found[2]}': No such file or directory\n")
     if not found[3]:
         raise ValueError(f"init container {container['name']} ended with status 1")
+
+
+def keeper_of(container: Spec, folder: Path, program: str, server: int) -> list[str] | None:
+    """Gives the command line of the keeper that a container starts; None where it starts none, or another script."""
+    command = [str(word) for word in container.get("command", ())]
+    found = _BESIDE.fullmatch(command[2]) if len(command) == 3 and command[:2] == ["sh", "-c"] else None
+    ours = data_file("vault-keeper.sh")
+    if (
+        found is None
+        or not (folder / found[1]).is_file()
+        or (folder / found[1]).read_bytes() != ours.read_bytes()
+    ):
+        return None
+    return ["sh", str(ours), program, str(server), *found.groups()[1:]]
 
 
 @dataclass(frozen=True)

@@ -13,7 +13,7 @@ from pathlib import Path
 import meshlab
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, vault_limits
-from meshlab.emulate.pods.commands import Ran
+from meshlab.emulate.pods.commands import Ran, keeper_of
 from meshlab.emulate.pods.consensus import engine
 from meshlab.emulate.pods.pod_spec import (
     RPC_PORTS,
@@ -25,6 +25,7 @@ from meshlab.emulate.pods.pod_spec import (
     local_path,
     local_paths,
     mounts,
+    working_directory,
 )
 from meshlab.emulate.pods.probes import Asked, Timing, Verdict, ask
 from meshlab.emulate.pods.programs import NoSuchProgram, refusal
@@ -202,6 +203,7 @@ class Container:
                     cwd=launch.cwd,
                 )
                 await self._around.expose(launch.ports)
+                await self._start_keeper(launch, child.pid)
         except (OSError, ValueError, binaries.MissingBinary) as error:
             kind = "RunContainerError" if isinstance(error, NoSuchProgram) else "CreateContainerError"
             self.message = f"{kind}: {error}"
@@ -215,8 +217,22 @@ class Container:
             code = await child.wait()
         finally:
             await end(probing)
+        await self._processes.kill(self._keeper_name)
         self.message = f"ended by signal {-code}" if code < 0 else f"ended with status {code}"
         return code
+
+    @property
+    def _keeper_name(self) -> str:
+        return f"keeper-{self._around.namespace}-{self._around.pod_name}-{self.name}"
+
+    async def _start_keeper(self, launch: _Launch, server: int) -> None:
+        argv = keeper_of(self._spec, launch.cwd, launch.argv[0], server) if self.kind is Kind.VAULT else None
+        if argv is not None:
+            env = {name: launch.env.get(name, "") for name in ("PATH", "HOME", "VAULT_API_ADDR")}
+            machine = self._around.machine
+            await self._processes.spawn(
+                self._keeper_name, argv, env=env, log=self.log, machine=machine, cwd=launch.cwd
+            )
 
     def _launch(self) -> _Launch:
         env = {"PATH": os.environ.get("PATH", os.defpath), "HOME": str(self._around.scratch)}
@@ -284,7 +300,8 @@ class Container:
                 address_of=around.address_of,
             )
         argv = [str(binaries.find(server)), "server", f"-config={local}"]
-        return _Launch(argv, env, {p.port: p.hidden for p in config.ports}, around.scratch)
+        folder = working_directory(self._spec, mounted, around.scratch)
+        return _Launch(argv, env, {p.port: p.hidden for p in config.ports}, folder)
 
     def _vault_config(self, mounted: list[tuple[str, Path]]) -> Path:
         """The configuration file: the one named in the arguments, else the first mounted HCL file.
@@ -359,6 +376,7 @@ class Container:
             tasks, self._tasks = self._tasks, []
             for task in tasks:
                 task.cancel()
+        await self._processes.kill(self._keeper_name)
         if grace_s > 0:
             await self._processes.terminate(self.process_name, grace_s)
         else:

@@ -168,6 +168,20 @@ def mounts(
     return sorted(found, key=lambda pair: len(pair[0]), reverse=True)
 
 
+def working_directory(container: Spec, mounted: list[tuple[str, Path]], scratch: Path) -> Path:
+    """Gives a folder in which the volumes lie as in the container's own: relative paths mean the same in every pod."""
+    if "workingDir" not in container:
+        return scratch
+    folder = scratch / "w"
+    folder.mkdir(exist_ok=True)
+    for path, place in mounted:
+        mount = PurePosixPath(path)
+        if mount.parent == PurePosixPath(container["workingDir"]) and mount.name != "..":
+            (folder / mount.name).unlink(missing_ok=True)
+            (folder / mount.name).symlink_to(place)
+    return folder
+
+
 def local_paths(text: str, mounted: list[tuple[str, Path]]) -> str:
     """Replaces paths of the container that lie in a mounted volume by paths of this machine, in one pass."""
     if not mounted:

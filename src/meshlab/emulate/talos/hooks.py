@@ -290,6 +290,7 @@ class ClusterHooks:
             self._pods,
             lambda path: folder_of(machine, path),
             self._kubelet_tls(machine),
+            weather=machine.site.weather,
         )
         self._kubelets[machine.name] = kubelet
         await kubelet.start()

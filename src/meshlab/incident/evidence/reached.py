@@ -12,7 +12,7 @@ from concurrent.futures import Future
 from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.incident.evidence.collectors.interface import Sources
 from meshlab.incident.observe.connections import credentials, door_to
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from meshlab.incident.observe.api_door import ApiDoor
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.secret import Secret
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.pki import CertificateAndKey
 
@@ -75,9 +74,10 @@ def reached(
                 raise CheckFailed("Omni keeps the authority of etcd's clients to itself")
             return live().talos_secrets.etcd
 
-        def vault_token() -> Secret[str] | None:
-            kept = live().strongbox.get(INIT_REPLY)
-            return InitKeys.parse(kept).root_token if kept else None
+        def as_root(pod: str, path: str) -> dict[str, Any]:
+            token = InitKeys.parse(live().strongbox.need(INIT_REPLY)).root_token
+            with live().vault(pod, token) as client:
+                return client.read(path)
 
         def aws() -> AwsSession:
             from meshlab.live.aws.session import AwsSession
@@ -101,7 +101,7 @@ def reached(
             talos=talos,
             door=_once(door),
             etcd=(etcd, lambda address: live().reach.dial(address)),
-            vault_token=vault_token,
+            vault=lambda: as_root if INIT_REPLY in live().strongbox else None,
             aws=_once(aws),
             omni=omni if account is not None else None,
             prometheus=prometheus,

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.live.vault.archive import PIECE
+from meshlab.live.vault.transport import Dial, NotDialled, Transport
 from meshlab.model import LiveError
 
 if TYPE_CHECKING:
@@ -142,19 +143,17 @@ class VaultClient:
     Parameters
     ----------
     url
-        Its base URL: its own address, or the pod proxy of the Kubernetes API in front of it.
+        Its base URL.
     name
         What errors call it (``vault-0``).
     token
         Sent where given.
     tls
-        Verifies the server and may carry a client certificate (the pod proxy wants one).
-    headers
-        Sent with every request.
+        Verifies the server.
     timeout_s
         Of connecting and of each read.
-    server_name
-        Whose certificate is asked for, where that is not the host of the URL (it is dialled at another address).
+    dial
+        Opens the connections, where they do not lead to the URL's address; in the place of `tls`.
     """
 
     def __init__(
@@ -164,19 +163,18 @@ class VaultClient:
         name: str = "vault",
         token: Secret[str] | Secret[bytes] | None = None,
         tls: ssl.SSLContext | None = None,
-        headers: Mapping[str, str] | None = None,
         timeout_s: float = 10.0,
-        server_name: str = "",
+        dial: Dial | None = None,
     ) -> None:
         import hvac
 
         self.url = url
         self.name = name
         self._tls = tls
-        self._headers = dict(headers or {})
         self._timeout_s = timeout_s
-        self._server_name = server_name
-        self._session = _session(tls, self._headers, server_name)
+        self._dial = dial
+        self._transport = Transport(tls, dial)
+        self._session = self._transport.session
         self._client: Any = hvac.Client(
             url=url,
             token=token.reveal_text() if token is not None else "",
@@ -206,17 +204,19 @@ class VaultClient:
             name=self.name,
             token=token,
             tls=self._tls,
-            headers=self._headers,
             timeout_s=self._timeout_s,
-            server_name=self._server_name,
+            dial=self._dial,
         )
 
     # -- state
 
     def health(self) -> Health:
-        """Gives the server's state; asked with GET, because hvac's HEAD ignores every parameter (facts 3.1)."""
+        """Gives the server's state; asked with GET, because hvac's HEAD ignores every parameter (facts 3.1).
+
+        The question holds no secret, so a server whose certificate has ended is asked too.
+        """
         with self._errors(changing=False):
-            answer = self._client.sys.read_health_status(method="GET")
+            answer = self._transport.of_anybody(lambda: self._client.sys.read_health_status(method="GET"))
         if isinstance(answer, dict):
             code, data = 200, answer
         else:
@@ -224,9 +224,7 @@ class VaultClient:
         if code == 500 and "errors" in data:  # its own error: it is there
             raise VaultError("failed", "; ".join(map(str, data["errors"] or ()))[:300], self.name)
         if "initialized" not in data:
-            raise VaultError(
-                "unreachable", _status_text(data) or f"no Vault answers there (HTTP {code})", self.name
-            )
+            raise VaultError("unreachable", f"no Vault answers there (HTTP {code})", self.name)
         return Health(
             code,
             bool(data["initialized"]),
@@ -410,6 +408,15 @@ class VaultClient:
             answer = self._client.adapter.get(f"/v1/{path}")
         return data_of(answer)
 
+    def find(self, path: str) -> dict[str, Any]:
+        """Gives the data at an API path; nothing where there is none."""
+        try:
+            return self.read(path)
+        except VaultError as error:
+            if error.kind != "not-found":
+                raise
+            return {}
+
     def write(self, path: str, body: Mapping[str, object]) -> None:
         """Writes to an API path, raw."""
         with self._errors(changing=True):
@@ -468,10 +475,15 @@ class VaultClient:
         permission.insist()
         try:
             yield
+        except NotDialled as error:
+            raise VaultError("unreachable", str(error), self.name) from None
         except requests.exceptions.ConnectTimeout:
             raise VaultError("unreachable", "no connection within the time-out", self.name) from None
         except requests.exceptions.SSLError as error:
-            raise VaultError("unreachable", f"TLS: {_cause(error)}", self.name) from None
+            begun = changing and self._dial is not None  # a dialled connection has its handshake behind it
+            raise VaultError(
+                "unknown-outcome" if begun else "unreachable", f"TLS: {_cause(error)}", self.name
+            ) from None
         except requests.exceptions.RequestException as error:
             never_left = _refused(error) or not changing
             kind: Kind = "unreachable" if never_left else "unknown-outcome"
@@ -535,40 +547,3 @@ def _json(answer: requests.Response) -> dict[str, Any]:
     except ValueError:
         return {}
     return data if isinstance(data, dict) else {}
-
-
-def _status_text(data: Mapping[str, Any]) -> str:
-    """Gives the message of a Kubernetes Status: the pod proxy's own answer where the pod gives none."""
-    return str(data.get("message", ""))[:300] if data.get("kind") == "Status" else ""
-
-
-def _session(tls: ssl.SSLContext | None, headers: Mapping[str, str], server_name: str) -> requests.Session:
-    import requests
-    from requests.adapters import HTTPAdapter
-
-    class _WithContext(HTTPAdapter):
-        """Uses the TLS context given: requests itself takes certificates only as files."""
-
-        def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:
-            super().init_poolmanager(*args, **kwargs, ssl_context=tls)
-
-        def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
-            host, pool = super().build_connection_pool_key_attributes(request, verify, cert)
-            # Leaves the context as it is: requests would load its own bundle of authorities into it.
-            for key in ("ca_certs", "ca_cert_dir", "cert_reqs", "cert_file", "key_file"):
-                pool.pop(key, None)
-            pool["ssl_context"] = tls
-            if server_name:
-                pool["server_hostname"] = server_name
-            return host, pool
-
-        def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
-            return
-
-    session = requests.Session()
-    # Proxies and certificates of the environment are for other traffic.
-    session.trust_env = False
-    session.headers.update(headers)
-    if tls is not None:
-        session.mount("https://", _WithContext())
-    return session

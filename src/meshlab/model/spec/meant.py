@@ -164,6 +164,20 @@ def elastic_addresses_are_public(spec: Spec) -> Iterator[Found]:
             )
 
 
+def vault_alone_keeps_logs_and_snapshots(spec: Spec) -> Iterator[Found]:
+    """Only Vault has these volumes, and snapshots need both a place and a time."""
+    for i, pods in enumerate(spec.workloads):
+        said = [key for key in ("audit_storage", "snapshot_storage", "snapshot_every") if getattr(pods, key)]
+        if not said:
+            continue
+        path: Path = ("workloads", i, said[-1].replace("_", "-"))
+        if pods.role != "vault":
+            yield Found(path, f"{pods.name} is no Vault", f"leave `{path[-1]}` out")
+        elif bool(pods.snapshot_storage) != bool(pods.snapshot_every) or 0 < pods.snapshot_every < 60:
+            hint = "say both `snapshot-storage` and `snapshot-every`, a minute or more"
+            yield Found(path, f"{pods.name} cannot save snapshots so", hint)
+
+
 def endpoints_are_addresses(spec: Spec) -> Iterator[Found]:
     """What clients connect to is a URL with a host."""
     given: list[tuple[Path, str]] = [(("networks", "endpoint"), spec.networks.endpoint)]
@@ -243,6 +257,7 @@ RULES: tuple[Callable[[Spec], Iterator[Found]], ...] = (
     addresses_can_be_given,
     regions_are_regions,
     elastic_addresses_are_public,
+    vault_alone_keeps_logs_and_snapshots,
     endpoints_are_addresses,
     versions_are_versions,
     what_is_there_is_more_than_nothing,

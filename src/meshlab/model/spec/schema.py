@@ -152,6 +152,11 @@ class WorkloadSpec(Named):
     volume: Literal["local", "network"] = "local"
     seal: Literal["shamir", "awskms", ""] = ""
     audit_devices: tuple[Literal["file", "syslog", "socket"], ...] = Field((), description="Vault's")
+    audit_storage: Size = Field(
+        0.0, description="Vault's: a volume of each pod for its audit log, which is rotated"
+    )
+    snapshot_storage: Size = Field(0.0, description="Vault's: a volume of each pod for snapshots of raft")
+    snapshot_every: Duration = Field(0.0, description="Vault's: how often each pod saves a snapshot there")
     grace_period: Duration = Field(0.0, description="how long a pod gets to stop; 0: not said")
     group: Name | None = None
     image: str = ""

@@ -37,6 +37,7 @@ _DURATIONS = {
     "lease",
     "dead_server_after",
     "grace_period",
+    "snapshot_every",
 }
 
 
@@ -151,7 +152,7 @@ def _value(name: str, given: Any) -> Any:
         return _distribution(given)
     if name in _DURATIONS:
         return _seconds(given)
-    if name in ("memory", "size", "storage", "endurance", "throughput", "quota"):
+    if name in ("memory", "size", "endurance", "throughput", "quota") or name.endswith("storage"):
         return _size(given)
     if name in ("bandwidth", "network_rate"):
         return f"{given:.15g}bps"

@@ -31,6 +31,7 @@ TALOSCONFIG = "talosconfig"
 KUBECONFIG = "kubeconfig"
 JOIN_TOKEN = "omni join token"
 JOIN_CONFIG = "omni join configuration"
+VAULT_AUTHORITY = "vault authority"
 """Names in the strongbox."""
 _ASKING = ("describe", "get", "list", "simulate")
 
@@ -49,7 +50,6 @@ class Connections:
         self._aws: AwsSession | None = None
         self._kubernetes: KubernetesApi | None = None
         self._asked_with: Secret[bytes] | None = None
-        self._proxy_tls: ssl.SSLContext | None = None
         self._heard = threading.local()
         self._silence: Silence | None = None
         self._bundle: tuple[Secret[bytes], SecretsBundle] | None = None
@@ -215,7 +215,7 @@ class Connections:
         kept = self.strongbox.need(KUBECONFIG)
         with self._lock:
             if self._kubernetes is None or self._asked_with != kept:
-                self._asked_with, self._proxy_tls = kept, None
+                self._asked_with = kept
                 config = self.talosconfig
                 masters = config.endpoints if config and not config.through_omni else ()
                 answer = self.target.patience.call
@@ -243,45 +243,44 @@ class Connections:
 
     @contextmanager
     def vault(self, pod: str, token: Secret[str] | None = None) -> Iterator[VaultClient]:
-        """Gives a client of one Vault pod through the Kubernetes API's pod proxy, for a `with` block.
+        """Gives a client of one Vault pod for a `with` block.
+
+        It speaks Vault's own TLS, over a port that the Kubernetes API forwards: no API server, kubelet or Omni reads a
+        token or a key, and none is sent to who has no certificate of Vault's authority for that pod.
 
         Raises
         ------
         VaultError
             The pod was silent before in this look (`one_look`).
         """
+        from meshlab.live.kubernetes_streams import secured
         from meshlab.live.vault import VaultClient, VaultError
-        from meshlab.provision.manifests.vault import NAMESPACE, PORT
+        from meshlab.live.vault.transport import NotTrusted
+        from meshlab.provision.manifests.vault import NAMESPACE, PORT, host
 
         silence = self._silence
         if silence is not None:
             silence.broken_by(pod)
         api = self.kubernetes
-        # The API server in use answers now, or this moves on to one that does: hvac knows only one URL.
+        # The API server in use answers now, or this moves on to one that does.
         api.text("GET", "/version")
-        url = api.pod_proxy_url(NAMESPACE, pod, PORT, "https")
-        patience = self.target.patience.call
+
+        def dial(proven: bool) -> ssl.SSLSocket:
+            if not proven:
+                return secured(api, NAMESPACE, pod, PORT, None)
+            kept = self.strongbox.get(VAULT_AUTHORITY)
+            if kept is None:
+                raise NotTrusted("Vault's authority is not in the strongbox")
+            return secured(api, NAMESPACE, pod, PORT, (kept.reveal_text().partition("\0")[0], host(pod)))
+
+        url, patience = f"https://{host(pod)}:{PORT}", self.target.patience.call
         try:
-            with VaultClient(
-                url,
-                name=pod,
-                token=token,
-                tls=self._tls(),
-                headers=api.proof,
-                timeout_s=patience,
-                server_name=api.host,
-            ) as client:
+            with VaultClient(url, name=pod, token=token, timeout_s=patience, dial=dial) as client:
                 yield client
         except VaultError as error:
             if silence is not None and error.kind == "unreachable":
                 silence.heard_nothing(pod, error)
             raise
-
-    def _tls(self) -> ssl.SSLContext:
-        with self._lock:
-            if self._proxy_tls is None:
-                self._proxy_tls = self.kubernetes.tls()
-            return self._proxy_tls
 
     def machines_down(self, topology: Topology) -> Iterable[str]:
         """Gives the machines that do not answer on the Talos API now."""

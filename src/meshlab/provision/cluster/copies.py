@@ -8,7 +8,8 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.model import LiveError
-from meshlab.provision.cluster.strongbox import Strongbox, sync_directory
+from meshlab.provision.cluster.durable import make_folder, sync
+from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
 
 _MAGIC = b"meshlab copy 1\n"
@@ -38,7 +39,7 @@ class Copies:
 
     def keep(self, name: str, pieces: Iterable[bytes]) -> int:
         """Writes a copy, whole or not at all, and gives how many bytes it holds; on disk when this returns."""
-        self._folder.mkdir(mode=0o700, exist_ok=True)
+        make_folder(self._folder)
         salt, scratch, size = os.urandom(_SALT), self._folder / f"{name}.part", 0
         cipher = self._cipher(salt)
         try:
@@ -51,10 +52,9 @@ class Copies:
                     self._write(file, cipher, number, piece, _MORE)
                     size += len(piece)
                 self._write(file, cipher, number + 1, b"", _END)
-                file.flush()
-                os.fsync(file.fileno())
+            sync(scratch)
             scratch.replace(self._folder / name)
-            sync_directory(self._folder)
+            sync(self._folder)
         finally:
             scratch.unlink(missing_ok=True)
         return size

@@ -106,6 +106,7 @@ class Journal:
             )
             _write_ahead(self._db)
             self._db.execute("PRAGMA synchronous=FULL")
+            self._db.execute("PRAGMA fullfsync=ON")  # what it takes on macOS; elsewhere it means nothing
             self._db.execute(f"PRAGMA busy_timeout={PATIENCE_S * 1000:.0f}")
             if not read_only:
                 path.chmod(0o600)

@@ -14,6 +14,7 @@ from pathlib import Path
 from meshlab.live.secret import Secret
 from meshlab.model import InputError, LiveError
 from meshlab.model.reading import read_bytes
+from meshlab.provision.cluster.durable import replace_durably
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import SETTLED
 from meshlab.provision.cluster.workspace import Workspace
@@ -227,11 +228,8 @@ class Strongbox:
             {name: base64.b64encode(value).decode() for name, value in content.items()}
         ).encode()
         sealed = _MAGIC + salt + nonce + AESGCM(self._key(salt)).encrypt(nonce, text, _MAGIC)
-        scratch = self._path.with_name(self._path.name + ".new")
         try:
-            write_durably(scratch, sealed)
-            scratch.replace(self._path)
-            sync_directory(self._path.parent)
+            replace_durably(self._path, sealed)
         except OSError as error:
             raise StrongboxError(f"the strongbox {self._path.name} cannot be written: {error}") from error
 
@@ -246,8 +244,7 @@ class Strongbox:
                 raise StrongboxError(
                     f"the key file {self._key_file} of the strongbox is gone; without it the box stays shut"
                 )
-            write_durably(self._key_file, os.urandom(32))
-            sync_directory(self._key_file.parent)
+            replace_durably(self._key_file, os.urandom(32))
         if not self._key_file.is_file():
             raise StrongboxError(f"the key file {self._key_file.name} is no regular file")
         mode = self._key_file.stat().st_mode & 0o077
@@ -260,24 +257,3 @@ class Strongbox:
         if len(key) != 32:
             raise StrongboxError(f"the key file {self._key_file.name} does not hold a key of 32 bytes")
         return key
-
-
-def write_durably(path: Path, data: bytes) -> None:
-    """Writes a private file (mode 0600) and syncs it to disk."""
-    descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
-    try:
-        view = memoryview(data)
-        while view:
-            view = view[os.write(descriptor, view) :]
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
-
-
-def sync_directory(path: Path) -> None:
-    """Makes a rename in a directory durable."""
-    descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)

@@ -10,6 +10,7 @@ from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError
+from meshlab.provision.cluster.durable import make_folder, sync, write_durably
 
 
 def keys_root() -> Path:
@@ -40,7 +41,7 @@ class Workspace:
         """
         directory = target.cluster_directory(cluster)
         try:
-            directory.mkdir(parents=True, exist_ok=True, mode=0o700)
+            make_folder(directory)
             found = cls(directory)
             if target.real and not (found.strongbox.exists() or found.strongbox_key.exists()):
                 found._keep_key_apart(cluster)
@@ -55,12 +56,13 @@ class Workspace:
 
     def _keep_key_apart(self, cluster: str) -> None:
         root = keys_root()
-        root.mkdir(parents=True, exist_ok=True, mode=0o700)
+        make_folder(root)
         scratch = self.directory / f".{secrets.token_hex(4)}"
-        scratch.write_text(str(root / f"{cluster}-{secrets.token_hex(4)}.key"))
+        write_durably(scratch, str(root / f"{cluster}-{secrets.token_hex(4)}.key").encode())
         with suppress(FileExistsError):  # it was said before, or by another command in this moment
             self._key_place.hardlink_to(scratch)
         scratch.unlink()
+        sync(self.directory)
 
     @property
     def journal(self) -> Path:

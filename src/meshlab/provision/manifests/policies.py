@@ -1,7 +1,7 @@
 """Who may open a connection to Vault's pods and to the chain nodes, as Kubernetes network policies.
 
 They rule what comes in, and by port. Where a policy says from whom, no part of the standard can name the API servers,
-by whose proxy Vault is unsealed and a chain node asked how far it is (cilium/cilium#14724; with Calico they come from
+by whose proxy a chain node is asked how far it is (cilium/cilium#14724; with Calico they come from
 addresses of the pods' network): so a port that these need is open to all, and its service knows who may do what.
 A pod on its machine's own network (Solana's) is beyond any policy.
 """

@@ -5,12 +5,12 @@ from __future__ import annotations
 from meshlab.provision.manifests.vault import STORAGE_CLASS, Manifest
 
 
-def storage_class() -> Manifest:
+def storage_class(name: str = STORAGE_CLASS) -> Manifest:
     """Binding waits for the pod, so that the scheduler knows where it goes; data outlives its claim."""
     return {
         "apiVersion": "storage.k8s.io/v1",
         "kind": "StorageClass",
-        "metadata": {"name": STORAGE_CLASS},
+        "metadata": {"name": name},
         "provisioner": "kubernetes.io/no-provisioner",
         "volumeBindingMode": "WaitForFirstConsumer",
         "reclaimPolicy": "Retain",
@@ -18,7 +18,13 @@ def storage_class() -> Manifest:
 
 
 def volume(
-    name: str, *, machine: str, path: str, storage: int, claim: tuple[str, str] | None = None
+    name: str,
+    *,
+    machine: str,
+    path: str,
+    storage: int,
+    claim: tuple[str, str] | None = None,
+    of: str = STORAGE_CLASS,
 ) -> Manifest:
     """A local volume of a machine.
 
@@ -28,6 +34,8 @@ def volume(
         In MiB.
     claim
         Namespace and name of the one claim it is for; None lets any claim of the class take it.
+    of
+        Its class.
     """
     term = {"key": "kubernetes.io/hostname", "operator": "In", "values": [machine]}
     spec: Manifest = {
@@ -35,7 +43,7 @@ def volume(
         "accessModes": ["ReadWriteOnce"],
         "volumeMode": "Filesystem",
         "persistentVolumeReclaimPolicy": "Retain",
-        "storageClassName": STORAGE_CLASS,
+        "storageClassName": of,
         "local": {"path": path},
         "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchExpressions": [term]}]}},
     }

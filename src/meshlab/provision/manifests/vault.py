@@ -6,6 +6,8 @@ import copy
 import json
 from typing import Any
 
+from meshlab.provision.manifests.keeper import AUDIT_FILE, Keeper
+
 Manifest = dict[str, Any]
 
 NAMESPACE = "vault"
@@ -53,7 +55,7 @@ def configuration(
     *,
     seal: str,
     openbao: bool,
-    audit_file: bool = True,
+    audit_file: bool = False,
     region: str = "",
     key: str = "",
     multiplier: int = MULTIPLIER,
@@ -61,9 +63,7 @@ def configuration(
 ) -> str:
     """Gives the server configuration in HCL; the pod's own name comes from its environment.
 
-    OpenBao refuses to become active where an audit device's options differ from those the last active one had
-    (measured with 2.7.2: two standbys, neither took over in 40 s). The file's path is the same in every pod; where
-    pods are processes with directories of their own (the embedded cluster) it is not: then `audit_file` is False.
+    Requests are audited on standard output, and with `audit_file` on a volume too.
     `multiplier` scales raft's time-outs. A server that `leaves_kms` for shares still has to know the key.
     """
     joins = "\n".join(
@@ -98,7 +98,7 @@ service_registration "kubernetes" {{}}
 """
     if openbao:
         # OpenBao refuses audit devices made over the API; Vault has no stanza for them.
-        text += _audit("stdout", "stdout") + (_audit("volume", "/vault/data/audit.log") if audit_file else "")
+        text += _audit("stdout", "stdout") + (_audit("file", AUDIT_FILE) if audit_file else "")
     if seal == "awskms" or leaves_kms:
         disabled = '  disabled   = "true"\n' if leaves_kms else ""
         text += f'\nseal "awskms" {{\n  region     = "{region}"\n  kms_key_id = "{key}"\n{disabled}}}\n'
@@ -171,12 +171,12 @@ def recovery(survivors: list[str]) -> Manifest:
     }
 
 
-def config_map(text: str) -> Manifest:
+def config_map(text: str, keeper: Keeper) -> Manifest:
     return {
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": _meta("vault-config"),
-        "data": {"vault.hcl": text},
+        "data": {"vault.hcl": text, **keeper.files},
     }
 
 
@@ -220,6 +220,7 @@ def stateful_set(
     cores: float,
     memory: int,
     grace_s: int = GRACE_S,
+    keeper: Keeper = Keeper(),
 ) -> Manifest:
     """Three pods that never share a machine, roll only by hand, and are ready only when they can serve.
 
@@ -232,7 +233,8 @@ def stateful_set(
     container = {
         "name": "vault",
         "image": image,
-        "command": [command, "server", "-config=/vault/config/vault.hcl"],
+        "command": keeper.beside([command, "server", "-config=/vault/config/vault.hcl"]),
+        **({"workingDir": "/vault"} if keeper.volumes else {}),
         "ports": [
             {"name": "https", "containerPort": PORT},
             {"name": "cluster", "containerPort": CLUSTER_PORT},
@@ -247,6 +249,7 @@ def stateful_set(
             {"name": "config", "mountPath": "/vault/config"},
             {"name": "tls", "mountPath": "/vault/tls"},
             {"name": "tmp", "mountPath": "/tmp"},
+            *({"name": name, "mountPath": f"/vault/{name}"} for name in keeper.volumes),
         ],
         "readinessProbe": _probe("standbyok=true&perfstandbyok=true", periodSeconds=2, failureThreshold=2),
         # Sealed and not initialised are alive: people must come, a restart would only seal it again.
@@ -307,14 +310,6 @@ def stateful_set(
             {"name": "tmp", "emptyDir": {}},
         ],
     }
-    claim = {
-        "metadata": {"name": "data"},
-        "spec": {
-            "accessModes": ["ReadWriteOnce"],
-            "storageClassName": STORAGE_CLASS,
-            "resources": {"requests": {"storage": f"{storage}Mi"}},
-        },
-    }
     return {
         "apiVersion": "apps/v1",
         "kind": "StatefulSet",
@@ -326,9 +321,23 @@ def stateful_set(
             "updateStrategy": {"type": "OnDelete"},
             "selector": {"matchLabels": dict(LABELS)},
             "template": {"metadata": {"labels": dict(LABELS)}, "spec": pod},
-            "volumeClaimTemplates": [claim],
+            "volumeClaimTemplates": [_claim(*one) for one in {"data": storage, **keeper.volumes}.items()],
         },
     }
+
+
+def class_of(volume: str) -> str:
+    """Gives the storage class of one of a pod's volumes; in one class, any claim could take any volume."""
+    return STORAGE_CLASS if volume == "data" else f"{STORAGE_CLASS}-vault-{volume}"
+
+
+def _claim(volume: str, size: int) -> Manifest:
+    spec = {
+        "accessModes": ["ReadWriteOnce"],
+        "storageClassName": class_of(volume),
+        "resources": {"requests": {"storage": f"{size}Mi"}},
+    }
+    return {"metadata": {"name": volume}, "spec": spec}
 
 
 def migrating(usual: Manifest, seal: str) -> Manifest:

@@ -18,6 +18,7 @@ from dataclasses import dataclass
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
 from meshlab.provision.cluster.approval import Approval, consume
+from meshlab.provision.cluster.durable import make_folder, sync
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.lease import Busy, runner_alive, runner_hangs
 from meshlab.provision.cluster.records import Kind, Outcome, Record
@@ -306,17 +307,20 @@ def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
 
 
 def _lay_out(directory: RunDirectory, plan: Plan, topology: Topology, target: Target) -> None:
-    """Writes what a runner needs, whole or not at all; another command may do the same in this moment."""
+    """Writes what a runner needs, whole or not at all, for good; another command may do the same in this moment."""
     from meshlab.model.spec import dump
 
     scratch = RunDirectory(directory.path.with_name(f".{plan.run}.{secrets.token_hex(4)}"))
-    scratch.path.mkdir(parents=True, mode=0o700)
+    make_folder(scratch.path)
     plan.save(scratch.plan)
     scratch.topology.write_text(dump(topology))
     target.save(scratch.target)
+    for written in (scratch.plan, scratch.topology, scratch.target, scratch.path):
+        sync(written)
     try:
         scratch.path.rename(directory.path)
     except OSError:
         if not directory.plan.exists():
             raise
         shutil.rmtree(scratch.path)
+    sync(directory.path.parent)

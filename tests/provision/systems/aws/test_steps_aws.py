@@ -126,7 +126,7 @@ def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
     (tmp_path / "state").mkdir()
     cloud.credentials.save(tmp_path / "state")
     # A reply is lost where a test says so, and only there.
-    patience = replace(Patience.short(), call=PATIENCE_S, deletion=20, retries=15)  # XXX
+    patience = replace(Patience.short(), call=PATIENCE_S)
     yield Account(
         cloud, Target.for_loopback(tmp_path / "state", aws_endpoint=cloud.endpoint, patience=patience)
     )

@@ -26,6 +26,8 @@ from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import dialled, listening
+from meshlab.emulate.network.weather import Weather
+from meshlab.emulate.pods.vault import API_PORT
 from meshlab.live.key_pair import load_pair
 
 if TYPE_CHECKING:
@@ -121,7 +123,9 @@ class Kubelet:
         port: int = 0,
         published_port: int = 10250,
         times: KubeletTimes | None = None,
+        weather: Weather | None = None,
     ) -> None:
+        self._weather = weather or Weather()
         self.facts = facts
         self.port = port
         self._client = client
@@ -248,7 +252,8 @@ class Kubelet:
                 return await asyncio.open_connection(sock=await dialled(loopback(address), port, own))
 
         ports = [int(port) for port in request.query.get("port", "").split(",")]
-        return await forward(request, ports, connect)
+        trouble = self._weather.strikes("vault") if ports == [API_PORT] else None
+        return await forward(request, ports, connect, trouble)
 
     # --- node --------------------------------------------------------------------------------------------------
 

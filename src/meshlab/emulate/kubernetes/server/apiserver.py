@@ -161,8 +161,7 @@ class ApiServer:
         if request.transport is not None:
             self._transports.add(request.transport)
         users = is_users(request) and "watch" not in request.query
-        once = request.path.endswith("/v1/sys/init") and request.method != "GET"
-        trouble = self._weather.strikes("kubernetes", only_once=once) if users else None
+        trouble = self._weather.strikes("kubernetes") if users else None
         return await (self._rest.handle(request) if trouble is None else self._struck(request, trouble))
 
     async def _struck(self, request: web.Request, trouble: Trouble) -> web.StreamResponse:

@@ -6,13 +6,12 @@ import time
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
     from meshlab.incident.observe.api_door import ApiDoor
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.omni.client import OmniClient
-    from meshlab.live.secret import Secret
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.pki import CertificateAndKey
     from meshlab.model import Topology
@@ -69,8 +68,8 @@ class Sources:
         The way to the Kubernetes API.
     etcd
         The authority that vouches for etcd's clients, and the address to dial for a machine's.
-    vault_token
-        What lets us ask Vault more than everybody may; None where we have none.
+    vault
+        Gives the way to ask a pod of Vault, by its name and a path, more than everybody may; None without a token.
     prometheus
         Its URL.
     given
@@ -86,7 +85,7 @@ class Sources:
     talos: Callable[[str], TalosClient] | None = None
     door: Callable[[], ApiDoor] | None = None
     etcd: tuple[Callable[[], CertificateAndKey], Callable[[str], str]] | None = None
-    vault_token: Callable[[], Secret[str] | None] = lambda: None
+    vault: Callable[[], Callable[[str, str], dict[str, Any]] | None] = lambda: None
     aws: Callable[[], AwsSession] | None = None
     omni: Callable[[], OmniClient] | None = None
     prometheus: str = ""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
@@ -10,6 +10,7 @@ from meshlab.incident.evidence.collectors.interface import Holder, Piece, Source
 from meshlab.incident.evidence.collectors.written import line, table
 from meshlab.incident.observe.live_probes import PodLine
 from meshlab.incident.observe.probes import Refused
+from meshlab.live.vault import VaultError
 from meshlab.provision.manifests import vault as manifests
 
 PATIENCE_S = 12.0
@@ -36,19 +37,36 @@ def vault(sources: Sources) -> Iterable[Holder]:
 def _pieces(sources: Sources, pod: str) -> Iterator[Piece]:
     assert sources.door is not None
     line = PodLine(sources.door(), manifests.NAMESPACE, pod, manifests.PORT, "https", patience_s=PATIENCE_S)
-    token = sources.vault_token()
-    proof = {"X-Vault-Token": token.reveal()} if token else {}
-    for what, path in (OPEN | (CLOSED if token else {})).items():
-        yield Piece(f"{what} of {pod}", f"{what}/{pod}.txt", partial(_said, line, pod, path, proof))
+    for what, path in OPEN.items():
+        yield Piece(f"{what} of {pod}", f"{what}/{pod}.txt", partial(_said, pod, partial(_open, line, path)))
+    # The API server's proxy would read the token: these go in Vault's own TLS.
+    if (as_root := sources.vault()) is not None:
+        for what, path in CLOSED.items():
+            ask = partial(_closed, as_root, pod, path)
+            yield Piece(f"{what} of {pod}", f"{what}/{pod}.txt", partial(_said, pod, ask))
 
 
-def _said(pod_line: PodLine, pod: str, path: str, proof: dict[str, str]) -> Iterator[bytes]:
-    reply = pod_line.ask("GET", f"/v1/{path}", headers=proof)
+def _open(pod_line: PodLine, path: str) -> dict[str, Any]:
+    reply = pod_line.ask("GET", f"/v1/{path}")
     answer = reply.data
     if not answer or "errors" in answer:
         raise Refused(
             f"HTTP {reply.status}: {'; '.join(map(str, answer.get('errors') or ('no answer of Vault',)))}"
         )
+    return dict(answer)
+
+
+def _closed(as_root: Callable[[str, str], dict[str, Any]], pod: str, path: str) -> dict[str, Any]:
+    try:
+        return {"data": as_root(pod, path)}
+    except VaultError as error:
+        if error.kind == "unreachable":
+            raise TimeoutError(str(error)) from None
+        raise Refused(str(error)) from None
+
+
+def _said(pod: str, ask: Callable[[], dict[str, Any]]) -> Iterator[bytes]:
+    answer = ask()
     nodes = (answer.get("data") or answer).get("nodes")
     yield _nodes(nodes) if isinstance(nodes, list) else line({"pod": pod, **answer})
 

@@ -23,6 +23,8 @@ _ROLES = (
 )
 """The images of nodes of a chain (for Ethereum its execution clients), and of Vault's and OpenBao's servers."""
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
+_KEEPER = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")
+"""How the Vault pods that meshlab makes say how often they save a snapshot."""
 _FLAGS = {"--cluster-cidr": "pods", "--service-cluster-ip-range": "services"}
 
 
@@ -36,7 +38,8 @@ class _Pods:
     nodes: list[str] = field(default_factory=list)
     cores: dict[str, float] = field(default_factory=dict)
     memory: dict[str, float] = field(default_factory=dict)
-    storage: float = 0.0
+    volumes: dict[str, float] = field(default_factory=dict)
+    snapshot_every: float = 0.0
     local: bool = False
 
 
@@ -70,14 +73,17 @@ def _add(
         asked = mapping(mapping(container.get("resources")).get("requests"))
         group.cores[node] = group.cores.get(node, 0.0) + quantity(asked.get("cpu"))
         group.memory[node] = group.memory.get(node, 0.0) + quantity(asked.get("memory"))
-    sizes = [
-        claimed[group.namespace, claim]
-        for volume in mappings(spec.get("volumes"))
-        if (claim := text(mapping(volume.get("persistentVolumeClaim")).get("claimName")))
-        and (group.namespace, claim) in claimed
-    ]
-    group.storage = max(group.storage, sum(size for size, _ in sizes))
-    group.local = group.local or any(local for _, local in sizes)
+        if keeper := _KEEPER.search(" ".join(texts(container.get("command")))):
+            group.snapshot_every = float(keeper[1])
+    for volume in mappings(spec.get("volumes")):
+        claim, name = (
+            text(mapping(volume.get("persistentVolumeClaim")).get("claimName")),
+            text(volume.get("name")),
+        )
+        if (group.namespace, claim) in claimed:
+            size, local = claimed[group.namespace, claim]
+            group.volumes[name] = max(group.volumes.get(name, 0.0), size)
+            group.local = group.local or local
 
 
 def _part(group: _Pods, name: str, file: str) -> Part:
@@ -91,13 +97,19 @@ def _part(group: _Pods, name: str, file: str) -> Part:
         ),
         ("", group.images[0] if group.images else ""),
     )
+    volumes, kept = dict(group.volumes), {}
+    if role == "vault":
+        kept["audit_storage"] = volumes.pop("audit", 0.0)  # as the vendors' Helm charts call it, too
+        if group.snapshot_every >= 60 and volumes.get("snapshots"):
+            kept |= {"snapshot_storage": volumes.pop("snapshots"), "snapshot_every": group.snapshot_every}
     said: dict[str, Any] = {"image": image, "replicas": len(group.nodes)}
     said |= {
         key: value
         for key, value in (
             ("cores", round(max(group.cores.values(), default=0.0), 3)),
             ("memory", max(group.memory.values(), default=0.0)),
-            ("storage", group.storage),
+            ("storage", sum(volumes.values())),
+            *kept.items(),
         )
         if value
     }
@@ -105,7 +117,7 @@ def _part(group: _Pods, name: str, file: str) -> Part:
         machines = tuple(dict.fromkeys(group.nodes))
         return Part(Application, name_of(name), {**said, "machines": machines}, where)
     said |= {"role": role, "machines": tuple(group.nodes)}
-    if group.storage:
+    if any(group.volumes.values()):
         said["volume"] = "local" if group.local else "network"
     return Part(Workload, "vault-server" if role == "vault" else name_of(name), said, where)
 

@@ -16,7 +16,7 @@ def look(topology: Topology) -> Iterator[Finding]:
     for machine in topology.machines:
         here = [w for w in topology.workloads if machine.name in w.machines and w.volume == "local"]
         disks = data_disks(machine)
-        need, have = sum(w.storage for w in here), sum(disk.size for disk in disks)
+        need, have = sum(sum(w.volumes.values()) for w in here), sum(disk.size for disk in disks)
         if have and need > 0.85 * have:
             yield Finding(
                 "disk-too-small",

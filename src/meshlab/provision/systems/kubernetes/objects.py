@@ -12,7 +12,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.rolling import left_behind, rolls, taken_up
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.group import patiently
 
 _CONTENT = ("data", "stringData")
@@ -40,6 +40,12 @@ class Apply(Operation):
         if there is None or there.get("metadata", {}).get("deletionTimestamp"):
             return Absent()
         edits = tuple(differences(wanted, there)) or self._not_followed(context, there)
+        if fixed := [edit for edit in edits if edit.place.startswith("spec.volumeClaimTemplates")]:
+            raise StepFailed(
+                f"{self.step.title}: {fixed[0]}. Kubernetes changes no volumes of a StatefulSet, so nothing is changed:"
+                " write into the spec the sizes that it was made with",
+                "needs-you",
+            )
         return Found({"name": wanted["metadata"]["name"]}, edits)
 
     def _not_followed(self, context: Context, there: Mapping[str, Any]) -> tuple[Edit, ...]:

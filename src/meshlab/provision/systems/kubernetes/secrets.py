@@ -9,6 +9,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
+from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
@@ -19,7 +20,6 @@ from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
 
-VAULT_AUTHORITY = "vault authority"
 VAULT_CERTIFICATE = "vault certificate"
 JWT = "ethereum jwt"
 """Names in the strongbox."""

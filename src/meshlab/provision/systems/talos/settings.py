@@ -77,33 +77,22 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
         "topology.kubernetes.io/region": site.region or site.name,
         "topology.kubernetes.io/zone": machine.zone or site.name,
     }
-    volumes, documents = [], []
     system = next((disk for disk in machine.disks if disk.system), None)
-    for workload in draft.topology.workloads:
-        if machine.name not in workload.machines or workload.volume != "local":
-            continue
-        own = any(not disk.system for disk in machine.disks)
-        match = 'disk.transport == "nvme" && !system_disk' if own else "system_disk"
-        size = f"{max(1, int(workload.storage / MIB))}MiB"
-        volumes.append(
+    own = any(not disk.system for disk in machine.disks)
+    here = [w for w in draft.topology.workloads if machine.name in w.machines and w.volume == "local"]
+    volumes = [_volume(w, name, size, own_disk=own) for w in here for name, size in w.volumes.items()]
+    documents = []
+    if here and not own and system and system.size:
+        # What is left to the system's own data, so that the volumes find room on the one disk.
+        rest = int((system.size - sum(sum(w.volumes.values()) for w in here)) * 0.9 / MIB)
+        documents.append(
             {
-                "name": volume_name(workload),
-                "disk_match": match,
-                "min_size": size,
-                "max_size": None if own else size,
+                "apiVersion": "v1alpha1",
+                "kind": "VolumeConfig",
+                "name": "EPHEMERAL",
+                "provisioning": {"maxSize": f"{rest}MiB", "grow": False},
             }
         )
-        if not own and system and system.size:
-            # What is left to the system's own data, so that the volume finds room on the one disk.
-            rest = int((system.size - workload.storage) * 0.9 / MIB)
-            documents.append(
-                {
-                    "apiVersion": "v1alpha1",
-                    "kind": "VolumeConfig",
-                    "name": "EPHEMERAL",
-                    "provisioning": {"maxSize": f"{rest}MiB", "grow": False},
-                }
-            )
     sysctls = {}
     if any(w.role == "solana" and machine.name in w.machines for w in draft.topology.workloads):
         # facts live-bringup 2.4, the validator's documented minimum.
@@ -122,7 +111,18 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
         "labels": labels,
         "user_volumes": volumes,
         "sysctls": sysctls,
-        "extra_documents": documents[:1],
+        "extra_documents": documents,
+    }
+
+
+def _volume(workload: Workload, name: str, size: float, *, own_disk: bool) -> dict[str, Any]:
+    """A workload's only volume takes all of a disk for data; of several, none may take the others' room."""
+    asked = f"{max(1, int(size / MIB))}MiB"
+    return {
+        "name": name,
+        "disk_match": 'disk.transport == "nvme" && !system_disk' if own_disk else "system_disk",
+        "min_size": asked,
+        "max_size": None if own_disk and len(workload.volumes) == 1 else asked,
     }
 
 

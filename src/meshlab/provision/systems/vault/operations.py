@@ -395,7 +395,7 @@ def autopilot(context: Context, pods: list[str]) -> Autopilot:
         return client.autopilot()
 
 
-class _Configure(OnVault):
+class Configure(OnVault):
     """Something configured through the active pod; done again it changes nothing."""
 
     repeatable = True
@@ -429,7 +429,7 @@ def _go_duration(seconds: int) -> str:
     return (f"{hours}h" if hours else "") + (f"{minutes}m" if hours or minutes else "") + f"{rest}s"
 
 
-class ConfigureAutopilot(_Configure):
+class ConfigureAutopilot(Configure):
     """Dead servers go by themselves only where the spec says after how long; the group keeps its size.
 
     Settings: `min_quorum`; `dead_server_after`, in seconds.
@@ -463,20 +463,28 @@ class ConfigureAutopilot(_Configure):
         )
 
 
-class Audit(_Configure):
+class Audit(Configure):
     """An audit device stands before anything else is configured: a request that none records is not answered."""
 
     name = "vault.audit"
 
     def there(self, client: VaultClient) -> bool:
-        return bool(client.audit_devices())
+        return not self._lacking(client)
+
+    def _lacking(self, client: VaultClient) -> dict[str, str]:
+        """Gives the devices that are not there, each with where it writes; of the first, any device will do."""
+        there = client.audit_devices()
+        on_a_volume = "file" in self.settings and "file/" not in there
+        return ({} if there else {"stdout": "stdout"}) | (
+            {"file": self.settings["file"]} if on_a_volume else {}
+        )
 
     def configure(self, client: VaultClient, context: Context) -> None:
-        if not client.audit_devices():
-            client.write("sys/audit/stdout", {"type": "file", "options": {"file_path": "stdout"}})
+        for name, path in self._lacking(client).items():
+            client.write(f"sys/audit/{name}", {"type": "file", "options": {"file_path": path}})
 
 
-class Policy(_Configure):
+class Policy(Configure):
     """What the chain nodes may read: their own secrets, nothing else."""
 
     name = "vault.policy"
@@ -488,7 +496,7 @@ class Policy(_Configure):
         client.write_policy(str(self.settings["name"]), str(self.settings["policy"]))
 
 
-class KeyValues(_Configure):
+class KeyValues(Configure):
     """A key-value engine, version 2."""
 
     name = "vault.kv"
@@ -501,22 +509,14 @@ class KeyValues(_Configure):
             client.enable_engine("kv", "kv", version="2")
 
 
-class KubernetesAuth(_Configure):
+class KubernetesAuth(Configure):
     """Pods sign in with their service account's token, which the Kubernetes API reviews."""
 
     name = "vault.kubernetes-auth"
 
     def there(self, client: VaultClient) -> bool:
-        from meshlab.live.vault import VaultError
-
-        if "kubernetes/" not in client.auth_methods():
-            return False
-        try:
-            return bool(client.read("auth/kubernetes/role/" + str(self.settings["role"])))
-        except VaultError as error:
-            if error.kind == "not-found":
-                return False
-            raise
+        role = f"auth/kubernetes/role/{self.settings['role']}"
+        return "kubernetes/" in client.auth_methods() and bool(client.find(role))
 
     def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
         from meshlab.live.talos.pki import prints

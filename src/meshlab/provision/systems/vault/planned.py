@@ -7,6 +7,7 @@ from typing import Any
 from meshlab.model import RaftGroup, State, Workload
 from meshlab.model.review.versions.known import image
 from meshlab.provision.manifests import chains, policies, storage, vault
+from meshlab.provision.manifests.keeper import AUDIT_FILE, Keeper
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
@@ -16,6 +17,7 @@ from meshlab.provision.systems.talos.settings import volume_name
 INIT = Takes(3.0, 0.4, 2.0)
 UNSEAL = Takes(5.0, 0.5, 3.0)
 VOTERS = Takes(22.0, 0.2, 22.0)
+SAVED = Takes(8.0, 0.4, 8.0)
 CERTIFICATE = Takes(2.0, 0.5, 0.3)
 CALL = Takes(0.3, 0.4, 0.1)
 _POLICY = 'path "kv/data/chains/*" {\n  capabilities = ["read"]\n}\n'
@@ -61,18 +63,19 @@ def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) ->
         workload.replicas,
         seal=workload.seal,
         openbao=is_openbao(draft, workload),
-        audit_file=draft.target.real,
+        audit_file=bool(workload.audit_storage),
         region=next((site.region for site in draft.topology.sites if site.region), ""),
         key=f"alias/{draft.topology.name}-vault",
         multiplier=multiplier(group) if group else vault.MULTIPLIER,
         leaves_kms=leaves_kms,
     )
-    return vault.config_map(text)
+    return vault.config_map(text, Keeper.of(workload))
 
 
 def pod_set(draft: Draft, workload: Workload) -> vault.Manifest:
     """Gives the StatefulSet of the servers."""
-    return vault.stateful_set(workload.replicas, openbao=is_openbao(draft, workload), **size(workload))
+    openbao, keeper = is_openbao(draft, workload), Keeper.of(workload)
+    return vault.stateful_set(workload.replicas, openbao=openbao, keeper=keeper, **size(workload))
 
 
 def _group(draft: Draft, workload: Workload) -> RaftGroup | None:
@@ -122,6 +125,59 @@ def multiplier(group: RaftGroup) -> int:
         f"{group.name}: a heartbeat of {group.heartbeat:g} s, an election of {group.election:g} s and a lease of"
         f" {group.lease:g} s can be simulated only: Vault has N s, N s and N/2 s, with N from 1 to 10"
     )
+
+
+def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
+    """Adds the volumes for the audit log and for snapshots, with their classes; gives the volumes' steps."""
+    added = []
+    for name, mib in Keeper.of(workload).volumes.items():
+        of, called = vault.class_of(name), f"{workload.role}-{name}"
+        sort = apply(
+            draft,
+            f"{called}-class",
+            storage.storage_class(of),
+            "No other claim takes these volumes.",
+            ANSWERS,
+        )
+        added += [
+            apply(
+                draft,
+                f"{called}-{machine}",
+                storage.volume(
+                    f"{called}-{machine}", machine=machine, path=f"/var/mnt/{called}", storage=mib, of=of
+                ),
+                "A volume of its own: when it is full, raft and etcd still have room.",
+                sort,
+            )
+            for machine in workload.machines
+        ]
+    return added
+
+
+def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
+    """Adds the steps by which the pods save snapshots, if the spec wants any; gives the one that takes the token."""
+    if not workload.snapshot_storage:
+        return []
+    pods = vault.pods(workload.replicas)
+    allowed = draft.add(
+        "vault/may-save",
+        "vault.may-save",
+        "Let Vault's pods save snapshots",
+        "They sign in with their certificate, so it works while Kubernetes is down; they may read a snapshot, no more.",
+        CALL,
+        audited,
+        settings={"pods": pods},
+    )
+    draft.add(
+        "vault/saved",
+        "vault.saved",
+        "Wait until each Vault pod has saved a snapshot",
+        "A schedule that has never run is no backup; from now on one that stops is drift.",
+        SAVED,
+        allowed,
+        settings={"pods": pods, "every_s": round(workload.snapshot_every)},
+    )
+    return [allowed]
 
 
 def vault_steps(draft: Draft) -> None:
@@ -240,6 +296,7 @@ def vault_steps(draft: Draft) -> None:
         *accounts,
         *services,
         *volumes,
+        *_kept_volumes(draft, workload),
     )
     placed = draft.add(
         "kubernetes/vault-pods",
@@ -254,7 +311,7 @@ def vault_steps(draft: Draft) -> None:
         "vault/listening",
         "vault.listening",
         "Wait until each Vault pod answers",
-        "Through the Kubernetes API's pod proxy: no port of Vault is open to the outside.",
+        "By a port that the Kubernetes API forwards, in Vault's own TLS: no port of Vault is open to the outside.",
         PODS,
         placed,
         settings={"pods": pods},
@@ -336,7 +393,7 @@ def vault_steps(draft: Draft) -> None:
         "First of all configuration, so that the rest of it is on record.",
         CALL,
         settled,
-        settings={"pods": pods},
+        settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
     )
     common = {"pods": pods}
     policy = draft.add(
@@ -366,6 +423,7 @@ def vault_steps(draft: Draft) -> None:
         policy,
         settings=sign_in(pods),
     )
+    saving = _snapshots(draft, workload, audit)
     if draft.revoke_root:
         draft.add(
             "vault/revoke-root",
@@ -376,6 +434,7 @@ def vault_steps(draft: Draft) -> None:
             voters,
             engine,
             auth,
+            *saving,
             settings=common,
             caution=_LOCKED_OUT,
         )

@@ -1,0 +1,91 @@
+"""How requests get to a Vault server: to its address, or over connections that somebody else opens."""
+
+from __future__ import annotations
+
+import ssl
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from meshlab.live.kubernetes_transport import KubernetesError
+
+T = TypeVar("T")
+Dial = Callable[[bool], ssl.SSLSocket]
+"""Opens a connection, with its handshake done; told whether the server has to prove who it is."""
+
+
+class NotDialled(Exception):
+    """No connection came about, so nothing was sent."""
+
+
+class NotTrusted(NotDialled):
+    """The server answers, with a certificate that does not prove who it is."""
+
+
+class Transport:
+    """A session of `requests` that takes its TLS from a context or its connections from a function, not from files."""
+
+    def __init__(self, tls: ssl.SSLContext | None, dial: Dial | None) -> None:
+        import requests
+
+        self._dial, self._proven = dial, True
+        self.session = requests.Session()
+        # Proxies and certificates of the environment are for other traffic.
+        self.session.trust_env = False
+        if tls is not None or dial is not None:
+            self.session.mount("https://", _adapter(tls, self._connect if dial else None))
+        self.session.auth = self._without_token
+
+    def _without_token(self, request: Any) -> Any:
+        """hvac sends its token with every request, also with those that need none."""
+        if not self._proven:
+            request.headers.pop("X-Vault-Token", None)
+        return request
+
+    def of_anybody(self, ask: Callable[[], T]) -> T:
+        """Asks what is no secret; a server that is not trusted on a connection that serves for nothing else."""
+        try:
+            return ask()
+        except NotTrusted:
+            self._proven = False
+            try:
+                return ask()
+            finally:
+                self._proven = True
+                self.session.close()
+
+    def _connect(self) -> ssl.SSLSocket:
+        assert self._dial is not None
+        try:
+            return self._dial(self._proven)
+        except ssl.SSLCertVerificationError as error:
+            raise NotTrusted(f"TLS: {error.verify_message}; nothing secret is sent to it") from None
+        except KubernetesError as error:
+            raise NotDialled(str(error)) from None
+
+
+def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | None) -> Any:
+    from requests.adapters import HTTPAdapter
+    from urllib3.connection import HTTPSConnection
+
+    class Dialled(HTTPSConnection):
+        def connect(self) -> None:
+            assert connect is not None
+            self.sock, self.is_verified = connect(), True
+
+    class Adapter(HTTPAdapter):
+        def init_poolmanager(self, *args: Any, **kwargs: Any) -> None:
+            super().init_poolmanager(*args, **kwargs, ssl_context=tls)
+
+        def build_connection_pool_key_attributes(self, request: Any, verify: Any, cert: Any = None) -> Any:
+            host, pool = super().build_connection_pool_key_attributes(request, verify, cert)
+            # Leaves the context as it is: requests would load its own bundle of authorities into it.
+            for key in ("ca_certs", "ca_cert_dir", "cert_reqs", "cert_file", "key_file"):
+                pool.pop(key, None)
+            pool["ssl_context"] = tls
+            return host, pool
+
+        def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
+            if connect is not None:
+                conn.ConnectionCls = Dialled
+
+    return Adapter()

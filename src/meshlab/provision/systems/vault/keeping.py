@@ -1,0 +1,93 @@
+"""Snapshots on a schedule: Vault's pods may make them, and each has a recent one (`data/vault-keeper.sh`)."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from meshlab.provision.cluster.connections import VAULT_AUTHORITY
+from meshlab.provision.manifests import vault as manifests
+from meshlab.provision.plan.edit import Edit
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.secrets import pair_of
+from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.vault.certificate import CONTAINER
+from meshlab.provision.systems.vault.operations import Configure
+
+if TYPE_CHECKING:
+    from meshlab.live.vault import VaultClient
+
+ROLE = "auth/keeper/certs/snapshots"
+POLICY = 'path "sys/storage/raft/snapshot" {\n  capabilities = ["read"]\n}\n'
+NEWEST = "/vault/snapshots/newest"
+LATE_S = 900.0
+"""How much older than the schedule says a snapshot may be: making one takes time, and clocks differ."""
+
+
+class MaySave(Configure):
+    """Who shows a certificate of Vault's own authority may read a snapshot, for ten minutes, and nothing else.
+
+    Only Vault's pods have one, and they have raft's data anyway.
+    """
+
+    name = "vault.may-save"
+
+    def there(self, client: VaultClient) -> bool:
+        return (
+            "keeper/" in client.auth_methods()
+            and "snapshots" in client.policies()
+            and bool(client.find(ROLE))
+        )
+
+    def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
+        if client.read(ROLE)["certificate"].strip() != _authority(context).strip():
+            yield Edit("the authority that it trusts", "another one", "that of Vault's pods")
+
+    def configure(self, client: VaultClient, context: Context) -> None:
+        client.write_policy("snapshots", POLICY)
+        if "keeper/" not in client.auth_methods():
+            client.write("sys/auth/keeper", {"type": "cert"})
+        token = {"token_policies": ["snapshots"], "token_no_default_policy": True, "token_ttl": "10m"}
+        client.write(ROLE, {"certificate": _authority(context), "token_type": "batch", **token})
+
+
+def _authority(context: Context) -> str:
+    return pair_of(context.strongbox.need(VAULT_AUTHORITY)).certificate
+
+
+class Saved(Waiting):
+    """Each pod has a snapshot that is as young as the schedule says: one that stopped without a word is drift."""
+
+    name = "vault.saved"
+    patience = "pods_running"
+
+    def look(self, context: Context) -> Probe:
+        newest = {}
+        for pod in self.settings["pods"]:
+            made, _, newest[pod] = self._newest(context, pod).partition(" ")
+            if not made.isdigit():
+                return Absent(f"{pod} has no snapshot yet")
+            if (age := time.time() - int(made)) > self.settings["every_s"] + LATE_S:
+                return Absent(f"the newest snapshot of {pod} is {age / 3600:.1f} h old; its log says why")
+        return Found({"newest": newest})
+
+    def _newest(self, context: Context, pod: str) -> str:
+        from meshlab.live.kubernetes import KubernetesError
+        from meshlab.live.kubernetes_streams import run
+
+        with kubernetes_errors(self.step.title):
+            try:
+                said = run(
+                    context.connections.kubernetes, manifests.NAMESPACE, pod, CONTAINER, ["cat", NEWEST]
+                )
+            except KubernetesError as error:
+                if error.code not in (400, 404):
+                    raise
+                return ""
+        return said.decode(errors="replace").strip()[:200]
+
+
+OPERATIONS = (MaySave, Saved)
