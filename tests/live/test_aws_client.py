@@ -332,7 +332,7 @@ def test_the_journal_hears_every_call_with_its_request_id(lab: Lab) -> None:
     vpc = network.create_vpc(aws, "10.20.0.0/16", TAGS)
     network.create_route_table(aws, vpc.id, TAGS, token="table")
     lab.cloud.faults.deny("DeleteVpc")
-    assert kind_of(network.delete_vpc, aws, vpc.id) is ErrorKind.DENIED
+    assert kind_of(network.delete_vpc, aws, "vpc-0123456789abcdef0") is ErrorKind.DENIED
     told = [(e.operation, e.token, e.code) for e in heard]
     assert told == [
         ("ec2.create_vpc", None, "ok"),

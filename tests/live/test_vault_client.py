@@ -63,7 +63,7 @@ def test_what_bring_up_configures_is_there_afterwards(servers: VaultSite, keys: 
         assert "chains" in client.policies()
         assert "kv/" in client.engines()
         assert "kubernetes/" in client.auth_methods()
-        assert client.audit_devices() == (("stdout/",) if servers.server == "bao" else ())
+        assert client.audit_devices() == (("file/", "stdout/") if servers.server == "bao" else ())
         with pytest.raises(VaultError) as again:
             client.enable_engine("kv", "kv", version="2")
         assert again.value.kind == "invalid"

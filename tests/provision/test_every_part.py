@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import random
+import time
 from collections.abc import Callable
 from dataclasses import replace
 from datetime import timedelta
@@ -12,7 +13,7 @@ import pytest
 from test_executor import context, journal_of
 
 from fake_world import kubeconfig
-from healthy_cluster import Broken, HealthyCluster, on_aws
+from healthy_cluster import Broken, HealthyCluster, authority, on_aws
 from meshlab.live import kubernetes_streams
 from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.secret import Secret
@@ -20,7 +21,7 @@ from meshlab.live.talos import pki
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG, VAULT_AUTHORITY
 from meshlab.provision.cluster.records import Kind
 from meshlab.provision.compare import compare
 from meshlab.provision.guard.course import founded
@@ -65,7 +66,13 @@ def look(cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch) -> 
             raise KubernetesError("no answer")
         return served.certificate
 
+    def newest(api: object, namespace: str, pod: str, *_: object) -> bytes:
+        shown(api, namespace, pod, 0)
+        return f"{time.time():.0f} vault.snap".encode()
+
     monkeypatch.setattr(kubernetes_streams, "certificate", shown)
+    monkeypatch.setattr(kubernetes_streams, "run", newest)
+    here.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority().certificate}\0"))
     here.strongbox.put(KUBECONFIG, kubeconfig(pki.new_authority("ecdsa")))
     with journal_of(target) as journal:
         journal.begin("earlier", "hash", "bring-up", 0)
@@ -99,12 +106,15 @@ def things(plan: Plan) -> list[str]:
 
 def inside(plan: Plan, part: str) -> set[str]:
     """What is not as it should be without a part: a machine's configuration and Vault pod, a route to a gateway."""
-    on_aws = {"aws/vpc": {"aws/vpc-dns", "aws/gateway", "aws/routes"}, "aws/gateway": {"aws/routes"}}
+    on_aws = {
+        "aws/vpc": {"aws/vpc-dns", "aws/gateway", "aws/routes", "aws/endpoint"},
+        "aws/gateway": {"aws/routes"},
+    }
     if part in on_aws or part.startswith("aws/subnet"):
         return on_aws.get(part, {"aws/routes"})
     machine = part.removeprefix("aws/").removeprefix("talos/").removesuffix("-config")
     pods = {f"master-{n + 1}": {f"vault/{what}-vault-{n}" for what in ON_A_POD} for n in range(3)}
-    found = {f"talos/{machine}-config"} if part == f"aws/{machine}" else set()
+    found = {f"talos/{machine}-config", f"aws/address-{machine}"} if part == f"aws/{machine}" else set()
     return found | pods.get(machine, set())
 
 
@@ -152,6 +162,15 @@ def test_every_single_pod_that_is_sealed(look: Look) -> None:
         plan = look(Broken(sealed=frozenset({f"vault-{number}"})))
         assert did(plan, Action.CREATE) == {f"vault/unseal-vault-{number}"}
         assert did(plan, Action.WAIT, Action.UNREACHABLE) == {"vault/voters"}
+
+
+def test_snapshots_that_have_stopped_are_drift(look: Look, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(
+        kubernetes_streams, "run", lambda *_: f"{time.time() - 86400:.0f} vault.snap".encode()
+    )
+    plan = look(Broken())
+    assert [step.id for step in plan.changes] == ["vault/saved"]
+    assert plan.reasons["vault/saved"] == "the newest snapshot of vault-0 is 24.0 h old; its log says why"
 
 
 def test_many_pairs_of_things(look: Look, cluster: Topology) -> None:

@@ -16,9 +16,12 @@ from typing import Any
 import pytest
 
 from meshlab.live.aws import compute
+from meshlab.live.aws.names import PrivateZone
 from meshlab.live.aws.objects import (
+    Address,
     Gateway,
     GroupRule,
+    Key,
     LaunchTemplate,
     RouteTable,
     SecurityGroup,
@@ -37,12 +40,13 @@ from meshlab.provision.systems.aws.instances import LaunchTemplate as LaunchTemp
 from meshlab.provision.systems.aws.preflight import Preflight
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Found
+from meshlab.provision.systems.vault.keeping import ROLE
 
 RUNNING = SimpleNamespace(state="Running", health=SimpleNamespace(healthy=True))
 
 
 @cache
-def _authority() -> pki.CertificateAndKey:
+def authority() -> pki.CertificateAndKey:
     return pki.new_authority("ed25519")
 
 
@@ -79,7 +83,7 @@ class HealthyCluster:
 
     def __post_init__(self) -> None:
         masters = [machine.address for machine in self.topology.control_plane]
-        self.talosconfig = SimpleNamespace(certificate=_authority().certificate, endpoints=masters)
+        self.talosconfig = SimpleNamespace(certificate=authority().certificate, endpoints=masters)
         self.by_address = {machine.address: machine.name for machine in self.topology.machines}
         self.masters = [machine.name for machine in self.topology.control_plane]
         self.pods = {f"vault-{n}": name for n, name in enumerate(self.masters)}
@@ -113,13 +117,22 @@ class HealthyCluster:
         return self
 
     def call(self, service: str, operation: str, **params: Any) -> dict[str, Any]:
+        if operation == "describe_instance_attribute":
+            return {"DisableApiTermination": {"Value": True}}
+        if operation == "get_hosted_zone":
+            return {"VPCs": [{"VPCId": "vpc"}]}
+        if operation == "list_resource_record_sets":
+            name, addresses = (self.plan["aws/endpoint"].settings[key] for key in ("name", "addresses"))
+            values = [{"Value": address} for address in addresses]
+            return {"ResourceRecordSets": [{"Name": name, "Type": "A", "ResourceRecords": values}]}
         assert operation == "describe_vpc_attribute"
         on = {"Value": "aws/vpc-dns" not in self.broken.gone}
         return {"EnableDnsSupport": on, "EnableDnsHostnames": on}
 
     def rows(self, service: str, operation: str, key: str, **params: Any) -> list[dict[str, Any]]:
-        assert operation == "describe_volumes"
-        attached = [{"Device": "/dev/xvda"}]
+        if operation != "describe_volumes":
+            return []
+        attached = [{"Device": "/dev/xvda", "InstanceId": f"aws/{name}"} for name in self.masters]
         return [{"VolumeId": "vol", "Size": 100, "VolumeType": "gp3", "Attachments": attached}]
 
     # -- Kubernetes
@@ -217,19 +230,24 @@ class _Vault:
         return Autopilot(whole, int(whole), self.pod, tuple(self.cluster.pods), ())
 
     def read(self, path: str) -> dict[str, Any]:
+        if path == ROLE:
+            return {"certificate": authority().certificate}
         return {"min_quorum": len(self.cluster.pods), "cleanup_dead_servers": False}
 
+    def find(self, path: str) -> dict[str, Any]:
+        return {} if path == ROLE and "vault/may-save" in self.cluster.broken.gone else self.read(path)
+
     def policies(self) -> tuple[str, ...]:
-        return () if "vault/policy" in self.cluster.broken.gone else ("chains",)
+        return ("snapshots", *(() if "vault/policy" in self.cluster.broken.gone else ("chains",)))
 
     def engines(self) -> tuple[str, ...]:
         return () if "vault/kv" in self.cluster.broken.gone else ("kv/",)
 
     def auth_methods(self) -> tuple[str, ...]:
-        return () if "vault/kubernetes-auth" in self.cluster.broken.gone else ("kubernetes/",)
+        return ("keeper/", *(() if "vault/kubernetes-auth" in self.cluster.broken.gone else ("kubernetes/",)))
 
     def audit_devices(self) -> tuple[str, ...]:
-        return () if "vault/audit" in self.cluster.broken.gone else ("stdout/",)
+        return () if "vault/audit" in self.cluster.broken.gone else ("file/", "stdout/")
 
 
 def _node(name: str, ready: bool) -> dict[str, Any]:
@@ -271,9 +289,17 @@ def _object(step: Step) -> Any:
         return RouteTable("table", "vpc", (("0.0.0.0/0", "gateway"),), pairs, False)
     if step.operation == "aws.security-group":
         rules = (GroupRule(r["protocol"], r["first"], r["last"], tuple(r["peers"])) for r in given["rules"])
-        return SecurityGroup("group", "vpc", "group", tuple(rules), ())
+        return SecurityGroup(
+            "group", "vpc", "group", tuple(rules), (GroupRule("-1", -1, -1, ("0.0.0.0/0",)),)
+        )
     if step.operation == "aws.launch-template":
         return LaunchTemplate("template", "template", 1)
+    if step.operation == "aws.disk-key":
+        return Key("key", "arn", "Enabled", (given["alias"],))
+    if step.operation == "aws.address":
+        return Address(step.id, "198.51.100.1", "association", f"aws/{given['machine']}")
+    if step.operation == "aws.endpoint":
+        return PrivateZone("zone", given["name"], "")
     address = given["address"]
     kind = given["instance_type"]
     return SimpleNamespace(id=step.id, state="running", zone="", private_ip=address, public_ip="", type=kind)

@@ -53,6 +53,7 @@ OTHER_PROGRAMS = {
     "make": "minutes; that the target exists is tested",
     "pip": "installs; that the extra exists is tested",
     "kubectl": "needs the embedded cluster; tests/emulate",
+    "talosctl": "needs the embedded cluster; tests/emulate/talos",
     "dask": "starts a cluster that does not end",
     "source": "of the shell itself",
     "echo": "of the shell itself",

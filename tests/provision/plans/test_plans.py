@@ -16,13 +16,13 @@ from meshlab.model.components import LoadBalancer
 from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.records import open_intent
-from meshlab.provision.cluster.tokens import client_token
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import BadPlan, Plan, in_order
 from meshlab.provision.plan.preview import preview, rows, summary
 from meshlab.provision.run.histories import planned
+from meshlab.provision.run.tokens import client_token
 from meshlab.provision.systems.aws.planned import policy
 from meshlab.provision.systems.kubernetes.objects import differences, quantity
 from meshlab.provision.systems.operations import operation_for
@@ -201,7 +201,7 @@ def test_a_real_target_is_planned_without_credentials_and_what_was_not_seen_is_s
     plan_command(data_file("reference.yaml"), "live")
     told = " ".join(capsys.readouterr().out.split())
     assert "not looked at (there are no AWS credentials here: sign in" in told
-    assert "+0.00 USD a month, and up to 455" in told
+    assert "+0.00 USD a month, and up to 456" in told
     assert "--target live --approve" in told
 
 

@@ -49,6 +49,7 @@ def test_a_master_is_emptied_before_it_is_forgotten_and_its_instance_goes_last(
         "talos/etcd-without-master-4",
         "kubernetes/node-master-4",
         "remove/aws/master-4",
+        "remove/aws/address-master-4",
     ]
     assert (
         grown.machine("master-4").address not in plan["talos/etcd-without-master-4"].settings["control_plane"]
@@ -68,6 +69,7 @@ def test_omni_takes_a_machine_out_and_wipes_it_and_forgets_it_once_its_instance_
         "talos/etcd-without-master-4",
         "kubernetes/node-master-4",
         "remove/aws/master-4",
+        "remove/aws/address-master-4",
         "omni/forgotten-master-4",
     ]
     assert Guard(grown).refusals(plan) == ()

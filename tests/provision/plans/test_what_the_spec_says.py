@@ -71,6 +71,8 @@ def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str
         if field.name in ("name", "reliability", "gaps", "source"):
             continue
         value = other(getattr(one, field.name))
+        if field.name == "egress":
+            value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
         if value is None or plan(replace(one, **{field.name: value})) == before:
             silent.add(field.name)
     return silent - set(NO_PART_OF_A_PLAN.get(name, "").split())

@@ -12,8 +12,10 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
+from test_executor import context
 from test_vault_copies import PODS, do, patient, read, whole, write
 
 from meshlab.emulate.pods.commands import keeper_of
@@ -25,6 +27,8 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.manifests.keeper import AUDIT_FILE, Keeper
 from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault.operations import active
 from own_time import until
 from vault_site import VaultSite, program
@@ -157,6 +161,19 @@ def test_log_and_snapshots_never_lie_on_rafts_volume(cluster: Topology, target: 
     plan = plan_bringup(cluster.with_component(bare), target, looked=False)
     assert "audit.log" not in str(plan["kubernetes/vault-config"].settings)
     assert "vault/saved" not in {step.id for step in plan}
+
+
+def test_a_volume_more_for_a_vault_that_runs_is_refused_by_the_plan(
+    cluster: Topology, target: Target
+) -> None:
+    bare = cluster.with_component(replace(cluster.workload("vault-server"), audit_storage=0))
+    there, wanted = (
+        plan_bringup(one, target, looked=False)["kubernetes/vault-statefulset"] for one in (bare, cluster)
+    )
+    api = SimpleNamespace(kubernetes=SimpleNamespace(read=lambda _: there.settings["manifest"]))
+    with pytest.raises(StepFailed, match="Kubernetes changes no volumes of a StatefulSet") as caught:
+        operation_for(wanted).probe(context(target).within(connections=api))
+    assert caught.value.reaction == "needs-you"
 
 
 def test_snapshots_without_a_time_are_a_mistake_in_the_spec() -> None:

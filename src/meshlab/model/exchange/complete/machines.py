@@ -31,6 +31,7 @@ def _machine(stated: Stated, part: Part, standing: Standing, place: str, like: T
         Missing("role", "worker", "the design does not say; a worker is assumed"),
         *(_of_cloud(part, place, template) if place != "datacentre" else [Missing("nat", None, _HOME_PEER)]),
         *_size(part, place, template),
+        Missing("elastic_ip", False, ""),
         Missing("disks", None, f"the design gives no sizes; {AS_THERE}"),
         Missing("boot", None, f"the design does not say how long a boot takes; {AS_THERE}"),
     ]

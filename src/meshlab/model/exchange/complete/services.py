@@ -113,6 +113,9 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
             "probes: the design says nothing of probes, disruption budgets or anti-affinity of the Vault pods"
         )
         missing = [Missing("seal", "shamir", unsaid), *sizes]
+        missing += [
+            Missing(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
+        ]
         template = like.workload("vault-server")
         made.append(filled(template, vault, missing, (probes,), machines=machines, replicas=len(machines)))
     for chain in _CHAINS:
