@@ -93,10 +93,10 @@ class Running:
 class Host(Protocol):
     """A machine as its parts, its API and its neighbours see it; `machine.Machine` is one."""
 
+    hardware: Hardware
+
     @property
     def name(self) -> str: ...
-    @property
-    def hardware(self) -> Hardware: ...
     @property
     def site(self) -> Site: ...
     @property

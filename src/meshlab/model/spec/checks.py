@@ -183,11 +183,11 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
     for i, firewall in enumerate(spec.firewalls):
         for j, name in enumerate(firewall.machines):
             yield from look(("firewalls", i, "machines", j), name, "machine")
-        named = [(("rules", j, "sources"), rule.sources) for j, rule in enumerate(firewall.rules)]
-        named += [
+        lists = [(("rules", j, "sources"), rule.sources) for j, rule in enumerate(firewall.rules)]
+        lists += [
             (("egress", j, "destinations"), rule.destinations) for j, rule in enumerate(firewall.egress)
         ]
-        for place, peers in named:
+        for place, peers in lists:
             for k, peer in enumerate(peers):
                 if "/" not in peer:
                     yield from look(("firewalls", i, *place, k), peer, "firewall", "site", "group")

@@ -34,6 +34,13 @@ async def network_has_no_zone_of_that_name(call: Call, world: World) -> None:
             raise AwsFault("ConflictingDomainExists", f"{said} with the same domain name.")
 
 
+async def zone_of_a_network_is_private(call: Call, world: World) -> None:
+    """Naming a VPC is enough, as Terraform's provider does it; moto would make a public zone."""
+    if "VPC" in call.params:
+        call.params["HostedZoneConfig"] = {**call.params.get("HostedZoneConfig", {}), "PrivateZone": True}
+        call.amended = True
+
+
 async def only_what_is_there_is_deleted(call: Call, world: World) -> None:
     """A record is deleted by all its values as they are now; moto takes any that it ever had."""
     asked = [
@@ -56,7 +63,11 @@ def _told(record: dict[str, Any]) -> tuple[Any, ...]:
 
 
 ZONE_RULES: Rules = {
-    "CreateHostedZone": (reference_serves_once, network_has_no_zone_of_that_name),
+    "CreateHostedZone": (
+        reference_serves_once,
+        network_has_no_zone_of_that_name,
+        zone_of_a_network_is_private,
+    ),
     "AssociateVPCWithHostedZone": (network_has_no_zone_of_that_name,),
     "ChangeResourceRecordSets": (only_what_is_there_is_deleted,),
 }
