@@ -18,7 +18,7 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -153,8 +153,12 @@ def main(what: str = "check", *more: str) -> int:
     with tempfile.TemporaryDirectory() as folder:
         shutil.copytree(ROOT / "src", Path(folder, "src"))
         Path(folder, "data").symlink_to(ROOT / "data")
+        marks = ("-m", "not long") if what == "drawn" else ()
+        for one in {mutant.tests: mutant for mutant in chosen}.values():
+            if found(replace(one, text=(ROOT / ROOM / one.file).read_text()), Path(folder), marks):
+                sys.exit(f"{', '.join(one.tests)}: red without any defect")
         for mutant in chosen:
-            caught += (seen := found(mutant, Path(folder), ("-m", "not long") if what == "drawn" else ()))
+            caught += (seen := found(mutant, Path(folder), marks))
             print(f"{'found' if seen else 'NOT FOUND':9} {mutant.name}", flush=True)
     print(f"{caught} of {len(chosen)} found")
     return int(what == "known" and caught < len(chosen))

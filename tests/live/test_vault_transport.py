@@ -26,6 +26,9 @@ class Server(ThreadingHTTPServer):
     """Answers like a Vault that is well, and keeps the tokens that it was shown; a POST it never answers."""
 
     tokens: list[str | None]
+    cuts = 0
+    """So many of the next GETs are not answered either."""
+    posts = 0
 
 
 class Answers(BaseHTTPRequestHandler):
@@ -33,6 +36,9 @@ class Answers(BaseHTTPRequestHandler):
     server: Server
 
     def do_GET(self) -> None:
+        if self.server.cuts:
+            self.server.cuts, self.close_connection = self.server.cuts - 1, True
+            return
         self.server.tokens.append(self.headers.get("X-Vault-Token"))
         body = json.dumps({"initialized": True, "sealed": False, "standby": False}).encode()
         self.send_response(200)
@@ -41,6 +47,7 @@ class Answers(BaseHTTPRequestHandler):
         self.wfile.write(body)
 
     def do_POST(self) -> None:
+        self.server.posts += 1
         self.close_connection = True
 
     def log_message(self, *_: object) -> None: ...
@@ -82,7 +89,7 @@ def test_one_that_is_gets_it_and_an_answer_that_is_lost_is_an_unknown_outcome(se
         client.read("sys/mounts")
         with pytest.raises(VaultError) as caught:
             client.write("kv/a", {})
-    assert (server.tokens, caught.value.kind) == ([TOKEN.reveal()], "unknown-outcome")
+    assert (server.tokens, server.posts, caught.value.kind) == ([TOKEN.reveal()], 1, "unknown-outcome")
 
 
 def test_a_port_that_is_not_forwarded_has_changed_nothing() -> None:
@@ -92,3 +99,19 @@ def test_a_port_that_is_not_forwarded_has_changed_nothing() -> None:
     with VaultClient("https://vault-0:8200", dial=refused) as client, pytest.raises(VaultError) as caught:
         client.write("kv/a", {})
     assert caught.value.kind == "unreachable"
+
+
+def test_a_busy_api_server_and_a_cut_connection_do_not_make_vault_silent(server: Server) -> None:
+    refusals = [KubernetesError("too many requests", 429), KubernetesError("internal error", 500)]
+
+    def busy(proven: bool) -> ssl.SSLSocket:
+        if refusals:
+            raise refusals.pop()
+        return dial(server, "vault-0")(proven)
+
+    server.cuts = 1
+    with VaultClient("https://vault-0:8200", dial=busy) as client:
+        assert client.health().active
+        server.cuts = 2
+        with pytest.raises(VaultError, match="no answer"):
+            client.health()

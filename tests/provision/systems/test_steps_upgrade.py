@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -24,6 +25,7 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
+from meshlab.provision.systems.talos.rebooting import Reboot
 from one_master import SUBNET, looked, moved, told
 from own_time import PATIENCE_S
 from talos_site import Cluster, call, shared_bundle, until
@@ -64,6 +66,22 @@ def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
         assert result["version"] == machine.talos_version == "v1.13.9" and machine.boots == 2
         await call(operation_for(name).perform, context)
         assert (await call(text_at, site.client(21), INSTALLER)).endswith("installer:v1.13.9")
+
+    told(tmp_path, target, configure, story, talos="v1.13.7")
+
+
+def test_a_machine_that_is_silent_leaves_every_step_of_an_upgrade_open_in_words(
+    tmp_path: Path, target: Target, configure: Step, upgrade: Plan
+) -> None:
+    async def story(site: Cluster, context: Context, step: Step) -> None:
+        await looked(step, context, Found)
+        boot = upgrade["talos/upgrade-master-2"]
+        reboot = replace(boot, operation=Reboot.name)
+        context = noted(context, upgrade, boot)
+        context.say(f"{Reboot.NOTE}an earlier one")
+        for one in (boot, reboot, upgrade["talos/install-master-2"], upgrade["talos/installer-master-2"]):
+            with pytest.raises(StepFailed, match="no answer from"):
+                await call(operation_for(moved(one, site.address(99))).probe, context)
 
     told(tmp_path, target, configure, story, talos="v1.13.7")
 

@@ -77,10 +77,8 @@ def busy(samples: Samples) -> tuple[str, ...]:
     late = max(map(readings.own_delay, own))
     load = max(float(sample.answer.get("load", 0.0)) for sample in own)
     cores = max(int(sample.answer.get("cores", 1)) for sample in own)
-    return (
-        f"{_BUSY}: a load of {load:g} on {cores} processors, and it was up to {late:.2g} s late"
-        " itself; late answers may be its own doing",
-    )
+    itself = f", and it was up to {late:.2g} s late itself" if late else ""
+    return (f"{_BUSY}: a load of {load:g} on {cores} processors{itself}; late answers may be its own doing",)
 
 
 class _View:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+import time
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -11,6 +12,10 @@ from meshlab.live.kubernetes_transport import KubernetesError
 T = TypeVar("T")
 Dial = Callable[[bool], ssl.SSLSocket]
 """Opens a connection, with its handshake done; told whether the server has to prove who it is."""
+BUSY = (429, 500, 503)
+"""What an API server answers that would forward the port a moment later."""
+PAUSES_S = (0.1, 0.4)
+"""Seconds before each further try at such a server."""
 
 
 class NotDialled(Exception):
@@ -56,6 +61,13 @@ class Transport:
     def _connect(self) -> ssl.SSLSocket:
         assert self._dial is not None
         try:
+            for pause_s in PAUSES_S:
+                try:
+                    return self._dial(self._proven)
+                except KubernetesError as error:
+                    if error.code not in BUSY:
+                        raise
+                time.sleep(pause_s)
             return self._dial(self._proven)
         except ssl.SSLCertVerificationError as error:
             raise NotTrusted(f"TLS: {error.verify_message}; nothing secret is sent to it") from None
@@ -64,6 +76,7 @@ class Transport:
 
 
 def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | None) -> Any:
+    from requests import exceptions
     from requests.adapters import HTTPAdapter
     from urllib3.connection import HTTPSConnection
 
@@ -83,6 +96,15 @@ def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | 
                 pool.pop(key, None)
             pool["ssl_context"] = tls
             return host, pool
+
+        def send(self, request: Any, *args: Any, **kwargs: Any) -> Any:
+            try:
+                return super().send(request, *args, **kwargs)
+            except exceptions.ConnectionError as error:
+                # A forwarded port ends with its API server's connection, which says nothing of Vault.
+                if connect is None or request.method != "GET" or isinstance(error, exceptions.Timeout):
+                    raise
+            return super().send(request, *args, **kwargs)
 
         def cert_verify(self, conn: Any, url: Any, verify: Any, cert: Any) -> None:
             if connect is not None:

@@ -26,7 +26,7 @@ class ImageVersion(Operation):
     repeatable = True
 
     def probe(self, context: Context) -> Probe:
-        with self._talos(context, timeout_s=LOOK_S) as client:
+        with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             image = text_at(client, str(self.settings["place"]))
         wanted = retagged(image, str(self.settings["version"]))
         if not image:

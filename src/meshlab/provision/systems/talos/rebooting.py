@@ -44,7 +44,7 @@ class Reboot(Operation):
         return noted
 
     def _boot_id(self, context: Context) -> str:
-        with self._talos(context, timeout_s=LOOK_S) as client:
+        with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             return str(client.boot_id())
 
     def _talos(self, context: Context, **how: Any) -> Any:
@@ -55,18 +55,14 @@ class Reboot(Operation):
         client.reboot()
 
     def perform(self, context: Context) -> Result:
-        def asked() -> str:
-            with talos_errors(self.step.title):
-                return self._boot_id(context)
-
-        before = asked()
+        before = self._boot_id(context)
         context.say(f"{self.NOTE}{before}")
         with talos_errors(self.step.title, changing=True), self._talos(context) as client:
             self.go_down(client)
         began = time.monotonic()
 
         def back() -> Probe:
-            now = asked()
+            now = self._boot_id(context)
             return Found({"boot_id": now}) if now != before else Absent("it has not gone down yet")
 
         patience = context.target.patience.machine_running
