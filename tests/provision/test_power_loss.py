@@ -9,10 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from forgetful import Disk, forgetful
 from test_crash import BOUNDARIES, STEPS, start
 
 from fake_world import CANARY, World, lose_power, quick_target, small_plan, step
-from forgetful import Disk, forgetful
 from meshlab.model import MeshlabError, Topology
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
