@@ -10,7 +10,6 @@ import pytest
 
 from meshlab.live.talos.client import TalosClient
 from own_time import PATIENCE_S
-from own_time import until as settle
 from talos_site import Cluster, call, cluster, shared_bundle, until
 
 SUBNET = 92
@@ -22,13 +21,13 @@ def snapshot(client: TalosClient) -> bytes:
 
 
 def copied(client: TalosClient) -> bytes:
-    """The bare database: etcd writes what it has applied into it every tenth of a second."""
-    copies: list[bytes] = []
-    settle(
-        lambda: copies.append(client.read(DATABASE)) or b"/registry/kept" in copies[-1],
-        "the key is in the file",
-    )
-    return copies[-1]
+    """The bare database, once etcd has committed what it has applied.
+
+    A key's bytes are in the file before the page that points to them is, so seeing them proves nothing. etcd commits
+    before it gives a snapshot.
+    """
+    snapshot(client)
+    return client.read(DATABASE)
 
 
 @pytest.mark.long
