@@ -12,8 +12,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_egress import kept_in
 from test_steps_aws import Account, account, steps
+from test_what_leaves import kept_in
 
 import needs
 from awslab import Lab, Loop, refused

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_egress import kept_in
 from test_steps_aws import Account, account, steps
+from test_what_leaves import kept_in
 
 from awslab import Lab, Loop, refused
 from meshlab.emulate.aws.rules.keys import OF_AWS
