@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from typing import Any
 
 import pytest
 from test_steps_aws import Account, account
 
 from meshlab.live.aws import compute, names, network
+from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.model.components import LoadBalancer
@@ -16,7 +18,9 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import Mode
 from meshlab.provision.plan.plan import Action
-from meshlab.provision.systems.aws.addresses import ENDPOINT
+from meshlab.provision.systems.aws.addresses import ENDPOINT, ElasticAddress
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.outcome import Result
 from own_time import until
 
 __all__ = ["account"]
@@ -137,6 +141,33 @@ def test_who_gives_running_masters_fixed_addresses_is_told_what_they_lose(
         "also what the spec has no more"
     )
     assert account.ours("elastic-ip") == []
+
+
+@pytest.mark.long
+def test_an_address_that_a_failed_attempt_has_made_is_not_made_again_for_one_stale_read(
+    account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The look after the failure had seen it, so nobody waited; the next attempt's own look did not."""
+    make, find_all = ElasticAddress.make, ElasticAddress.find_all
+    stale: set[str] = set()
+
+    def made(self: ElasticAddress, context: Context, aws: AwsSession) -> Result:
+        stale.add(self.step.id)
+        return make(self, context, aws)
+
+    def found(self: ElasticAddress, context: Context) -> list[Any]:
+        if self.step.id in stale:
+            stale.remove(self.step.id)
+            return []
+        return find_all(self, context)
+
+    monkeypatch.setattr(ElasticAddress, "make", made)
+    monkeypatch.setattr(ElasticAddress, "find_all", found)
+    account.cloud.faults.error_before_commit("AssociateAddress")
+
+    assert account.carry(account.plan(cluster)) is Outcome.DONE
+
+    assert len(account.ours("elastic-ip")) == len(MASTERS)
 
 
 def test_too_few_addresses_are_said_before_anything_is_made(account: Account, cluster: Topology) -> None:

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.live import permission
 from meshlab.provision.cluster.journal import Fenced, Journal
-from meshlab.provision.cluster.records import SETTLED, open_intent
+from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
@@ -151,6 +151,8 @@ class AwsOperation(Operation):
         """
         self._let_reads_catch_up(context)
         found = self.find_all(context)
+        if not found and self._let_an_earlier_attempt_show(context):
+            found = self.find_all(context)
         if len(found) > 1:
             known = _known(context)
             used = [thing for thing in found if thing.id in known]
@@ -172,12 +174,28 @@ class AwsOperation(Operation):
         before = made if self.step.intent == "remove" else REMOVE + made
         rows = context.journal.records() if context.journal else []
         times = [row.time for row in rows if row.step == before and row.kind in SETTLED]
-        lag = context.target.patience.read_lag
-        left = min(times[-1] + lag - time.time(), lag) if times else 0.0
+        left = _lag_left(context, times[-1]) if times else 0.0
         if left > 0:
             self._wait(context, left)
             context.connections.aws.look_anew()
         return left > 0
+
+    def _let_an_earlier_attempt_show(self, context: Context) -> bool:
+        """Waits while AWS may not show what an attempt before this one has made; says whether there was one.
+
+        That one may have made the object and failed at its next call. A read that has shown it does not bind the next.
+        """
+        tried: list[Record] = []
+        for row in context.journal.records() if context.journal else []:
+            if row.step == self.step.id and row.kind in SETTLED:
+                tried.clear()
+            elif row.step == self.step.id and row.kind in (Kind.INTENT, Kind.FAILED):
+                tried.append(row)
+        if len(tried) < 2 or tried[-1].kind is not Kind.INTENT:
+            return False
+        self._wait(context, _lag_left(context, tried[-2].time))
+        context.connections.aws.look_anew()
+        return True
 
     def _wait(self, context: Context, seconds: float) -> None:
         if context.stop.wait(seconds):
@@ -277,6 +295,12 @@ class AwsOperation(Operation):
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         """Removes it; overridden where there is something to remove."""
+
+
+def _lag_left(context: Context, since: float) -> float:
+    """Gives the seconds for which reads may still show what was before a change at that Unix time."""
+    lag = context.target.patience.read_lag
+    return max(0.0, min(since + lag - time.time(), lag))
 
 
 def _settled(journal: Journal, step: str) -> str:
