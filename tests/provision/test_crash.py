@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import os
 import signal
+import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -153,6 +154,22 @@ def test_two_commands_at_once_carry_one_run(
         runs = [pool.submit(start, plan, cluster, target, fake_runner) for _ in range(6)]
         assert {run.result().wait() for run in runs} == {Outcome.DONE}
     assert {s.id: world.created(s.id) for s in plan} == {s.id: 1 for s in plan}
+
+
+def test_a_runner_that_comes_too_late_leaves_a_run_that_is_done_as_it_is(
+    world: World, cluster: Topology, target: Target, fake_runner: tuple[str, str]
+) -> None:
+    """It had the run "running" again for a moment, and who looked then saw nothing done."""
+    plan = small_plan(world.path)
+    assert start(plan, cluster, target, fake_runner).wait() is Outcome.DONE
+    workspace = Workspace.of(target, plan.cluster)
+    with Journal(workspace.journal) as journal:
+        before = journal.run(plan.run)
+
+    subprocess.run([*fake_runner, str(workspace.run(plan.run).path)], check=True)
+
+    with Journal(workspace.journal) as journal:
+        assert journal.run(plan.run) == before
 
 
 def test_running_the_cell_again_attaches_and_applies_nothing(

@@ -74,8 +74,10 @@ def carry(
     lease = Lease(workspace)
     with lease as journal:
         known = journal.run(plan.run)
-        if known is not None and known.outcome is Outcome.SUPERSEDED:
-            return known.outcome  # another plan was approved while this process started
+        if known is not None and known.outcome in (Outcome.SUPERSEDED, Outcome.DONE):
+            return (
+                known.outcome
+            )  # while this process started, another plan was approved or another runner finished
         directory.pid.write_text(str(os.getpid()))
         strongbox = Strongbox.of(workspace)
         with Connections(target, plan.cluster, strongbox) as connections:
