@@ -75,9 +75,8 @@ def carry(
     with lease as journal:
         known = journal.run(plan.run)
         if known is not None and known.outcome in (Outcome.SUPERSEDED, Outcome.DONE):
-            return (
-                known.outcome
-            )  # while this process started, another plan was approved or another runner finished
+            # While this process started, another plan was approved or another runner finished.
+            return known.outcome
         directory.pid.write_text(str(os.getpid()))
         strongbox = Strongbox.of(workspace)
         with Connections(target, plan.cluster, strongbox) as connections:
