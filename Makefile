@@ -55,9 +55,10 @@ test: $(READY)
 test-busy: $(READY)
 	@$(BIN)/python scripts/busy.py $(PYTEST) -m "$(WHICH)"
 
-# A runner killed around every effect on AWS, in bad weather; `make test-long` draws a few of these kills.
+# A runner killed around every effect, and a thousand schedules: hours. `make test-long` draws a few of these kills.
 crash-matrix: $(READY)
-	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q -n 2 tests/provision/systems/aws/test_crash_matrix.py tests/provision/systems/aws/test_crash_schedules.py
+	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q -n 2 tests/provision/systems/aws/test_crash_matrix.py tests/provision/systems/aws/test_crash_schedules.py \
+	  tests/provision/roads/test_crash_whole_road.py
 
 # Whole roads: clusters brought up and destroyed, notebooks in a browser, packages installed, every script and benchmark.
 test-long: $(READY)

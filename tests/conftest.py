@@ -45,8 +45,8 @@ settings.load_profile("meshlab")
 ROOT = Path(__file__).parent
 LONGEST_FIRST = (
     "notebooks/test_embedded.py",
-    "provision/test_bring_up_and_destroy.py",
-    "provision/test_through_omni.py",
+    "provision/roads/test_bring_up_and_destroy.py",
+    "provision/roads/test_through_omni.py",
     "notebooks/test_browser.py",
     "provision/systems/aws/test_steps_aws.py",
     "provision/test_crash.py",

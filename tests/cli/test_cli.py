@@ -19,7 +19,7 @@ COMMANDS = (
     *("destroy", "status", "drift", "triage", "observe", "emulate", "incident", "demo", "lab"),
     *("latency", "capacity", "cost", "advise", "hold", "calibrate", "validate", "report", "explore"),
 )
-FAULTS = ("up", "status", "down", "kill", "restart", "lose-disk", "partition", "delay", "heal")
+FAULTS = ("up", "status", "down", "kill", "restart", "lose-disk", "no-capacity", "partition", "delay", "heal")
 
 
 def test_the_program_is_installed_under_its_name() -> None:

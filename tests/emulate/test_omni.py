@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 import talos_site
+from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
 from meshlab.emulate.omni.joining import join
 from meshlab.emulate.talos.api.faults import Fault
@@ -34,6 +35,7 @@ from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
 from omni_site import joined, patiently
 from own_time import PATIENCE_S
+from storm import Storm
 from talos_site import call, shared_bundle, until
 
 
@@ -55,6 +57,23 @@ def test_a_template_turns_joined_machines_into_a_cluster(tmp_path: Path) -> None
             assert here.site.hooks.calls.count(("bootstrap etcd", "master-1")) == 1
             await call(clusters.delete, here.client, "reference", patiently)
             assert here.worker.config is None and here.master.config is None
+
+    asyncio.run(story())
+
+
+def test_bad_weather_strikes_calls_to_omni_before_and_after_they_are_carried_out(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 41) as here:
+            here.site.site.weather = storm = Storm()
+            before = len(await call(here.client.resources, types.JOIN_TOKEN))
+            for trouble, more in ((Trouble.THROTTLED, 0), (Trouble.FAILED, 0), (Trouble.UNANSWERED, 1)):
+                storm.trouble = trouble
+                with pytest.raises(OmniError):
+                    await call(here.client.create_join_token, "struck", timedelta(days=1))
+                assert len(await call(here.client.resources, types.JOIN_TOKEN)) == before + more
+            storm.trouble = Trouble.FAILED
+            with pytest.raises(OmniError):
+                await call(here.client.machines)
 
     asyncio.run(story())
 

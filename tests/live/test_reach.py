@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import json
 import os
-import shutil
 import socket
-import subprocess
 import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -18,8 +16,6 @@ from typing import Any
 import psutil
 import pytest
 
-import needs
-from meshlab.emulate.network.ports import free_port
 from meshlab.live.no_way import NoWay
 from meshlab.live.reach.jump import AGAIN_S, PORTS, Jump
 from meshlab.live.reach.public import ABSENT_S, FRESH_S, Public
@@ -34,6 +30,7 @@ from meshlab.provision.systems.aws.reaching import insist_on_a_way
 from own_addresses import dialled, network
 from own_processes import running
 from own_time import PATIENCE_S, HandClock, until
+from ssh_host import listens, ssh_host
 
 EMBEDDED = {
     "name": "embedded",
@@ -159,45 +156,8 @@ def test_a_plan_whose_machines_nobody_would_reach_is_refused() -> None:
 
 @pytest.fixture
 def bastion(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
-    """A real sshd on this machine, and an `ssh` that knows its key."""
-    server, client = shutil.which("sshd", path=f"{os.environ['PATH']}:/usr/sbin"), shutil.which("ssh")
-    if server is None or client is None:
-        needs.skip("sshd")
-    for name in ("host", "user"):
-        subprocess.run(
-            ["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", str(tmp_path / name)], check=True
-        )
-    port = free_port()
-    (tmp_path / "sshd_config").write_text(
-        f"ListenAddress 127.0.0.1:{port}\nHostKey {tmp_path / 'host'}\nAuthorizedKeysFile {tmp_path / 'user.pub'}\n"
-        "StrictModes no\nPidFile none\nUsePAM no\nPasswordAuthentication no\nPermitRootLogin yes\n"
-    )
-    key = (tmp_path / "host.pub").read_text()
-    (tmp_path / "known_hosts").write_text(f"[127.0.0.1]:{port} {key}")
-    (tmp_path / "ssh_config").write_text(
-        f"IdentityFile {tmp_path / 'user'}\nIdentitiesOnly yes\nUserKnownHostsFile {tmp_path / 'known_hosts'}\n"
-        f"ControlMaster auto\nControlPath {tmp_path / 'shared'}\nControlPersist yes\n"  # as many people have it
-    )
-    programs = tmp_path / "programs"
-    programs.mkdir()
-    (programs / "ssh").write_text(f'#!/bin/sh\nexec {client} -F {tmp_path / "ssh_config"} "$@"\n')
-    (programs / "ssh").chmod(0o755)
-    monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
-    Path("/run/sshd").mkdir(exist_ok=True) if os.geteuid() == 0 else None
-    with (
-        (tmp_path / "sshd.log").open("wb") as log,
-        subprocess.Popen([server, "-D", "-e", "-f", str(tmp_path / "sshd_config")], stderr=log) as process,
-    ):
-        try:
-            until(lambda: listens("127.0.0.1", port) or process.poll() is not None, "sshd")
-            yield f"127.0.0.1:{port}"
-        finally:
-            process.terminate()
-
-
-def listens(host: str, port: int) -> bool:
-    with socket.socket() as probe:
-        return probe.connect_ex((host, port)) == 0
+    with ssh_host(tmp_path, monkeypatch) as host:
+        yield host
 
 
 @contextmanager

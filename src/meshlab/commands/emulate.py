@@ -143,6 +143,14 @@ def restart(
     _fault({"fault": "restart", "component": what, "machine": machine}, as_json)
 
 
+@app.command("no-capacity")
+def no_capacity(
+    zone: Annotated[str, typer.Argument(help="an availability zone")], as_json: Json = False
+) -> None:
+    """Lets launches in a zone fail until it is healed. Example: `meshlab emulate no-capacity us-east-1b`"""
+    _fault({"fault": "no-capacity", "component": zone}, as_json)
+
+
 @app.command("lose-disk")
 def lose_disk(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
     """Wipes the data of a machine's pods. Example: `meshlab emulate lose-disk worker-2`"""

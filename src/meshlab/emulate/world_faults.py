@@ -17,7 +17,7 @@ from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.tasks import again_and_again, end
 from meshlab.emulate.talos.request import Request
 from meshlab.emulate.world import World
-from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup
+from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup, Zone
 from meshlab.model.components import Service, Workload
 from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
 from meshlab.simulate.scenario.kinds.processes import no_process
@@ -66,6 +66,8 @@ class Faults:
                 return await self._lose_disk(_named(body, "component"))
             case "fill":
                 return await self._fill(_named(body, "component"))
+            case "no-capacity":
+                return self._no_capacity(_named(body, "component"))
             case "partition":
                 return self._link_fault("partition", body)
             case "degrade":
@@ -74,8 +76,8 @@ class Faults:
                 return await self._heal(body.get("component"))
             case other:
                 raise MeshlabError(
-                    f"there is no fault {other!r}; known: fail, restart, lose-disk, fill, partition, degrade,"
-                    " heal"
+                    f"there is no fault {other!r}; known: fail, restart, lose-disk, fill, no-capacity,"
+                    " partition, degrade, heal"
                 )
 
     async def _fail(self, name: str) -> str:
@@ -168,6 +170,12 @@ class Faults:
         machine = self._machine(name)
         machine.request(Request("reboot"))
         return self._enter("restart", (name,), f"{name} restarts", keep=False)
+
+    def _no_capacity(self, name: str) -> str:
+        if not isinstance(self.world.topology[name], Zone):
+            raise MeshlabError(f"{name} is no zone: it is zones that run out of machines")
+        self.world.cloud.faults.insufficient_capacity(name)
+        return self._enter("no-capacity", (name,), f"{name} launches and starts no instance")
 
     async def _lose_disk(self, name: str) -> str:
         machine = self._machine(name)
@@ -282,6 +290,8 @@ class Faults:
                     await machine.restart_kubelet()
             elif entry.fault == "fill":
                 self._disarming = asyncio.create_task(self._disarm(entry.components[0]), name="disarm")
+            elif entry.fault == "no-capacity":
+                self.world.cloud.faults.enough_capacity(entry.components[0])
             elif entry.fault == "fail":
                 await self._bring_back(entry.components[0], still_off)
         told = [f.text for f in healed] + await self._switch_on(name, still_off)

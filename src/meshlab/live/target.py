@@ -190,6 +190,8 @@ class Target:
         How clusters are brought up there where nobody says: ``omni`` or ``direct``; empty: as their spec has it.
     fingerprints
         Of machines without a configuration, by address, as their consoles name them; who shows another gets none.
+    kubeconfig, vault_token_file
+        Files with credentials that may do less than those of the strongbox, and are used in their place.
     """
 
     name: str
@@ -204,6 +206,8 @@ class Target:
     reach: tuple[ReachRule, ...] = ()
     fingerprints: Mapping[str, str] = field(default_factory=dict)
     mode: str = ""
+    kubeconfig: str = ""
+    vault_token_file: str = ""
 
     def dial(self, address: str) -> str:
         """Gives the address to connect to for one of a machine, as the rules translate it.
@@ -308,6 +312,8 @@ class Target:
                 reach=tuple(_reach_rule(rule) for rule in _listed(data, "reach")),
                 fingerprints=_fingerprints(data.get("fingerprints", {})),
                 mode=_text(data, "mode", _MODE, ""),
+                kubeconfig=_file(data, "kubeconfig", path),
+                vault_token_file=_file(data, "vault_token_file", path),
             )
             _insist_on_this_machine(found)
             return found
@@ -351,6 +357,12 @@ def _text(data: Mapping[str, Any], key: str, form: re.Pattern[str], default: str
     if not isinstance(value, str) or not form.fullmatch(value):
         raise ValueError(f"{key} is {str(value)[:60]!r}")
     return value
+
+
+def _file(data: Mapping[str, Any], key: str, beside: Path) -> str:
+    """Gives the file that a key names, counted from the target's own folder; nothing where it names none."""
+    named = _text(data, key, _ANY, "")
+    return str(beside.parent.absolute() / Path(named).expanduser()) if named else ""
 
 
 def _flag(data: Mapping[str, Any], key: str, default: bool) -> bool:

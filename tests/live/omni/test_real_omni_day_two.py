@@ -2,7 +2,7 @@
 
 Needs what `test_real_omni.py` needs, and machines of siderolabs/talemu are enough. These run no pods, no KubeSpan and
 no etcd of their own, so the steps that ask for these are left out here; they are played on the stand-in
-(`tests/provision/test_through_omni.py`). One cluster goes through all tests, in their order.
+(`tests/provision/roads/test_through_omni.py`). One cluster goes through all tests, in their order.
 
 Where ``MESHLAB_OMNI_POWER_OFF`` is a command that takes the power from a machine (its UUID is the last argument), the
 master that is replaced is a dead one.

@@ -67,6 +67,7 @@ TAKING = {
         "emulate kill": ["master-1"],
         "emulate restart": ["master-1"],
         "emulate lose-disk": ["worker-1"],
+        "emulate no-capacity": ["us-east-1a"],
         "emulate fill": ["etcd"],
         "emulate partition": ["us-east-1", "dc-1"],
         "emulate delay": ["us-east-1", "dc-1", "50ms"],

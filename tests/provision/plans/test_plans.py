@@ -217,9 +217,15 @@ def test_a_policy_is_written_without_a_look_at_anything_live(
 
     monkeypatch.setattr("meshlab.provision.bringup.compare", live)
     monkeypatch.setattr("meshlab.provision.guard.observed.verdicts", live)
-    where, written = tmp_path / "target.json", tmp_path / "policy.json"
+    where, written = tmp_path / "target.json", tmp_path / "policies"
     target.save(where)
-    plan_command(data_file("reference.yaml"), str(where), policy=True, output=written)
-    document = json.loads(written.read_text())
-    assert document == json.loads(capsys.readouterr().out)
-    assert document == policy(plan_bringup(cluster, target, looked=False), target.region)
+    plan_command(data_file("reference.yaml"), str(where), policy=True, output=written, as_json=True)
+    files = {file.name: file.read_text() for file in written.iterdir()}
+    assert files == json.loads(capsys.readouterr().out) and set(files) == {
+        "iam.json",
+        "rbac.yaml",
+        "vault.hcl",
+    }
+    assert json.loads(files["iam.json"]) == policy(plan_bringup(cluster, target, looked=False), target.region)
+    assert "kind: Namespace" not in files["rbac.yaml"], "`kubectl delete -f` would take Vault with it"
+    assert "*" not in files["rbac.yaml"] + files["vault.hcl"]

@@ -42,6 +42,7 @@ def test_a_master_is_emptied_before_it_is_forgotten_and_its_instance_goes_last(
 ) -> None:
     plan = plan_retirement(grown, target, ["master-4"])
     assert [step.id for step in plan] == [
+        "aws/endpoint-without-master-4",
         "kubernetes/drain-master-4",
         "talos/forfeit-master-4",
         "talos/wipe-master-4",

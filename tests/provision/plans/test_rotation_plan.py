@@ -39,3 +39,8 @@ def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_go
 def test_omni_rotates_its_own(cluster: Topology, target: Target) -> None:
     with pytest.raises(CannotPlan, match="`omnictl cluster secret rotate talos-ca --name hybrid`"):
         plan_rotation(cluster, replace(target, mode="omni"), "talos")
+
+
+def test_no_rotation_begins_with_a_kubeconfig_that_it_would_end(cluster: Topology, target: Target) -> None:
+    with pytest.raises(CannotPlan, match="narrow would not know the new authority"):
+        plan_rotation(cluster, replace(target, kubeconfig="narrow"), "kubernetes")

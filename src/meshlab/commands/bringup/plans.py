@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Literal
@@ -148,10 +147,17 @@ def plan(
     ] = False,
     why: Annotated[bool, typer.Option("--why", help="also why each step is there")] = False,
     output: Annotated[
-        Path | None, typer.Option("--output", "-o", help="file to save the plan (or the policy) to")
+        Path | None, typer.Option("--output", "-o", help="file to save the plan to; with --policy a folder")
+    ] = None,
+    graph: Annotated[
+        Path | None,
+        typer.Option("--graph", help="also a picture (PNG) of which step waits for which"),
     ] = None,
     policy: Annotated[
-        bool, typer.Option("--policy", help="only the IAM policy that running it on AWS takes, as JSON")
+        bool,
+        typer.Option(
+            "--policy", help="only what running it must be allowed: IAM policy, RBAC and Vault policy"
+        ),
     ] = False,
     as_json: Json = False,
 ) -> None:
@@ -163,6 +169,8 @@ def plan(
     from meshlab.provision.plan.preview import rows, summary
     from meshlab.provision.run.brief import cautions
     from meshlab.provision.run.standing import standing
+    from meshlab.provision.systems.operations import operation_for
+    from meshlab.provision.systems.rights import told
 
     asked = Asked(
         reboot=tuple(reboot or ()),
@@ -179,17 +187,14 @@ def plan(
         destroy=destroy,
         leave_out=tuple(leave_out or ()),
     )
-    ready(output)
     topology = topology_of(spec)
     where = target_of(target, topology)
+    ready(output, folder=policy)
+    ready(graph)
+    if graph and policy:
+        raise InputError.single("--graph", "--policy gives the policies alone", "leave one of the two out")
     if policy:
-        from meshlab.provision.systems.aws.planned import policy as rights
-
-        document = rights(asked.plan(topology, where, mode, looked=False), where.region)
-        if output:
-            write(output, json.dumps(document, indent=2) + "\n")
-            say(f"wrote {output}")
-        answer(document, as_json, json.dumps(document, indent=2))
+        _policies(asked.plan(topology, where, mode, looked=False), topology, where, output, as_json)
         return
     with working(f"looking at {where.name}"):
         made = asked.plan(topology, where, mode)
@@ -200,7 +205,14 @@ def plan(
         with writing(output):
             made.save(output)
         say(f"wrote {output}")
+    if graph:
+        from meshlab.views.plots.steps import plot_steps
+
+        with writing(graph):
+            plot_steps(made).savefig(graph, dpi=130, format="png")
+        say(f"wrote {graph}")
     listed = rows(made, {name: one.to_dict() for name, one in judged.items()}, begun.steps if begun else None)
+    listed = [row | {"rights": told(operation_for(made[row["step"]]).rights())} for row in listed]
     text = "\n".join(
         [
             *shown.standing(now),
@@ -351,6 +363,18 @@ def _document(made: Plan, rows: list[dict[str, Any]]) -> dict[str, Any]:
     from meshlab.provision.cluster.approval import phrase
 
     return {**made.to_dict(), "hash": made.hash, "approve": phrase(made), "rows": rows}
+
+
+def _policies(made: Plan, topology: Topology, where: Target, folder: Path | None, as_json: bool) -> None:
+    from meshlab.provision.export.policies import policies
+
+    files = policies(made, topology, where.region)
+    if folder is None:
+        answer(files, as_json, "\n".join(f"==> {name} <==\n{text}" for name, text in files.items()).rstrip())
+        return
+    for name, text in files.items():
+        write(folder / name, text)
+    answer(files, as_json, f"wrote {', '.join(str(folder / name) for name in files)}")
 
 
 def _refused(made: Plan, judged: dict[str, Verdict]) -> list[str]:

@@ -16,6 +16,7 @@ from typing import Any
 from meshlab.emulate.cosi.store import RESOURCE_DEFINITION, ResourceStore, definition_yaml
 from meshlab.emulate.cosi.yaml import spec_data
 from meshlab.emulate.network.hidden import Front
+from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.omni.accounts import Accounts
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.clusters.cluster import OmniCluster
@@ -117,7 +118,10 @@ class Omni:
             (_service(siderolink_pb2, "ProvisionService"), ProvisionService(self.site, self.machines)),
             *door.services(),
         )
-        handlers = [rpc.handler(service, guarded(self.admit, service, *by)) for service, *by in services]
+        handlers = [
+            rpc.handler(service, guarded(self.admit, self._strikes, service, *by))
+            for service, *by in services
+        ]
         self._server.add_generic_rpc_handlers(tuple(handlers))
         self._front = Front(self._within)
         self._server.add_insecure_port(f"unix:{self._front.server}")
@@ -140,6 +144,9 @@ class Omni:
         if self._server is not None:
             await self._server.stop(None)
             self._server = None
+
+    def _strikes(self) -> Trouble | None:
+        return self.site.weather.strikes("omni")
 
     def _behind(self, name: str) -> Behind | None:
         """Give the API servers of a cluster."""

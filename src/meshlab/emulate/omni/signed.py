@@ -6,11 +6,14 @@ from collections.abc import AsyncIterator, Callable
 from typing import Any, Protocol
 
 from meshlab.emulate.cosi.store import Conflict
-from meshlab.emulate.talos.api.faults import Fault, from_exception
+from meshlab.emulate.network.weather import Trouble
+from meshlab.emulate.talos.api.faults import Fault, from_exception, in_weather
 from meshlab.live import rpc
 
 Admit = Callable[[str, Any], str]
 """Checks the signature of a call (its path, its context) and gives the caller's identity, or raises a Fault."""
+Strikes = Callable[[], Trouble | None]
+"""Gives what the weather does to the next call."""
 
 
 class Service(Protocol):
@@ -24,14 +27,18 @@ class _Methods:
     """Holds the wrapped methods of one service."""
 
 
-def guarded(admit: Admit, service: Any, *implementations: Service) -> Any:
-    """Wrap each method of a service, whoever implements it: signature first, errors to status codes."""
+def guarded(admit: Admit, strikes: Strikes, service: Any, *implementations: Service) -> Any:
+    """Wrap each method of a service, whoever implements it: signature first, errors to status codes.
+
+    The weather strikes those who sign, and not the machines.
+    """
     found = _Methods()
     for method, path, _, _ in rpc.methods(service):
         wrap = _stream if method.server_streaming else _unary
         for one in implementations:
             if behaviour := getattr(one, method.name, None):
-                setattr(found, method.name, wrap(admit if one.signed else _anybody, path, behaviour))
+                door = (admit, strikes) if one.signed else (_anybody, lambda: None)
+                setattr(found, method.name, wrap(*door, path, behaviour))
     return found
 
 
@@ -39,25 +46,32 @@ def _anybody(path: str, context: Any) -> str:
     return ""
 
 
-def _unary(admit: Admit, path: str, behaviour: Any) -> Any:
+def _unary(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
     async def call(request: Any, context: Any) -> Any:
         try:
-            return await behaviour(request, context, admit(path, context))
+            who = admit(path, context)
+            return await in_weather(strikes(), lambda: behaviour(request, context, who))
         except Exception as error:
             await _end(context, error)
 
     return call
 
 
-def _stream(admit: Admit, path: str, behaviour: Any) -> Any:
+def _stream(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
     async def call(request: Any, context: Any) -> AsyncIterator[Any]:
         try:
-            async for item in behaviour(request, context, admit(path, context)):
+            who = admit(path, context)
+            await in_weather(strikes(), _begun)
+            async for item in behaviour(request, context, who):
                 yield item
         except Exception as error:
             await _end(context, error)
 
     return call
+
+
+async def _begun() -> None:
+    """A stream is struck before its first item."""
 
 
 async def _end(context: Any, error: Exception) -> None:

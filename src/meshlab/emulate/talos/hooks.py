@@ -7,11 +7,11 @@ import contextlib
 from collections.abc import Mapping
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.member import EtcdMember
-from meshlab.emulate.kubernetes.client.client import KubeClient
+from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.control_plane import (
     API_PORT,
     ControlPlane,
@@ -20,6 +20,7 @@ from meshlab.emulate.kubernetes.control_plane import (
     emulated_managers,
 )
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTls, NodeFacts
+from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.real import server as real
 from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER, ManagerProcesses, beside
 from meshlab.emulate.kubernetes.real.server import ApiServerProcess, EtcdAccess
@@ -207,6 +208,17 @@ class ClusterHooks:
         plane = self._control_planes.pop(machine.name, None)
         if plane is not None:
             await (plane.stop() if machine.powered else plane.kill())
+
+    async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
+        """Gives the nodes as a control plane is told them; none while no API server answers it."""
+        admin = machine_pki.kubernetes_certificate(machine, "admin", ["system:masters"], "client")
+        client = self._kube_client(machine, "admin", admin)
+        try:
+            return list((await client.list(resource_named("nodes")))["items"])
+        except KubeError:
+            return []
+        finally:
+            await client.close()
 
     def api_servers(self) -> tuple[str, ...]:
         """Gives the machines whose API server runs."""

@@ -179,6 +179,9 @@ class MachineHooks(Protocol):
     async def stop_control_plane(self, machine: Host) -> None:
         """Stop them if they run."""
 
+    async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
+        """Give the nodes as a control plane is told them; None where these machines have no Kubernetes."""
+
     async def start_kubelet(self, machine: Host) -> None:
         """Start the kubelet; the API server may not be there yet."""
 
@@ -223,6 +226,10 @@ class NoHooks:
 
     async def stop_control_plane(self, machine: Host) -> None:
         """Do nothing."""
+
+    async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
+        """Give None."""
+        return None
 
     async def start_kubelet(self, machine: Host) -> None:
         """Do nothing."""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from meshlab.live import permission
 from meshlab.live.secret import Secret
 from meshlab.live.vault.archive import PIECE
-from meshlab.live.vault.transport import Dial, NotDialled, Transport
+from meshlab.live.vault.transport import Dial, NotDialled, NotLetThrough, Transport
 from meshlab.model import LiveError
 
 if TYPE_CHECKING:
@@ -475,6 +475,8 @@ class VaultClient:
         permission.insist()
         try:
             yield
+        except NotLetThrough as error:
+            raise VaultError("denied", str(error), self.name) from None
         except NotDialled as error:
             raise VaultError("unreachable", str(error), self.name) from None
         except requests.exceptions.ConnectTimeout:

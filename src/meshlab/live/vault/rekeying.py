@@ -15,6 +15,10 @@ from typing import Any
 from meshlab.live.secret import Secret
 from meshlab.live.vault.client import VaultClient, VaultError, data_of
 
+OF_UNSEALING = ("sys/rotate/root", "sys/rekey")
+OF_RECOVERY = ("sys/rotate/recovery", "sys/rekey-recovery-key")
+"""Where unseal keys, and recovery keys, are changed: the newer path and the older one."""
+
 
 @dataclass(frozen=True)
 class Begun:
@@ -48,11 +52,7 @@ class Rekeying:
 
     def __init__(self, client: VaultClient, *, recovery: bool = False) -> None:
         self._client = client
-        self._paths = (
-            ("sys/rotate/recovery", "sys/rekey-recovery-key")
-            if recovery
-            else ("sys/rotate/root", "sys/rekey")
-        )
+        self._paths = OF_RECOVERY if recovery else OF_UNSEALING
         self._path = ""
 
     def begun(self) -> Begun:

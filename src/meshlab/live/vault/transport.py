@@ -26,6 +26,10 @@ class NotTrusted(NotDialled):
     """The server answers, with a certificate that does not prove who it is."""
 
 
+class NotLetThrough(NotDialled):
+    """The Kubernetes API does not forward a port for these credentials; asking again changes nothing."""
+
+
 class Transport:
     """A session of `requests` that takes its TLS from a context or its connections from a function, not from files."""
 
@@ -72,7 +76,7 @@ class Transport:
         except ssl.SSLCertVerificationError as error:
             raise NotTrusted(f"TLS: {error.verify_message}; nothing secret is sent to it") from None
         except KubernetesError as error:
-            raise NotDialled(str(error)) from None
+            raise (NotLetThrough if error.code == 403 else NotDialled)(str(error)) from None
 
 
 def _adapter(tls: ssl.SSLContext | None, connect: Callable[[], ssl.SSLSocket] | None) -> Any:

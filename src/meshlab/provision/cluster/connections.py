@@ -36,6 +36,19 @@ VAULT_AUTHORITY = "vault authority"
 _ASKING = ("describe", "get", "list", "simulate")
 
 
+def _named(kubeconfig: str) -> Secret[bytes]:
+    from meshlab.live.kubernetes import KubernetesError
+    from meshlab.live.secret import Secret
+    from meshlab.model.errors import InputError
+    from meshlab.model.reading import read_bytes
+
+    hint = "the target names it as its kubeconfig; `meshlab plan --policy` says what that must be allowed"
+    try:
+        return Secret(read_bytes(kubeconfig, hint=hint), name="kubeconfig")
+    except InputError as error:
+        raise KubernetesError(str(error), 403, "Forbidden") from None
+
+
 class Connections:
     """Gives the clients of AWS, Talos, Kubernetes and Vault for one cluster on one target."""
 
@@ -209,10 +222,14 @@ class Connections:
         ------
         StrongboxError
             There is no kubeconfig yet.
+        KubernetesError
+            403: the one that the target names cannot be read.
         """
         from meshlab.live.kubernetes import Timeouts, connect
 
-        kept = self.strongbox.need(KUBECONFIG)
+        kept = self.strongbox.need(KUBECONFIG)  # before there is that one, there is no cluster to ask
+        if self.target.kubeconfig:
+            kept = _named(self.target.kubeconfig)
         with self._lock:
             if self._kubernetes is None or self._asked_with != kept:
                 self._asked_with = kept
@@ -232,8 +249,9 @@ class Connections:
     def api_ready(self, master: str) -> bool:
         """Tells whether the API server of a control plane says that it is ready; through Omni, whether any does."""
         api = self.kubernetes
-        # Only Omni's kubeconfigs have a token.
-        if api.proof or self.target.way_to(master).by == "endpoint":
+        # Of the kubeconfigs in a strongbox, only Omni's have a token.
+        through_omni = self.through_omni if self.target.kubeconfig else bool(api.proof)
+        if through_omni or self.target.way_to(master).by == "endpoint":
             return api.ready()
         if master not in api.hosts:
             with self._lock:

@@ -14,10 +14,11 @@ from meshlab.live.target import Target
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.guard.membership import Members
+from meshlab.provision.guard.membership import Members, Membership
 from meshlab.provision.guard.rule import Verdict
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import peer_hosts
 
@@ -124,7 +125,9 @@ class Observed:
         planned = Members.as_planned(group)
         try:
             listed = self._connections.kubernetes.list("v1", "Pod", NAMESPACE)
-        except (KubernetesError, StrongboxError):
+        except (KubernetesError, StrongboxError) as error:
+            if isinstance(error, KubernetesError) and error.status == 403:
+                raise StepFailed(f"the guard may not look at Vault: {error}", "needs-you") from None
             return planned
         pods = {
             str(pod["metadata"]["name"]): str(pod["spec"].get("nodeName", ""))
@@ -160,17 +163,17 @@ class Observed:
         return health.initialized and not health.sealed
 
     def _autopilot(self, pods: Iterable[str]) -> Autopilot | None:
-        """Gives autopilot's view; None where no pod can be asked with the root token."""
+        """Gives autopilot's view; None where no pod can be asked with a token."""
         from meshlab.live.kubernetes import KubernetesError
-        from meshlab.live.vault import InitKeys, VaultError
-        from meshlab.provision.systems.vault.keys import INIT_REPLY
+        from meshlab.live.vault import VaultError
+        from meshlab.provision.systems.vault import keys
 
-        reply = self._connections.strongbox.get(INIT_REPLY)
-        if reply is None:
+        if keys.INIT_REPLY not in self._connections.strongbox:
             return None
+        token = keys.token(self._connections.target, self._connections.strongbox)
         for pod in pods:
             try:
-                with self._connections.vault(pod, InitKeys.parse(reply).root_token) as client:
+                with self._connections.vault(pod, token) as client:
                     if client.health().active:
                         return client.autopilot()
             except (VaultError, KubernetesError):
@@ -205,6 +208,18 @@ def _answered(ask: Callable[[str], T | None], name: str) -> T | None:
 def _all(ask: Callable[[str], T], names: list[str]) -> list[T]:
     with ThreadPoolExecutor(len(names) or 1) as pool:
         return list(pool.map(ask, names))
+
+
+def rights(plan: Plan, topology: Topology) -> set[Right]:
+    """Gives what the guard's look at Vault takes; nothing where no step of the plan touches a voter of it."""
+    from meshlab.provision.manifests.vault import NAMESPACE, pods
+    from meshlab.provision.systems.vault.operations import SEEING_VOTERS, asking
+
+    touched = Membership(topology).touched
+    voters = [len(group.voters) for step in plan for group in touched(step) if group.engine != "etcd"]
+    if not voters:
+        return set()
+    return on_kubernetes("list", "pods", NAMESPACE) | asking(pods(max(voters))) | SEEING_VOTERS
 
 
 def guard_of(topology: Topology, connections: Connections) -> Guard:

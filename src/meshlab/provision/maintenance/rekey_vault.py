@@ -14,8 +14,8 @@ from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import unfinished
 from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.vault.keys import SEAL_TO_COME
-from meshlab.provision.systems.vault.operations import HALF_WAY, ROOT_REVOKED
+from meshlab.provision.systems.vault.keys import SEAL_TO_COME, has_token
+from meshlab.provision.systems.vault.operations import HALF_WAY
 from meshlab.provision.systems.vault.planned import VOTERS, unseal_again
 
 REKEY = Takes(3.0, 0.5, 0.5)
@@ -42,7 +42,7 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
     """
     threshold, number = _read(shares)
     draft = Draft(topology, target, mode=mode_of(topology, target))
-    pods = insist_on_root(draft)
+    pods = insist_on_token(draft)
     why = "A pod that is away while the keys change asks for the old ones when it is back."
     unsealed = unseal_again(draft, pods, why)
     whole = draft.add(
@@ -77,22 +77,22 @@ def rekeyed(plan: Plan) -> str:
     return ""
 
 
-def insist_on_root(draft: Draft, *, half_way: bool = False) -> list[str]:
-    """Gives Vault's pods, where there is a token that may do everything on them.
+def insist_on_token(draft: Draft, *, half_way: bool = False) -> list[str]:
+    """Gives Vault's pods, where there is a token to ask them with.
 
     Raises
     ------
     CannotPlan
-        There is no Vault, its root token was revoked, or it is `half_way` to another seal and that was not allowed.
+        There is no Vault, no token of it, or it is `half_way` to another seal and that was not allowed.
     """
     workload = draft.vault()
     if workload is None:
         raise CannotPlan("the spec has no Vault")
     with opened(draft.target, draft.topology.name) as context:
-        if ROOT_REVOKED in context.strongbox:
+        if not has_token(draft.target, context.strongbox):
             raise CannotPlan(
-                "Vault's root token was revoked, and nothing else may do that: holders of the shares do it by hand"
-                " (`bao operator`, `vault operator`)"
+                "Vault's root token was revoked, and the target names no other (vault_token_file): name one, or holders"
+                " of the shares do it by hand (`bao operator`, `vault operator`)"
             )
         if SEAL_TO_COME in context.strongbox and not half_way:
             raise CannotPlan(HALF_WAY)

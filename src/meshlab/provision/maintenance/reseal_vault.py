@@ -10,7 +10,7 @@ from meshlab.live.target import Target
 from meshlab.model import State, Topology, Workload
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.maintenance.made import made
-from meshlab.provision.maintenance.rekey_vault import insist_on_root
+from meshlab.provision.maintenance.rekey_vault import insist_on_token
 from meshlab.provision.maintenance.saving import save_vault
 from meshlab.provision.manifests import vault
 from meshlab.provision.mode import mode_of
@@ -71,7 +71,7 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         Vault has that seal, or cannot get it now; says why, and what to do.
     """
     draft = Draft(topology, target, mode=mode_of(topology, target))
-    names, workload = insist_on_root(draft, half_way=True), draft.vault()
+    names, workload = insist_on_token(draft, half_way=True), draft.vault()
     assert workload is not None
     wanted = workload.seal or "shamir"
     open_plan = begun(target, topology.name, lambda plan: reseals(plan) == wanted)

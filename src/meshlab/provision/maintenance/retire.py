@@ -13,6 +13,7 @@ from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run.attach import begun
+from meshlab.provision.systems.aws.addresses import leaves_name_step, own_name
 from meshlab.provision.systems.aws.planned import remove_instance
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.session import opened
@@ -122,6 +123,9 @@ def _members(context: Context, draft: Draft) -> tuple[str, ...]:
 def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], before: Sequence[str]) -> str:
     """Adds one machine's steps and gives the last of them; `masters` are those in etcd now."""
     name, last = machine.name, list(before)
+    others = [address for address in masters if address != machine.address]
+    if machine.role == "control-plane" and draft.cloud and own_name(draft):
+        last = [leaves_name_step(draft, machine, others, *last)]
     if not lost:
         last = [_drained(draft, machine, last)]
     if draft.mode == "omni":
@@ -129,7 +133,6 @@ def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], b
     elif not lost:
         last = [_wiped(draft, machine, last)]
     if machine.role == "control-plane":
-        others = [address for address in masters if address != machine.address]
         if draft.mode == "direct":
             last = [_no_member(draft, machine, others, last)]
         last = [

@@ -28,8 +28,7 @@ from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.strongbox.succession import PARTS, authorities_in
 from meshlab.provision.systems.strongbox.turns import TURNS, Turn, turn_of
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-from meshlab.provision.systems.vault.keys import INIT_REPLY
-from meshlab.provision.systems.vault.operations import ROOT_REVOKED
+from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
 from meshlab.provision.systems.vault.planned import CALL, VOTERS, sign_in, unseal_again
 
 Of = Literal["talos", "kubernetes"]
@@ -82,12 +81,17 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
             f" `omnictl cluster secret rotate {of}-ca --name {topology.name}` (Omni 1.6 or later). `meshlab apply`"
             " afterwards tells Vault of a new one of Kubernetes"
         )
+    if of == "kubernetes" and target.kubeconfig:
+        raise CannotPlan(
+            f"{target.kubeconfig} would not know the new authority half-way: use a target without a kubeconfig of its"
+            " own, and write that one anew afterwards"
+        )
     with opened(target, topology.name) as context:
         if TALOS_SECRETS not in context.strongbox:
             raise CannotPlan(f"{topology.name} has no authorities yet: bring it up first")
         bundle = context.connections.talos_secrets
         _insist(context, topology.machines, bundle, OF[of])
-        ours = INIT_REPLY in context.strongbox and ROOT_REVOKED not in context.strongbox
+        ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
     present = turn_of(bundle, OF[of])
     turns = TURNS if present == "alone" else TURNS[TURNS.index(present) :]
     last: Sequence[str] = ()

@@ -7,7 +7,7 @@ from typing import Literal
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.made import made
-from meshlab.provision.maintenance.rekey_vault import insist_on_root
+from meshlab.provision.maintenance.rekey_vault import insist_on_token
 from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
@@ -31,7 +31,7 @@ def plan_save(topology: Topology, target: Target, what: Saved) -> Plan:
     """
     draft = Draft(topology, target, mode=mode_of(topology, target))
     if what == "vault":
-        save_vault(draft, insist_on_root(draft))
+        save_vault(draft, insist_on_token(draft))
     else:
         save_etcd(draft, _serving(draft))
     begun = unfinished(target, topology.name, "maintenance", tuple(draft.steps))

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext
 from pathlib import Path
 
+from meshlab.model.errors import LiveError
 from meshlab.provision.cluster.journal import Fenced, Journal, JournalError
 from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
 from meshlab.provision.cluster.strongbox import StrongboxError
@@ -63,10 +64,10 @@ class Attempt:
         except (StepFailed, Fenced, JournalError) as error:
             self._note_failure(error)
             raise
-        except StrongboxError as error:
-            failed = StepFailed(str(error))
+        except (StrongboxError, LiveError) as error:  # our own: they have masked what they must
+            failed = StepFailed(f"{self._step.title}: {error}")
             self._note_failure(failed)
-            raise failed from error
+            raise failed from None
         except Exception as error:
             # A message of a foreign exception may quote what it was given; only its kind and place are kept.
             failed = StepFailed(f"{self._step.title}: {_foreign(error)}")

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, Literal
 from meshlab.provision.cluster.journal import Fenced
 from meshlab.provision.cluster.lease import Busy
 from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.systems.rights import on_kubernetes
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
@@ -28,6 +29,12 @@ LEASE_S = 15.0
 PLAN = "meshlab/plan"
 """Annotation of the Lease: what is done."""
 _WHERE = ("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
+_LEASES = "leases.coordination.k8s.io"
+RIGHTS = frozenset(
+    on_kubernetes("get update", _LEASES, "kube-system", "meshlab")
+    | on_kubernetes("create", _LEASES, "kube-system")
+)
+"""What taking the turn takes; RBAC knows no name of what is still to be created."""
 Found = Literal["ours", "another's", "unknown"]
 
 
@@ -79,6 +86,7 @@ class Turn:
         self._identity = _identity(workspace)
         self._seen: tuple[Any, float] = (None, 0.0)
         self._held = False
+        self._forbidden = ""
         self._quit = threading.Event()
         self._renewing: threading.Thread | None = None
         self.taken = ""
@@ -90,12 +98,14 @@ class Turn:
         Raises
         ------
         Busy
-            Somebody else is at work.
+            Somebody else is at work, or these credentials may not find out.
         """
         while self.look() == "another's":
             if self.taken:
                 raise Busy(f"{self.taken}. Wait until that ends, or talk to them")
             self._quit.wait(self._lease_s / 10)
+        if self._forbidden:
+            raise Busy(f"nobody can tell whether somebody else works on this cluster: {self._forbidden}")
         self._renewing = threading.Thread(target=self._renew, name="turn", daemon=True)
         self._renewing.start()
         return self
@@ -144,7 +154,8 @@ class Turn:
         version, kind, name, namespace = _WHERE
         try:
             found = self._api().find(*_WHERE)
-        except MeshlabError:
+        except MeshlabError as error:
+            self._heard(error)
             return None
         return found or {
             "apiVersion": version,
@@ -170,8 +181,16 @@ class Turn:
         try:
             self._api().replace({**lease, "metadata": metadata, "spec": spec})
         except KubernetesError as error:
+            self._heard(error)
             return "another's" if error.status == 409 else "unknown"
         return "ours"
+
+    def _heard(self, error: Exception) -> None:
+        """Keeps a refusal in mind: unlike silence, it is no reason to work without the Lease."""
+        from meshlab.live.kubernetes import KubernetesError
+
+        if isinstance(error, KubernetesError) and error.status == 403:
+            self._forbidden = str(error)
 
     def _renew(self) -> None:
         while not self._quit.wait(self._lease_s / 3) and not self.taken:

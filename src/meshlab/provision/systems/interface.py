@@ -11,6 +11,7 @@ from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
+from meshlab.provision.systems.rights import Right
 
 
 class Operation(ABC):
@@ -42,6 +43,10 @@ class Operation(ABC):
     def undo(self, context: Context) -> Result:
         """Makes it be gone. What is gone already is fine."""
         raise StepFailed(f"{self.step.title}: there is no way back from this step")
+
+    def rights(self) -> set[Right]:
+        """Gives what its credentials must be allowed on AWS, Kubernetes and Vault, whatever it finds there."""
+        return set()
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         """Says which preconditions do not hold, each with its reason; nothing where all do."""
@@ -131,6 +136,10 @@ def _no_part(draft: Draft) -> Any:
     return []
 
 
+def _no_rights(part: Any) -> set[Right]:
+    return set()
+
+
 @dataclass(frozen=True)
 class System:
     """One live system's share of provisioning, declared in one place and listed in `table`.
@@ -145,6 +154,8 @@ class System:
         Adds the steps that end it after all removals: what was kept for them is put aside, nothing is proven left.
     claims, claimed
         What is proven of it once the cluster is up, and what of the topology that is about (plain JSON).
+    claims_take
+        The rights that measuring them takes, from what `claimed` gave.
     """
 
     name: str
@@ -154,3 +165,4 @@ class System:
     gone: Callable[[Draft], None] = _nothing
     claims: tuple[Check, ...] = ()
     claimed: Callable[[Draft], Any] = _no_part
+    claims_take: Callable[[Any], set[Right]] = _no_rights

@@ -10,6 +10,7 @@ from meshlab.provision.plan.durations import Takes
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Check, Claim, Operation, Subject, System
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right
 from meshlab.provision.systems.table import SYSTEMS
 
 HOLDS = "holds"
@@ -22,6 +23,10 @@ class VerifyClaims(Operation):
 
     name = "verify.claims"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        parts = self.settings["parts"]
+        return {right for system in SYSTEMS for right in system.claims_take(parts[system.name])}
 
     def probe(self, context: Context) -> Probe:
         return Absent("claims are measured anew each time")

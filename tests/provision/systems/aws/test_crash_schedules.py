@@ -1,7 +1,7 @@
 """Bring-up and destroy on AWS while runners die, people interfere and calls fail, all drawn from a seed.
 
 A runner dies before any one of its requests and boundaries: whatever else it had begun ends with it. One schedule is
-run in the tests, `make crash-matrix` runs a hundred.
+run in the tests, `make crash-matrix` runs a thousand.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from meshlab.provision.run.executor import Executor
 
 __all__ = ["account", "patient"]
 
-SEEDS = range(100) if os.environ.get("MESHLAB_CRASHES") == "all" else range(1)
+SEEDS = range(1000) if os.environ.get("MESHLAB_CRASHES") == "all" else range(1)
 MOST_ROUNDS = 4
 
 

@@ -16,9 +16,10 @@ from meshlab.model.components import LoadBalancer
 from meshlab.model.spec import data_file, parse
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.plan.draft import Mode
+from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action
-from meshlab.provision.systems.aws.addresses import ENDPOINT, ElasticAddress
+from meshlab.provision.systems.aws.addresses import ENDPOINT, ElasticAddress, leaves_name_step
+from meshlab.provision.systems.aws.planned import policy
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result
 from own_time import until
@@ -46,6 +47,19 @@ def test_the_endpoints_name_leads_to_the_masters_that_the_spec_has(
     assert [step.id for step in plan.changes] == [ENDPOINT]
     assert account.carry(plan) is Outcome.DONE
     assert resolves_to(account) == {NAME: [*MASTERS[:2], "10.20.3.12"]}
+
+
+def test_a_master_that_is_retired_is_taken_out_of_the_name(account: Account, cluster: Topology) -> None:
+    draft = Draft(cluster, account.target, mode="direct")
+    leaves_name_step(draft, cluster.machine("master-3"), MASTERS[:2])
+    leaving = replace(account.plan(cluster), steps=tuple(draft.steps))
+    assert account.carry(leaving) is Outcome.DONE and resolves_to(account) == {}
+    assert account.carry(account.plan(cluster, only=ENDPOINT, serial=1)) is Outcome.DONE
+    account.cloud.caller.policy = policy(leaving, "us-east-1")
+
+    assert account.carry(replace(leaving, serial=2)) is Outcome.DONE, account.said
+
+    assert resolves_to(account) == {NAME: list(MASTERS[:2])}
 
 
 def test_a_zone_that_somebody_made_for_that_name_is_left_as_it_is(

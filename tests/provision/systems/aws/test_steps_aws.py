@@ -364,6 +364,29 @@ def test_a_destroy_names_what_lost_its_tag(account: Account, cluster: Topology) 
     assert account.carry(proof) is Outcome.NEEDS_YOU
 
 
+def test_what_something_still_holds_is_waited_for_longer_than_a_failed_call(
+    account: Account, cluster: Topology
+) -> None:
+    """As a load balancer's network interfaces do, for minutes after it is gone."""
+    assert account.carry(replace(account.plan(cluster), steps=_first(account, cluster))) is Outcome.DONE
+    removal = replace(account.plan(cluster, "destroy")["remove/aws/vpc"], needs=())
+    plan, vpc = (
+        replace(account.plan(cluster, "destroy", serial=1), steps=(removal,)),
+        account.ours("vpc")[0].id,
+    )
+    with account.connections() as c:
+        held = c.aws.call("ec2", "create_subnet", VpcId=vpc, CidrBlock="10.20.9.0/24")["Subnet"]["SubnetId"]
+        account.target = replace(account.target, patience=replace(account.target.patience, deletion=0.01))
+        assert account.carry(plan) is Outcome.NEEDS_YOU and "still held" in account.said
+        c.aws.call("ec2", "delete_subnet", SubnetId=held)
+
+    account.target = replace(
+        account.target, patience=replace(Patience.short(), call=PATIENCE_S, retries=0.01)
+    )
+    account.cloud.faults.error_before_commit("DeleteVpc", 3, "DependencyViolation")
+    assert account.carry(plan) is Outcome.DONE, account.said
+
+
 def test_what_was_just_destroyed_is_not_built_upon_although_aws_still_shows_it(
     account: Account, cluster: Topology
 ) -> None:

@@ -84,7 +84,7 @@ def whole(here: Context, site: VaultSite) -> None:
     site.whole(keys.good(here.strongbox).root_token)
 
 
-def test_what_was_saved_comes_back_and_a_secret_of_its_time_proves_it(
+def test_what_was_saved_comes_back_and_a_mark_of_its_time_proves_it(
     on_vault: Context, vault_servers: VaultSite
 ) -> None:
     write(on_vault, "one")

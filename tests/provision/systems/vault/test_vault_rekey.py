@@ -26,7 +26,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import ROOT_REVOKED
+from meshlab.provision.systems.vault.keys import ROOT_REVOKED
 from vault_site import VaultSite, until
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from meshlab.emulate.jwt import Signer
@@ -28,6 +28,11 @@ class User:
     groups: tuple[str, ...] = ()
     extra: Mapping[str, list[str]] = field(default_factory=dict)
     uid: str = ""
+
+    @property
+    def trusted(self) -> bool:
+        """Whether it is an administrator, or one of the cluster's own programs: RBAC is not asked about them."""
+        return self.name in _TRUSTED_USERS or bool(_TRUSTED_GROUPS & set(self.groups))
 
     @property
     def info(self) -> Object:
@@ -158,7 +163,7 @@ class Authorizer:
 
     async def allowed(self, user: User, what: Attributes) -> bool:
         """Whether a user may do something."""
-        if user.name in _TRUSTED_USERS or _TRUSTED_GROUPS & set(user.groups):
+        if user.trusted:
             return True
         if what.path and what.path.startswith(("/api", "/openapi", "/version")) and what.verb == "get":
             return True
@@ -166,6 +171,31 @@ class Authorizer:
             return True
         rules = await self.rules(user, what.namespace)
         return any(_covers(rule, what) for rule in rules)
+
+    async def insist(self, user: User, what: Attributes) -> None:
+        """Returns where a user may do something.
+
+        Raises
+        ------
+        ApiError
+            403.
+        """
+        if not await self.allowed(user, what):
+            raise refuse(user, what)
+
+    async def insist_on_giving(self, user: User, what: Attributes, written: Any) -> None:
+        """Returns where a user may give the rights that a role or a binding gives; other objects give none.
+
+        Stricter than Kubernetes, where it is also enough to have these rights oneself.
+        """
+        if user.trusted or what.group != "rbac.authorization.k8s.io":
+            return
+        if not what.resource.endswith("bindings"):
+            await self.insist(user, replace(what, verb="escalate"))
+            return
+        role = (written.get("roleRef") if isinstance(written, dict) else None) or {}
+        roles = "roles" if role.get("kind") == "Role" else "clusterroles"
+        await self.insist(user, replace(what, verb="bind", resource=roles, name=role.get("name", "")))
 
     async def rules(self, user: User, namespace: str) -> list[Object]:
         """All rules that apply to a user in a namespace."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.kubernetes.objects import patches, protobuf, schemas, selectors, status
@@ -19,7 +20,6 @@ from meshlab.emulate.kubernetes.server.identity import (
     User,
     acting_as,
     from_certificate,
-    refuse,
 )
 from meshlab.emulate.kubernetes.server.requestinfo import RequestInfo, is_resource_path, parse
 from meshlab.emulate.kubernetes.server.reviews import Reviews
@@ -115,12 +115,9 @@ class Rest:
             return await self._health(request, probe)
         if is_resource_path(path):
             info = parse(request.rel_url.raw_path, request.method, request.query)
-            if not await self._authorizer.allowed(user, info.attributes):
-                raise refuse(user, info.attributes)
+            await self._authorizer.insist(user, info.attributes)
             return await self._resource(request, info, user)
-        what = Attributes(request.method.lower(), path=path)
-        if not await self._authorizer.allowed(user, what):
-            raise refuse(user, what)
+        await self._authorizer.insist(user, Attributes(request.method.lower(), path=path))
         return document(request, path.rstrip("/"), self._address)
 
     async def _health(self, request: web.Request, name: str) -> web.Response:
@@ -147,6 +144,7 @@ class Rest:
         if info.subresource == "log":
             return await self._streams.log(request, info)
         if info.subresource in ("exec", "portforward"):
+            await self._authorizer.insist(user, replace(info.attributes, verb="create"))  # also for a GET
             return await self._streams.upgraded(request, info)
         if info.subresource == "attach":
             raise ApiError(501, "", "attach is not available on the embedded cluster")
@@ -294,6 +292,7 @@ class Rest:
     async def _create(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
         body = await self._body(request)
         how = self._writing(request, info, user)
+        await self._authorizer.insist_on_giving(user, info.attributes, body)
         if info.subresource == "binding":
             await podcalls.bind(self._registry, info.namespace, info.name, body, how)
             return answer(
@@ -322,11 +321,26 @@ class Rest:
     async def _change(self, request: web.Request, info: RequestInfo, user: User) -> web.StreamResponse:
         body = await self._body(request)
         how = self._writing(request, info, user)
+        if not user.trusted and await self._makes(request, info):
+            await self._authorizer.insist(user, replace(info.attributes, verb="create"))
+        await self._authorizer.insist_on_giving(user, info.attributes, body)
         if info.method == "PUT":
             written = await self._put(info, body, how)
         else:
             written = await self._patch(request, info, body, how)
         return answer(written.item, 201 if written.created else 200, written.warnings)
+
+    async def _makes(self, request: web.Request, info: RequestInfo) -> bool:
+        """Whether a server-side apply or a PUT is about an object that is not there."""
+        if info.method != "PUT" and request.content_type != "application/apply-patch+yaml":
+            return False
+        try:
+            await self._registry.get(info.resource, info.namespace, info.name)
+        except ApiError as error:
+            if error.code != 404:
+                raise
+            return True
+        return False
 
     async def _put(self, info: RequestInfo, body: Object, how: Writing) -> Written:
         resource, registry = info.resource, self._registry

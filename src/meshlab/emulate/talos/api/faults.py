@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
+from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.talos.etcd import EtcdNotHere
 
 
@@ -40,3 +43,15 @@ def from_exception(error: Exception) -> Fault:
     if isinstance(error, EtcdError):
         return Fault("NOT_FOUND" if error.code == 5 else "UNKNOWN", str(error))
     return Fault("UNKNOWN", f"{type(error).__name__}: {error}")
+
+
+async def in_weather(trouble: Trouble | None, answer: Callable[[], Awaitable[Any]]) -> Any:
+    """Give a call's answer, unless a trouble has struck it; then it may have been carried out all the same."""
+    if trouble is None:
+        return await answer()
+    if trouble is Trouble.THROTTLED:
+        raise Fault("RESOURCE_EXHAUSTED", "too many requests")
+    if trouble is not Trouble.FAILED:
+        with suppress(Exception):  # a refusal is not heard either
+            await answer()
+    raise Fault("UNAVAILABLE", "error reading from server: EOF")

@@ -10,7 +10,9 @@ from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.etcd import EtcdNotHere
+from meshlab.emulate.talos.facts import CONTROL_PLANE_PODS
 from meshlab.live._generated import cluster_pb2
+from meshlab.live.kubernetes import is_ready
 from meshlab.live.talos import resources as types
 
 if TYPE_CHECKING:
@@ -24,7 +26,7 @@ Check = Callable[[list["Host"], list["Host"]], Awaitable[str]]
 
 
 class ClusterCalls:
-    """``cluster.ClusterService``: the checks of Talos that need no Kubernetes."""
+    """``cluster.ClusterService``: the checks of Talos, but those of sizes, diagnostics, kube-proxy and CoreDNS."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
@@ -44,7 +46,8 @@ class ClusterCalls:
         yield pb.HealthCheckProgress(
             message=f"discovered nodes: {names[0]!r} (control plane), {names[1]!r} (worker)"
         )
-        for title, check in self._checks():
+        with_kubernetes = await machine.site.hooks.nodes(machine) is not None
+        for title, check in (*self._checks(), *(self._of_kubernetes() if with_kubernetes else ())):
             last = ""
             while True:
                 problem = await check(control_planes, workers)
@@ -86,6 +89,32 @@ class ClusterCalls:
             ("kubelet to be healthy", self._kubelet),
             ("all nodes to finish boot sequence", self._booted),
         ]
+
+    def _of_kubernetes(self) -> list[tuple[str, Check]]:
+        return [
+            ("all k8s nodes to report", self._each_node(lambda node: True, "missing")),
+            ("all control plane static pods to be running", self._static_pods),
+            ("all control plane components to be ready", self._static_pods),
+            ("all k8s nodes to report ready", self._each_node(is_ready, "not ready")),
+            ("all k8s nodes to report schedulable", self._each_node(_schedulable, "not schedulable")),
+        ]
+
+    def _each_node(self, well: Callable[[Any], bool], otherwise: str) -> Check:
+        async def check(control_planes: list[Host], workers: list[Host]) -> str:
+            nodes = await self._machine.site.hooks.nodes(self._machine) or []
+            good = {node["metadata"]["name"] for node in nodes if well(node)}
+            late = [m.hostname for m in (*control_planes, *workers) if m.hostname not in good]
+            return f"some nodes are {otherwise}: [{' '.join(late)}]" if late else ""
+
+        return check
+
+    async def _static_pods(self, control_planes: list[Host], workers: list[Host]) -> str:
+        for machine in control_planes:
+            if self._silent(machine) or len(machine.store.specs(types.STATIC_POD_STATUS)) < len(
+                CONTROL_PLANE_PODS
+            ):
+                return f"missing static pods on node {machine.hardware.address}"
+        return ""
 
     def _silent(self, machine: Host) -> bool:
         return machine is not self._machine and not machine.site.both_ways(self._machine.name, machine.name)
@@ -137,3 +166,7 @@ class ClusterCalls:
             m.hardware.address for m in (*control_planes, *workers) if self._silent(m) or m.stage != "running"
         ]
         return f"{', '.join(late)} not running yet" if late else ""
+
+
+def _schedulable(node: Any) -> bool:
+    return not node["spec"].get("unschedulable")

@@ -13,11 +13,10 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api import maintenance
 from meshlab.emulate.talos.api import roles as talos_roles
-from meshlab.emulate.talos.api.faults import Fault, from_exception
+from meshlab.emulate.talos.api.faults import Fault, from_exception, in_weather
 from meshlab.emulate.talos.api.tls import Caller, TlsFront
 from meshlab.live import rpc
 from meshlab.live.talos.accepted.minors import minor
@@ -145,14 +144,7 @@ class TalosApi:
             try:
                 caller, metadata = self._admit(call, context)
                 trouble = self._machine.site.weather.strikes("talos")
-                if trouble is Trouble.THROTTLED:
-                    raise Fault("RESOURCE_EXHAUSTED", "too many requests")
-                if trouble is None:
-                    return await self.route(call, request, caller, metadata)
-                if trouble is not Trouble.FAILED:
-                    with contextlib.suppress(Exception):  # a refusal is not heard either
-                        await self.route(call, request, caller, metadata)
-                raise Fault("UNAVAILABLE", "error reading from server: EOF")
+                return await in_weather(trouble, lambda: self.route(call, request, caller, metadata))
             except Exception as error:
                 fault = from_exception(error)
                 await context.abort(fault.status, fault.message)

@@ -12,7 +12,7 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
 from meshlab.provision.maintenance.made import made
 from meshlab.provision.maintenance.recovery.vault import asked
-from meshlab.provision.maintenance.rekey_vault import insist_on_root
+from meshlab.provision.maintenance.rekey_vault import insist_on_token
 from meshlab.provision.maintenance.saving import save_vault
 from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
@@ -61,7 +61,12 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
     if open_plan is not None:
         return open_plan
     draft = Draft(topology, target, mode=mode_of(topology, target))
-    pods = insist_on_root(draft)
+    if target.vault_token_file:
+        raise CannotPlan(
+            "a copy takes Vault's tokens back to what they were, so this takes the root token: use a target without"
+            " vault_token_file"
+        )
+    pods = insist_on_token(draft)
     with opened(target, topology.name) as context:
         copy = _copy(context, snapshot)
         lost = _lost(context, pods, copy)
@@ -156,7 +161,7 @@ def _steps(draft: Draft, pods: list[str], copy: Copy, *, lives: bool) -> None:
         draft.add(
             "vault/known",
             "vault.known",
-            "Prove that a secret of that time is there",
+            "Prove that a mark of that time is there",
             "It was written just before the copy was made.",
             CALL,
             whole,

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterable, Iterator
+from typing import TYPE_CHECKING, Any, ClassVar
 
 from meshlab.model import Machine
 from meshlab.model.components import LoadBalancer
@@ -67,6 +67,20 @@ def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
         settings={"part": "endpoint", "name": name, "addresses": sorted(draft.control_plane)},
         natural_key="VPC and name; the zone's comment",
         cost=Cost(per_month=row.mid, source=row.source),
+    )
+
+
+def leaves_name_step(draft: Draft, machine: Machine, others: Iterable[str], *needs: str) -> str:
+    """Adds the step after which the endpoint's name leads to a master no more, and gives the step's id."""
+    return draft.add(
+        f"{ENDPOINT}-without-{machine.name}",
+        LeavesName.name,
+        f"Take {machine.name} out of {own_name(draft)}",
+        "Who asks for the endpoint would go on trying its address, and wait.",
+        CALL,
+        *needs,
+        settings={"name": own_name(draft), "addresses": sorted(others)},
+        natural_key="VPC and name; the zone's comment",
     )
 
 
@@ -140,9 +154,17 @@ class PrivateName(AwsOperation):
     """
 
     name = "aws.endpoint"
-    looks = ("route53:ListHostedZones", "route53:GetHostedZone", "route53:ListResourceRecordSets")
-    makes = ("route53:CreateHostedZone", "route53:ChangeResourceRecordSets", "ec2:DescribeVpcs")
-    mends = ("route53:AssociateVPCWithHostedZone",)
+    looks: ClassVar[tuple[str, ...]] = (
+        "route53:ListHostedZones",
+        "route53:GetHostedZone",
+        "route53:ListResourceRecordSets",
+    )
+    makes: ClassVar[tuple[str, ...]] = (
+        "route53:CreateHostedZone",
+        "route53:ChangeResourceRecordSets",
+        "ec2:DescribeVpcs",
+    )
+    mends: ClassVar[tuple[str, ...]] = ("route53:AssociateVPCWithHostedZone",)
     removes = ("route53:ChangeResourceRecordSets", "route53:DeleteHostedZone")
 
     def find_all(self, context: Context) -> list[Any]:
@@ -175,16 +197,17 @@ class PrivateName(AwsOperation):
         aws, vpc = context.connections.aws, context.known("aws/vpc", "id")
         if "aws/vpc" in context.absent or (vpc and vpc not in names.networks_of(aws, thing.id)):
             yield Edit("its VPC", None, vpc or "ours", "it does not resolve in our VPC")
-        there = sorted(value for one in self._own(thing, aws) for value in one.values)
+        yield from self._elsewhere(thing, aws)
+
+    def _elsewhere(self, zone: PrivateZone, aws: AwsSession) -> Iterator[Edit]:
+        from meshlab.live.aws.names import records
+
+        own = (one for one in records(aws, zone.id) if (one.name, one.type) == (zone.name, "A"))
+        there = sorted(value for one in own for value in one.values)
         if there != list(self.settings["addresses"]):
             yield Edit(
                 "where the name leads", ", ".join(there) or None, ", ".join(self.settings["addresses"])
             )
-
-    def _own(self, zone: PrivateZone, aws: AwsSession) -> list[Any]:
-        from meshlab.live.aws.names import records
-
-        return [one for one in records(aws, zone.id) if (one.name, one.type) == (zone.name, "A")]
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import names
@@ -213,4 +236,26 @@ class PrivateName(AwsOperation):
         names.delete_zone(aws, thing.id)
 
 
-OPERATIONS = (ElasticAddress, PrivateName)
+class LeavesName(PrivateName):
+    """The record of our zone has only these `addresses`: those of the masters that stay. It makes no zone."""
+
+    name = "aws.leaves-endpoint"
+    looks = ("route53:ListHostedZones", "route53:ListResourceRecordSets")
+    makes = ("route53:ChangeResourceRecordSets",)
+    mends = ()
+    repeatable = True
+
+    def probe(self, context: Context) -> Probe:
+        with aws_errors(self.step.title):
+            zone = self.find(context)
+            return Found({}, tuple(self._elsewhere(zone, context.connections.aws)) if zone else ())
+
+    def make(self, context: Context, aws: AwsSession) -> Result:
+        from meshlab.live.aws import names
+
+        if zone := self.find(context):
+            names.point(aws, zone, self.settings["addresses"])
+        return {}
+
+
+OPERATIONS = (ElasticAddress, PrivateName, LeavesName)

@@ -16,6 +16,7 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Reaction, Result, StepFailed, Unclear
+from meshlab.provision.systems.rights import Right
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
@@ -96,6 +97,9 @@ class AwsLook(Waiting):
         self._seen: dict[str, float] = {}
         self._seen_before: dict[str, float] = {}
 
+    def rights(self) -> set[Right]:
+        return {Right("aws", action) for action in actions(type(self), self.step)}
+
     def probe(self, context: Context) -> Probe:
         self._begun = self._clock()
         self._seen_before, self._seen = self._seen, {}
@@ -131,6 +135,9 @@ class AwsOperation(Operation):
     makes: ClassVar[tuple[str, ...]] = ()
     mends: ClassVar[tuple[str, ...]] = ()
     removes: ClassVar[tuple[str, ...]] = ()
+
+    def rights(self) -> set[Right]:
+        return {Right("aws", action) for action in actions(type(self), self.step)}
 
     def tags(self, context: Context) -> dict[str, str]:
         """Gives the tags that make the object ours and findable: cluster and part are unique together."""
@@ -237,10 +244,32 @@ class AwsOperation(Operation):
         while True:
             begun = time.monotonic()
             with aws_errors(self.step.title):
-                found = self._remove_all(context)
+                found = self._remove_when_free(context)
             if found or begun >= until:
                 return {"request_id": context.connections.request_ids()}
             context.say(_BEGUN)
+            self._wait(context, patience.poll)
+
+    def _remove_when_free(self, context: Context) -> list[Any]:
+        """Waits while something holds it: a load balancer's network interfaces stay for minutes after it is gone."""
+        from meshlab.live.aws.errors import AwsError, ErrorKind
+
+        patience, said = context.target.patience, False
+        until = time.monotonic() + patience.deletion
+        while True:
+            try:
+                return self._remove_all(context)
+            except AwsError as error:
+                if error.kind is not ErrorKind.DEPENDENCY:
+                    raise
+                if time.monotonic() >= until:
+                    held = (
+                        f"still held after {patience.deletion:g} s: {error}; remove what is in it, and go on"
+                    )
+                    raise StepFailed(f"{self.step.title}: {held}", "needs-you", error.request_id) from None
+                if not said:
+                    context.say(f"something still holds it: {error}")
+                said = True
             self._wait(context, patience.poll)
 
     def _remove_all(self, context: Context, *, sure: bool = False) -> list[Any]:
@@ -295,6 +324,12 @@ class AwsOperation(Operation):
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         """Removes it; overridden where there is something to remove."""
+
+
+def actions(kind: type[AwsLook | AwsOperation], step: Step, *, mending: bool = True) -> set[str]:
+    """Gives the IAM actions that a step may call; without `mending` none that only puts right what was changed."""
+    making = (*kind.makes, *(kind.mends if mending else ()))
+    return {*kind.looks, *(kind.removes if step.intent == "remove" else making)}
 
 
 def _lag_left(context: Context, since: float) -> float:

@@ -52,7 +52,8 @@ def aws_steps(draft: Draft) -> None:
 
 def policy(plan: Plan, region: str) -> dict[str, Any]:
     """Gives the IAM policy that running a plan takes: on what has the cluster's tag or name, in its region."""
-    name = next((step.settings["name"] for step in plan if step.operation == addresses.PrivateName.name), "")
+    naming = (addresses.PrivateName.name, addresses.LeavesName.name)
+    name = next((step.settings["name"] for step in plan if step.operation in naming), "")
     return document(statements(rights(plan, OPERATIONS), plan.cluster, region, name))
 
 

@@ -6,11 +6,12 @@ from collections.abc import Iterator
 from typing import Any
 
 from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
-from meshlab.provision.systems.chains.following import following
-from meshlab.provision.systems.chains.pods import trouble
+from meshlab.provision.systems.chains.following import door, following
+from meshlab.provision.systems.chains.pods import SEEING_TROUBLE, trouble
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.rights import Right, on_kubernetes
 
 
 def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
@@ -43,6 +44,22 @@ def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
 def _hosts(volume: dict[str, Any]) -> list[str]:
     terms = volume.get("spec", {}).get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms") or ()
     return [str(v) for t in terms for e in t.get("matchExpressions", ()) for v in e.get("values", ())]
+
+
+def rights(nodes: list[dict[str, str]]) -> set[Right]:
+    """Gives what measuring takes."""
+    if not nodes:
+        return set()
+    asking = (
+        on_kubernetes(
+            "get" if one["role"] == "tron" else "create", "pods/proxy", CHAINS, door(one["pod"], one["role"])
+        )
+        for one in nodes
+    )
+    volumes = on_kubernetes("list", "persistentvolumeclaims", CHAINS) | on_kubernetes(
+        "list", "persistentvolumes"
+    )
+    return volumes.union(SEEING_TROUBLE, *asking)
 
 
 CLAIMS = (chain_nodes,)

@@ -90,9 +90,14 @@ def _behind(kubernetes: KubernetesApi, pod: str, role: str) -> float | None:
     return None
 
 
+def door(pod: str, role: str) -> str:
+    """Gives the name under which the Kubernetes API passes calls on to a node; RBAC knows it by the same."""
+    return f"http:{pod}:{CHAINS[role].port}"
+
+
 def _last_block(kubernetes: KubernetesApi, pod: str, role: str) -> float:
     """Asks a node, through the Kubernetes API, for the Unix time of its last block."""
-    path = f"/api/v1/namespaces/{NAMESPACE}/pods/http:{pod}:{CHAINS[role].port}/proxy/"
+    path = f"/api/v1/namespaces/{NAMESPACE}/pods/{door(pod, role)}/proxy/"
 
     def call(method: str, *parameters: object) -> Any:
         request = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}

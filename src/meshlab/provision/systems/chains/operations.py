@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from meshlab.provision.systems.chains.pods import trouble
+from meshlab.provision.systems.chains.pods import SEEING_TROUBLE, trouble
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.rights import Right
 
 
 class ChainServes(Waiting):
@@ -14,6 +15,9 @@ class ChainServes(Waiting):
 
     name = "chains.serves"
     patience = "chains_ready"
+
+    def rights(self) -> set[Right]:
+        return set(SEEING_TROUBLE)
 
     def look(self, context: Context) -> Probe:
         places = dict(self.settings["pods"])

@@ -9,9 +9,13 @@ from meshlab.model import Workload
 from meshlab.provision.manifests.chains import NAMESPACE
 from meshlab.provision.systems.kubernetes.calls import is_true
 from meshlab.provision.systems.kubernetes.waits import phase, unplaced
+from meshlab.provision.systems.rights import on_kubernetes
 
 if TYPE_CHECKING:
     from meshlab.live.kubernetes import KubernetesApi
+
+SEEING_TROUBLE = frozenset(on_kubernetes("list", "pods", NAMESPACE) | on_kubernetes("list", "nodes"))
+"""The rights that `trouble` takes."""
 
 
 def names(chain: Workload) -> dict[str, str]:

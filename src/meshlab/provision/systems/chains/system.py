@@ -26,4 +26,5 @@ SYSTEM = System(
     bring_up=chain_steps,
     claims=claims.CLAIMS,
     claimed=_claimed,
+    claims_take=claims.rights,
 )

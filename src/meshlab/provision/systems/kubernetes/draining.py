@@ -8,6 +8,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.talos.group import patiently
 
 MIRROR = "kubernetes.io/config.mirror"
@@ -23,6 +24,10 @@ class Drain(Operation):
 
     name = "kubernetes.drain"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        of_pods = on_kubernetes("list", "pods") | on_kubernetes("create", "pods/eviction")
+        return of_pods | on_kubernetes("get patch", "nodes", "", self.settings["node"])
 
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
@@ -74,6 +79,9 @@ class Uncordon(Operation):
     name = "kubernetes.uncordon"
     repeatable = True
 
+    def rights(self) -> set[Right]:
+        return on_kubernetes("get patch", "nodes", "", self.settings["node"])
+
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
             node = context.connections.kubernetes.get("v1", "Node", str(self.settings["node"]))
@@ -89,6 +97,9 @@ class Node(Operation):
     """A machine's node in Kubernetes, which its kubelet makes; only to be taken away. Settings: `node`."""
 
     name = "kubernetes.node"
+
+    def rights(self) -> set[Right]:
+        return on_kubernetes("get delete", "nodes", "", self.settings["node"])
 
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):

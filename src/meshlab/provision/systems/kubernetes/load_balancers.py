@@ -7,7 +7,8 @@ from typing import Any
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
-from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes
 
 
 class LoadBalancers(Operation):
@@ -15,6 +16,9 @@ class LoadBalancers(Operation):
 
     name = "kubernetes.load-balancers"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        return on_kubernetes("list delete", "services")
 
     def probe(self, context: Context) -> Probe:
         found = self._services(context)
@@ -44,7 +48,9 @@ class LoadBalancers(Operation):
             return []
         try:
             services = context.connections.kubernetes.list("v1", "Service")
-        except KubernetesError:
+        except KubernetesError as error:
+            if error.status == 403:
+                raise StepFailed(f"looking for load balancers: {error}") from None
             # No API: nobody can make or remove them; the proof at the end finds what they left.
             return []
         return [s for s in services if s.get("spec", {}).get("type") == "LoadBalancer"]

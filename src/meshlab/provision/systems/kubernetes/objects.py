@@ -13,12 +13,20 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.rolling import left_behind, rolls, taken_up
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes, on_object, resource_of
 from meshlab.provision.systems.talos.group import patiently
 
 _CONTENT = ("data", "stringData")
 _FREE = re.compile(r"^(data|stringData)\.|\.(env\[\d+\]\.value|args\[\d+\]|command\[\d+\])$")
 """Where people put whatever they like, passwords too: what is there is never shown, what a manifest says is."""
 _NOT_TAKEN_UP = "no controller has seen its last change yet"
+APPLYING = "get patch create"
+"""The verbs of a look and a server-side apply: that is a patch, and takes `create` too where it makes the object."""
+_WRITTEN = {
+    "apiVersion": "v1",
+    "kind": "ConfigMap",
+    "metadata": {"name": "meshlab-writes", "namespace": "kube-system"},
+}
 
 
 class Apply(Operation):
@@ -29,6 +37,12 @@ class Apply(Operation):
 
     name = "kubernetes.apply"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        wanted = self.settings["manifest"]
+        if self.step.intent == "remove":
+            return on_object("get delete", wanted)
+        return on_object(APPLYING, wanted) | _beside(wanted)
 
     def manifest(self, context: Context) -> dict[str, Any]:
         return dict(self.settings["manifest"])
@@ -94,6 +108,23 @@ class Apply(Operation):
         return context.wait_until(gone, context.target.patience.deletion, self.step.title)
 
 
+def _beside(wanted: Mapping[str, Any]) -> set[Right]:
+    """Gives the rights that an object takes beside those on itself.
+
+    Nobody gives rights that he has not, unless he may `escalate` or `bind` (Kubernetes, "Using RBAC Authorization").
+    """
+    own, kind = wanted["metadata"], wanted["kind"]
+    namespace = own.get("namespace", "")
+    if kind in ("Role", "ClusterRole"):
+        return on_object("escalate", wanted)
+    if role := wanted.get("roleRef"):
+        return on_kubernetes("bind", resource_of(role["kind"], role["apiGroup"]), namespace, role["name"])
+    if kind == "StatefulSet" and wanted["spec"].get("updateStrategy", {}).get("type") != "OnDelete":
+        pods = [f"{own['name']}-{number}" for number in range(wanted["spec"]["replicas"])]
+        return on_kubernetes("list", "pods", namespace) | on_kubernetes("delete", "pods", namespace, *pods)
+    return set()
+
+
 def differences(wanted: Mapping[str, Any], there: Mapping[str, Any]) -> Iterator[Edit]:
     """Gives where a live object does not carry what a manifest says; what the server added does not matter."""
     for key, value in wanted.items():
@@ -151,17 +182,14 @@ class Writes(Operation):
     name = "kubernetes.writes"
     repeatable = True
 
+    def rights(self) -> set[Right]:
+        return on_object("patch create delete", _WRITTEN)
+
     def probe(self, context: Context) -> Probe:
         return Absent()
 
     def perform(self, context: Context) -> Result:
-        where = {"name": "meshlab-writes", "namespace": "kube-system"}
-        manifest = {
-            "apiVersion": "v1",
-            "kind": "ConfigMap",
-            "metadata": where,
-            "data": {"written": context.token},
-        }
+        manifest = _WRITTEN | {"data": {"written": context.token}}
         with kubernetes_errors(self.step.title):
             context.connections.kubernetes.apply(manifest)
             context.connections.kubernetes.remove(manifest)

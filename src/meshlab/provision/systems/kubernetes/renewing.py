@@ -12,6 +12,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.rights import Right, on_kubernetes, resource_of
 from meshlab.provision.systems.talos.group import patiently
 
 NAMESPACE = "kube-system"
@@ -25,6 +26,12 @@ class SystemPods(Operation):
 
     name = "kubernetes.system-pods"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        told = on_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
+        return told.union(
+            *(on_kubernetes("list patch", resource_of(kind, "apps"), NAMESPACE) for kind in _KINDS)
+        )
 
     def _print(self, context: Context) -> str:
         from meshlab.live.talos.pki import prints

@@ -14,8 +14,9 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
-from meshlab.provision.systems.kubernetes.objects import differences
+from meshlab.provision.systems.kubernetes.objects import APPLYING, differences
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.rights import Right, on_object
 
 if TYPE_CHECKING:
     from meshlab.live.talos.pki import CertificateAndKey
@@ -29,6 +30,9 @@ class _SecretObject(Operation):
     """A Kubernetes Secret whose content is made once, kept in the strongbox, and never in the plan."""
 
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        return on_object("get delete" if self.step.intent == "remove" else APPLYING, self.manifest())
 
     def content(self, context: Context) -> dict[str, bytes]:
         """Gives the files of the Secret, made at the first time."""

@@ -15,6 +15,7 @@ from meshlab.provision.systems.kubernetes import (
     waits,
 )
 from meshlab.provision.systems.kubernetes.planned import kubernetes_removal, kubernetes_steps
+from meshlab.provision.systems.rights import on_kubernetes
 
 
 def _claimed(draft: Draft) -> dict[str, str]:
@@ -37,4 +38,5 @@ SYSTEM = System(
     removal=kubernetes_removal,
     claims=claims.CLAIMS,
     claimed=_claimed,
+    claims_take=lambda _: on_kubernetes("list", "nodes"),
 )

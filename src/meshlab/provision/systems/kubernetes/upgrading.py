@@ -13,6 +13,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.talos.images import ImageVersion, retagged
@@ -27,6 +28,7 @@ PLACES: Mapping[str, str] = {
     "kubelet": "machine.kubelet.image",
 }
 """Where a machine's configuration names the image of each program, in the order in which they are upgraded."""
+_ON_PROXY = on_kubernetes("get patch", "daemonsets.apps", "kube-system", PROXY)
 
 
 class ProgramVersion(ImageVersion):
@@ -36,6 +38,10 @@ class ProgramVersion(ImageVersion):
     """
 
     name = "kubernetes.version"
+
+    def rights(self) -> set[Right]:
+        of_program = {PROXY: _ON_PROXY, "kubelet": on_kubernetes("get", "nodes", "", self.settings["node"])}
+        return set(of_program.get(self.settings["program"], ()))
 
     def probe(self, context: Context) -> Probe:
         named = super().probe(context)
@@ -79,6 +85,9 @@ class Proxy(Operation):
 
     name = "kubernetes.proxy"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        return set(_ON_PROXY)
 
     def probe(self, context: Context) -> Probe:
         return proxy_runs(self.step, context)

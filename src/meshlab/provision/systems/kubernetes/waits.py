@@ -9,6 +9,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.rights import Right, on_kubernetes
 
 
 class ApiReady(Waiting):
@@ -32,6 +33,9 @@ class NodesReady(Waiting):
     name = "kubernetes.nodes"
     patience = "nodes_ready"
 
+    def rights(self) -> set[Right]:
+        return on_kubernetes("list", "nodes")
+
     def look(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
             nodes = {n["metadata"]["name"]: n for n in context.connections.kubernetes.list("v1", "Node")}
@@ -47,6 +51,9 @@ class PodsRunning(Waiting):
 
     name = "kubernetes.pods"
     patience = "pods_running"
+
+    def rights(self) -> set[Right]:
+        return on_kubernetes("list", "pods", self.settings["namespace"])
 
     def look(self, context: Context) -> Probe:
         wanted: dict[str, str] = dict(self.settings["pods"])

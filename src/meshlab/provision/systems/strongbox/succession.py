@@ -19,6 +19,7 @@ from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
 from meshlab.provision.systems.kubernetes.upgrading import own_containers
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.strongbox.turns import newest, turn_of, turned
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.talos.group import patiently
@@ -94,6 +95,9 @@ class Followed(Operation):
 
     name = "strongbox.followed"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        return set() if self._which == "os" else on_kubernetes("get", "nodes", "", self.settings["node"])
 
     @property
     def _which(self) -> Authority:

@@ -14,6 +14,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, due, pair_of
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
+from meshlab.provision.systems.rights import Right, into_pods, on_kubernetes
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.vault.operations import OnVault
 
@@ -28,6 +29,10 @@ class Certificate(OnVault):
 
     name = "vault.certificate"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        marking = on_kubernetes("patch", "pods", manifests.NAMESPACE, self.pods[0])
+        return super().rights() | marking | into_pods("exec", manifests.NAMESPACE, self.pods[:1])
 
     def probe(self, context: Context) -> Probe:
         from meshlab.live.talos.pki import expiry

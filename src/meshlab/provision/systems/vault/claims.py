@@ -8,12 +8,20 @@ from meshlab.provision.manifests.vault import NAMESPACE as VAULT
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.operations import (
+    SEEING_AUDIT,
+    SEEING_VOTERS,
+    active,
+    asking,
+    autopilot,
+    health,
+)
 
 
 def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
     """Vault has three unsealed voters, one per master."""
-    from meshlab.provision.systems.vault.operations import ROOT_REVOKED, active, autopilot, health
-
     if not subject.parts["vault"]:
         return
     states = {pod: health(context, pod) for pod in subject.parts["vault"]}
@@ -34,7 +42,7 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
         ", ".join(f"{pod} on {node}" for pod, node in sorted(places.items())),
         len(places) == len(states) == len(set(places.values())) and set(places.values()) <= masters,
     )
-    if ROOT_REVOKED in context.strongbox:
+    if not keys.has_token(context.target, context.strongbox):
         return
     state = autopilot(context, subject.parts["vault"])
     yield Claim(
@@ -55,6 +63,14 @@ def vault_budget(context: Context, subject: Subject) -> Iterator[Claim]:
         budget = context.connections.kubernetes.find("policy/v1", "PodDisruptionBudget", "vault", VAULT)
     allowed = (budget or {}).get("spec", {}).get("maxUnavailable")
     yield Claim("a drain takes one Vault pod at a time", f"maxUnavailable {allowed}", str(allowed) == "1")
+
+
+def rights(pods: list[str]) -> set[Right]:
+    """Gives what measuring takes."""
+    if not pods:
+        return set()
+    budget = on_kubernetes("get", "poddisruptionbudgets.policy", VAULT, "vault")
+    return asking(pods) | on_kubernetes("list", "pods", VAULT) | budget | SEEING_VOTERS | SEEING_AUDIT
 
 
 CLAIMS = (

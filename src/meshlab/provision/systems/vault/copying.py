@@ -14,13 +14,17 @@ from pathlib import Path
 from meshlab.live.secret import Secret
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_vault
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.talos.recovering import copies, pieces_of
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import OnVault, active, health, vault_errors
 
-KNOWN = "cubbyhole/meshlab"
-"""Where the name of a copy is written before it is made: who finds it there afterwards reads what the copy held."""
+KNOWN = "sys/policy/meshlab-copy"
+"""Where the name of a copy is written before it is made: who finds it there afterwards reads what the copy held.
+
+It is the comment of a policy that allows nothing: every Vault has policies, and a cubbyhole is that of one token.
+"""
 FOR_A_MOMENT = "vault keys for a moment"
 """Name in the strongbox of the keys of an empty Vault, until a copy is put into it."""
 
@@ -31,6 +35,9 @@ class Save(OnVault):
     name = "vault.save"
     repeatable = True
 
+    def rights(self) -> set[Right]:
+        return super().rights() | on_vault("update", KNOWN) | on_vault("read", "sys/storage/raft/snapshot")
+
     def probe(self, context: Context) -> Probe:
         return Absent()  # each copy is a new one
 
@@ -40,7 +47,7 @@ class Save(OnVault):
         made = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
         name = f"vault-{made}-{keys.mark(keys.good(context.strongbox))}"
         with active(context, self.pods) as client, vault_errors(self.step.title):
-            client.write(KNOWN, {"copy": name})
+            client.write(KNOWN, {"policy": f"# {name}"})
             size = copies(context).keep(name, client.snapshot())
         try:
             examined(copies(context).read(name))
@@ -52,7 +59,8 @@ class Save(OnVault):
 class Restore(OnVault):
     """Puts a copy in place of everything that Vault holds; a Vault that holds nothing is begun for that.
 
-    Settings: `pods`; the copy: a `copy` by its name, or a `file` and its `sha256`.
+    Settings: `pods`; the copy: a `copy` by its name, or a `file` and its `sha256`. It takes the root token: the
+    copy may be older than any other.
     """
 
     name = "vault.restore"
@@ -140,8 +148,8 @@ class Known(OnVault):
     def perform(self, context: Context) -> Result:
         wanted = str(self.settings["copy"])
         with active(context, self.pods) as client, vault_errors(self.step.title):
-            found = str(client.read(KNOWN).get("copy", ""))
-        said = f"Vault has the secret that was written before the copy: {found or 'none'}"
+            found = str(client.find(KNOWN).get("rules", "")).removeprefix("# ")
+        said = f"Vault has the mark that was written before the copy: {found or 'none'}"
         return {"holds": found == wanted, "said": said}
 
 

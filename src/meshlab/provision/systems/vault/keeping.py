@@ -14,8 +14,9 @@ from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.secrets import pair_of
 from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.rights import Right, into_pods, on_vault
 from meshlab.provision.systems.vault.certificate import CONTAINER
-from meshlab.provision.systems.vault.operations import Configure
+from meshlab.provision.systems.vault.configuring import Configure, enabling_auth, of_policy, writing_policy
 
 if TYPE_CHECKING:
     from meshlab.live.vault import VaultClient
@@ -35,6 +36,10 @@ class MaySave(Configure):
 
     name = "vault.may-save"
 
+    def rights(self) -> set[Right]:
+        own = writing_policy("snapshots") | enabling_auth("keeper") | on_vault("read create update", ROLE)
+        return super().rights() | own
+
     def there(self, client: VaultClient) -> bool:
         return (
             "keeper/" in client.auth_methods()
@@ -43,6 +48,7 @@ class MaySave(Configure):
         )
 
     def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
+        yield from of_policy(client, "snapshots", POLICY)
         if client.read(ROLE)["certificate"].strip() != _authority(context).strip():
             yield Edit("the authority that it trusts", "another one", "that of Vault's pods")
 
@@ -63,6 +69,9 @@ class Saved(Waiting):
 
     name = "vault.saved"
     patience = "pods_running"
+
+    def rights(self) -> set[Right]:
+        return into_pods("exec", manifests.NAMESPACE, self.settings["pods"])
 
     def look(self, context: Context) -> Probe:
         newest = {}

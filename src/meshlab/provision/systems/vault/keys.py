@@ -13,7 +13,11 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.secret import Secret
+from meshlab.live.target import Target
+from meshlab.model.errors import InputError
+from meshlab.model.reading import read_text
 from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.provision.systems.outcome import StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.vault import InitKeys
@@ -24,6 +28,32 @@ TO_COME = "vault keys to come"
 EARLIER = "vault earlier keys"
 SEAL_TO_COME = "vault seal to come"
 """There from before the first pod starts with another seal until all of that is over."""
+ROOT_REVOKED = "vault root token revoked"
+
+
+def token(target: Target, box: Strongbox) -> Secret[str]:
+    """Gives the token with which Vault is asked: the one that the target names, else the root token.
+
+    Raises
+    ------
+    StepFailed
+        The file that the target names cannot be read.
+    """
+    root = good(box).root_token  # before there is that one, there is no Vault to ask
+    if not target.vault_token_file:
+        return root
+    hint = (
+        "the target names it as vault_token_file; `meshlab plan --policy` says what the token must be allowed"
+    )
+    try:
+        return Secret(read_text(target.vault_token_file, hint=hint).strip(), name="Vault token")
+    except InputError as error:
+        raise StepFailed(str(error), "needs-you") from None
+
+
+def has_token(target: Target, box: Strongbox) -> bool:
+    """Whether there is a token to ask with, once Vault is initialised."""
+    return bool(target.vault_token_file) or ROOT_REVOKED not in box
 
 
 def good(box: Strongbox) -> InitKeys:

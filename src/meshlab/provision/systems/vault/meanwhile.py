@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.omni.upgrading import Following, follow
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import health, offer, vault_errors
+from meshlab.provision.systems.vault.operations import OnVault, health, offer, vault_errors
 
 
-class KeptUnsealed(Operation):
+class KeptUnsealed(OnVault):
     """Unseals each pod that is sealed, again and again, until Omni has upgraded every machine.
 
     Settings: `pods`, and those of `Following`.
@@ -19,15 +18,11 @@ class KeptUnsealed(Operation):
     name = "vault.kept-unsealed"
     repeatable = True
 
-    @property
-    def _pods(self) -> list[str]:
-        return [str(pod) for pod in self.settings["pods"]]
-
     def probe(self, context: Context) -> Probe:
         going_on = Following(self.step).look(context)
         if not isinstance(going_on, Found):
             return going_on
-        sealed = [pod for pod in self._pods if self._sealed(context, pod)]
+        sealed = [pod for pod in self.pods if self._sealed(context, pod)]
         return Absent(f"sealed or silent: {', '.join(sealed)}") if sealed else Found()
 
     def _sealed(self, context: Context, pod: str) -> bool:
@@ -42,7 +37,7 @@ class KeptUnsealed(Operation):
         shamir, unsealed = keys.shares(context.strongbox), []
 
         def unseal() -> str:
-            for pod in self._pods:
+            for pod in self.pods:
                 try:
                     if shamir and health(context, pod).sealed:
                         with vault_errors(self.step.title), context.connections.vault(pod) as client:
@@ -52,7 +47,7 @@ class KeptUnsealed(Operation):
                             unsealed.append(pod)
                 except StepFailed:
                     continue  # it is still starting, or on its way out
-            away = [pod for pod in self._pods if self._sealed(context, pod)]
+            away = [pod for pod in self.pods if self._sealed(context, pod)]
             return f"{', '.join(away)} sealed or away" if away else ""
 
         follow(self.step, context, unseal)

@@ -1,22 +1,20 @@
-"""What bring-up does on Vault: init once, unseal each, wait for three voters, then the configuration."""
+"""What bring-up does on Vault: init once, unseal each, wait for three voters."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from meshlab.live import permission
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.cluster.journal import JournalError
 from meshlab.provision.cluster.records import SETTLED, Kind, open_intent
 from meshlab.provision.manifests import vault as manifests
-from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, unanswered
-from meshlab.provision.systems.kubernetes.objects import Apply
+from meshlab.provision.systems.kubernetes.objects import APPLYING, Apply
 from meshlab.provision.systems.outcome import (
     Absent,
     Found,
@@ -27,6 +25,7 @@ from meshlab.provision.systems.outcome import (
     Unclear,
     Unreachable,
 )
+from meshlab.provision.systems.rights import Right, into_pods, on_kubernetes, on_object, on_vault
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.keys import INIT_REPLY
@@ -34,7 +33,6 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot, Health, VaultClient
 
-ROOT_REVOKED = "vault root token revoked"
 HALF_WAY = "Vault is on its way to another seal: `meshlab apply --reseal` brings it to that of the spec"
 _ANSWER_LOST = "the answer of an init was lost, and the keys with it: Vault begins anew"
 _NOT_OURS = (
@@ -77,15 +75,15 @@ def health(context: Context, pod: str) -> Health:
 
 
 @contextmanager
-def active(context: Context, pods: list[str]) -> Iterator[VaultClient]:
-    """Gives a client of the active pod, with the root token.
+def active(context: Context, pods: list[str], token: Secret[str] | None = None) -> Iterator[VaultClient]:
+    """Gives a client of the active pod, with this token or else the target's.
 
     Raises
     ------
     StepFailed
         None is active now, or the one that is could not be asked.
     """
-    token = keys.good(context.strongbox).root_token
+    token = token or keys.token(context.target, context.strongbox)
     unasked = False
     for pod in pods:
         try:
@@ -102,22 +100,34 @@ def active(context: Context, pods: list[str]) -> Iterator[VaultClient]:
     raise StepFailed("no Vault pod is active now", "retry")
 
 
+def asking(pods: Iterable[str]) -> set[Right]:
+    """Gives the rights on Kubernetes without which no word reaches these pods."""
+    return into_pods("portforward", manifests.NAMESPACE, pods)
+
+
+SEEING_VOTERS = frozenset(on_vault("read", "sys/storage/raft/autopilot/state"))
+SEEING_AUDIT = frozenset(on_vault("read sudo", "sys/audit"))
+
+
 class OnVault(Operation):
     """Something done on the pods that its settings name."""
+
+    def rights(self) -> set[Right]:
+        return asking(self.settings["pods"])
 
     @property
     def pods(self) -> list[str]:
         return [str(pod) for pod in self.settings["pods"]]
 
 
-class Listening(Waiting):
+class Listening(OnVault, Waiting):
     """Every Vault pod answers, sealed or not."""
 
     name = "vault.listening"
     patience = "pods_running"
 
     def look(self, context: Context) -> Probe:
-        codes = {pod: health(context, str(pod)).code for pod in self.settings["pods"]}
+        codes = {pod: health(context, pod).code for pod in self.pods}
         return Found({"codes": codes})
 
 
@@ -143,6 +153,10 @@ class Init(OnVault):
 
     name = "vault.init"
     founds = "hashicorp"
+
+    def rights(self) -> set[Right]:
+        anew = on_kubernetes("delete", "pods", manifests.NAMESPACE, *self.pods)
+        return super().rights() | anew | on_object(APPLYING, manifests.storage())
 
     def probe(self, context: Context) -> Probe:
         kept = INIT_REPLY in context.strongbox
@@ -333,6 +347,9 @@ class Restart(OnVault):
     name = "vault.restart"
     repeatable = True
 
+    def rights(self) -> set[Right]:
+        return super().rights() | on_kubernetes("get delete", "pods", manifests.NAMESPACE, self.pods[0])
+
     def probe(self, context: Context) -> Probe:
         return Absent()  # it is for what the pod reads as it starts
 
@@ -358,25 +375,28 @@ class Restart(OnVault):
         )
 
 
-class Leads(Waiting):
+class Leads(OnVault, Waiting):
     """One of the pods leads: Vault answers."""
 
     name = "vault.leads"
     patience = "vault_voters"
 
     def look(self, context: Context) -> Probe:
-        with active(context, [str(pod) for pod in self.settings["pods"]]):
+        with active(context, self.pods):
             return Found()
 
 
-class Voters(Waiting):
+class Voters(OnVault, Waiting):
     """Autopilot has promoted every pod to a voter: before that, losing the leader loses the quorum for good."""
 
     name = "vault.voters"
     patience = "vault_voters"
 
+    def rights(self) -> set[Right]:
+        return super().rights() | SEEING_VOTERS
+
     def look(self, context: Context) -> Probe:
-        pods = [str(pod) for pod in self.settings["pods"]]
+        pods = self.pods
         state = autopilot(context, pods)
         waiting = [server.node for server in state.servers if server.status not in ("leader", "voter")]
         if len(state.voters) < len(pods):
@@ -395,184 +415,4 @@ def autopilot(context: Context, pods: list[str]) -> Autopilot:
         return client.autopilot()
 
 
-class Configure(OnVault):
-    """Something configured through the active pod; done again it changes nothing."""
-
-    repeatable = True
-
-    def there(self, client: VaultClient) -> bool:
-        raise NotImplementedError
-
-    def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
-        """Gives where what is there is not as the plan wants it."""
-        yield from ()
-
-    def configure(self, client: VaultClient, context: Context) -> None:
-        raise NotImplementedError
-
-    def probe(self, context: Context) -> Probe:
-        if ROOT_REVOKED in context.strongbox:
-            return Found({"note": "not looked at: the root token is revoked"})
-        with active(context, self.pods) as client, vault_errors(self.step.title):
-            return Found({}, tuple(self.differences(client, context))) if self.there(client) else Absent()
-
-    def perform(self, context: Context) -> Result:
-        with active(context, self.pods) as client, vault_errors(self.step.title):
-            self.configure(client, context)
-        return {}
-
-
-def _go_duration(seconds: int) -> str:
-    """Gives a time as Go writes it: 90 is ``1m30s``."""
-    minutes, rest = divmod(seconds, 60)
-    hours, minutes = divmod(minutes, 60)
-    return (f"{hours}h" if hours else "") + (f"{minutes}m" if hours or minutes else "") + f"{rest}s"
-
-
-class ConfigureAutopilot(Configure):
-    """Dead servers go by themselves only where the spec says after how long; the group keeps its size.
-
-    Settings: `min_quorum`; `dead_server_after`, in seconds.
-    """
-
-    name = "vault.autopilot"
-
-    def there(self, client: VaultClient) -> bool:
-        return True
-
-    def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
-        found = client.read("sys/storage/raft/autopilot/configuration")
-        for setting, wanted in self._wanted.items():
-            if (now := found.get(setting)) != wanted:
-                yield Edit(setting, now, wanted)
-
-    @property
-    def _wanted(self) -> dict[str, Any]:
-        after = int(self.settings.get("dead_server_after", 0))
-        wanted: dict[str, Any] = {
-            "min_quorum": int(self.settings["min_quorum"]),
-            "cleanup_dead_servers": bool(after),
-        }
-        return wanted | ({"dead_server_last_contact_threshold": _go_duration(after)} if after else {})
-
-    def configure(self, client: VaultClient, context: Context) -> None:
-        client.configure_autopilot(
-            **self._wanted,
-            last_contact_threshold="10s",
-            server_stabilization_time="10s",
-        )
-
-
-class Audit(Configure):
-    """An audit device stands before anything else is configured: a request that none records is not answered."""
-
-    name = "vault.audit"
-
-    def there(self, client: VaultClient) -> bool:
-        return not self._lacking(client)
-
-    def _lacking(self, client: VaultClient) -> dict[str, str]:
-        """Gives the devices that are not there, each with where it writes; of the first, any device will do."""
-        there = client.audit_devices()
-        on_a_volume = "file" in self.settings and "file/" not in there
-        return ({} if there else {"stdout": "stdout"}) | (
-            {"file": self.settings["file"]} if on_a_volume else {}
-        )
-
-    def configure(self, client: VaultClient, context: Context) -> None:
-        for name, path in self._lacking(client).items():
-            client.write(f"sys/audit/{name}", {"type": "file", "options": {"file_path": path}})
-
-
-class Policy(Configure):
-    """What the chain nodes may read: their own secrets, nothing else."""
-
-    name = "vault.policy"
-
-    def there(self, client: VaultClient) -> bool:
-        return str(self.settings["name"]) in client.policies()
-
-    def configure(self, client: VaultClient, context: Context) -> None:
-        client.write_policy(str(self.settings["name"]), str(self.settings["policy"]))
-
-
-class KeyValues(Configure):
-    """A key-value engine, version 2."""
-
-    name = "vault.kv"
-
-    def there(self, client: VaultClient) -> bool:
-        return "kv/" in client.engines()
-
-    def configure(self, client: VaultClient, context: Context) -> None:
-        if not self.there(client):
-            client.enable_engine("kv", "kv", version="2")
-
-
-class KubernetesAuth(Configure):
-    """Pods sign in with their service account's token, which the Kubernetes API reviews."""
-
-    name = "vault.kubernetes-auth"
-
-    def there(self, client: VaultClient) -> bool:
-        role = f"auth/kubernetes/role/{self.settings['role']}"
-        return "kubernetes/" in client.auth_methods() and bool(client.find(role))
-
-    def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
-        from meshlab.live.talos.pki import prints
-
-        known = prints(str(client.read("auth/kubernetes/config").get("kubernetes_ca_cert") or ""))
-        if known and known != prints(self._authority(context)):
-            words = "Vault trusts another authority of Kubernetes than there is: no pod can sign in"
-            yield Edit("the authority of Kubernetes", "another one", "that of the cluster", words)
-
-    def _authority(self, context: Context) -> str:
-        """Gives the authorities of Kubernetes that count: ours; else what Kubernetes puts into each namespace."""
-        if TALOS_SECRETS in context.strongbox:
-            return context.connections.talos_secrets.trusted("kubernetes")
-        with kubernetes_errors(self.step.title):
-            api = context.connections.kubernetes
-            return str(api.get("v1", "ConfigMap", "kube-root-ca.crt", manifests.NAMESPACE)["data"]["ca.crt"])
-
-    def configure(self, client: VaultClient, context: Context) -> None:
-        if "kubernetes/" not in client.auth_methods():
-            client.enable_auth("kubernetes")
-        client.configure_kubernetes_auth(str(self.settings["host"]), self._authority(context))
-        client.write_kubernetes_role(
-            str(self.settings["role"]),
-            accounts=["default"],
-            namespaces=list(self.settings["namespaces"]),
-            policies=[str(self.settings["policy"])],
-        )
-
-
-class RevokeRoot(OnVault):
-    """Revokes the root token; from then on only the ways in that were configured are left."""
-
-    name = "vault.revoke-root"
-
-    def probe(self, context: Context) -> Probe:
-        return Found() if ROOT_REVOKED in context.strongbox else Absent("the root token is still good")
-
-    def perform(self, context: Context) -> Result:
-        with active(context, self.pods) as client, vault_errors(self.step.title):
-            client.revoke_self()
-        context.strongbox.put(ROOT_REVOKED, Secret("yes", name=ROOT_REVOKED))
-        return {}
-
-
-OPERATIONS = (
-    Storage,
-    Listening,
-    Init,
-    Unseal,
-    Restart,
-    Leads,
-    Voters,
-    ConfigureAutopilot,
-    Audit,
-    Policy,
-    KeyValues,
-    KubernetesAuth,
-    RevokeRoot,
-)
+OPERATIONS = (Storage, Listening, Init, Unseal, Restart, Leads, Voters)

@@ -9,6 +9,7 @@ from meshlab.live.secret import Secret
 from meshlab.provision.cluster.records import SETTLED, Kind
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_vault
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import OnVault, active, vault_errors
 
@@ -26,6 +27,18 @@ class Rekey(OnVault):
 
     name = "vault.rekey"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        """Under the paths of both servers and both seals: which of them there are is asked of Vault itself."""
+        from meshlab.live.vault.rekeying import OF_RECOVERY, OF_UNSEALING
+
+        calls = {"init": "read update delete sudo", "update": "update sudo", "verify": "read update sudo"}
+        paths = (*OF_UNSEALING, *OF_RECOVERY)
+        return (
+            super()
+            .rights()
+            .union(*(on_vault(calls[one], f"{path}/{one}") for path in paths for one in calls))
+        )
 
     def probe(self, context: Context) -> Probe:
         return Absent()  # each change of keys is a new one

@@ -15,9 +15,17 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes, on_vault
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.vault import keys
-from meshlab.provision.systems.vault.operations import OnVault, active, health, offer, vault_errors
+from meshlab.provision.systems.vault.operations import (
+    SEEING_VOTERS,
+    OnVault,
+    active,
+    health,
+    offer,
+    vault_errors,
+)
 
 if TYPE_CHECKING:
     from meshlab.live.vault import Seal
@@ -58,6 +66,11 @@ class StartAnew(OnVault):
 
     name = "vault.start-anew"
     repeatable = True
+
+    def rights(self) -> set[Right]:
+        anew = on_kubernetes("get delete", "pods", manifests.NAMESPACE, self._pod)
+        following = SEEING_VOTERS | on_vault("create update", _WRITTEN)
+        return super().rights() | anew | following | on_vault("update sudo", "sys/step-down")
 
     @property
     def _pod(self) -> str:
@@ -192,7 +205,7 @@ def _open(context: Context, pod: str, migrates: str) -> str:
     return ""
 
 
-class Migrated(Waiting):
+class Migrated(OnVault, Waiting):
     """Every pod's data has the seal `seal`: none needs the former one any more."""
 
     name = "vault.migrated"

@@ -10,6 +10,7 @@ from meshlab.provision.systems.interface import System
 from meshlab.provision.systems.vault import (
     certificate,
     claims,
+    configuring,
     copying,
     keeping,
     meanwhile,
@@ -30,6 +31,7 @@ SYSTEM = System(
     "vault",
     operations=(
         *operations.OPERATIONS,
+        *configuring.OPERATIONS,
         *meanwhile.OPERATIONS,
         *certificate.OPERATIONS,
         *rekeying.OPERATIONS,
@@ -40,4 +42,5 @@ SYSTEM = System(
     bring_up=vault_steps,
     claims=claims.CLAIMS,
     claimed=_claimed,
+    claims_take=claims.rights,
 )

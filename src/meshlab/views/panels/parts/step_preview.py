@@ -10,6 +10,8 @@ from meshlab.model import State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import after, disturbed
 from meshlab.provision.plan.preview import cost, diff, duration, effects
+from meshlab.provision.systems.operations import OPERATIONS
+from meshlab.provision.systems.rights import told
 from meshlab.simulate import standing
 from meshlab.views.marks import MARKS
 
@@ -96,6 +98,7 @@ def preview_html(plan: Plan, step: Step, consequences: Consequences, topology: T
         ("found again by", [step.natural_key] if step.natural_key else []),
         ("after", [plan[need].title for need in step.needs] or ["nothing: it may start at once"]),
         ("must hold before it", list(step.preconditions) or ["nothing more"]),
+        ("must be allowed", told(kind(step).rights()) if (kind := OPERATIONS.get(step.operation)) else []),
     ]
     if step.caution:
         entries.insert(0, ("▲ careful", [step.caution]))

@@ -11,6 +11,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.aws import calls
 from meshlab.provision.systems.aws.access.keys import alias_of
 from meshlab.provision.systems.aws.calls import TAG, AwsLook, AwsOperation
 
@@ -79,8 +80,7 @@ def rights(steps: Iterable[Step], kinds: Mapping[str, Any], *, mending: bool = T
     for step in steps:
         kind = kinds.get(step.operation, object)
         if issubclass(kind, (AwsOperation, AwsLook)):
-            making = (*kind.makes, *(kind.mends if mending else ()))
-            found |= {*kind.looks, *(kind.removes if step.intent == "remove" else making)}
+            found |= calls.actions(kind, step, mending=mending)
     return tuple(sorted(found))
 
 

@@ -177,12 +177,27 @@ def insist(call: Callable[[], T]) -> T:
     answers: list[T] = []
 
     def answered() -> bool:
-        with suppress(TalosError):
+        with suppress(TalosError, KubernetesError):
             answers.append(call())
         return bool(answers)
 
     until(answered, "an answer of a machine")
     return answers[0]
+
+
+def test_talos_calls_the_cluster_healthy_but_not_with_a_cordoned_node(
+    moved: Topology, embedded: Target
+) -> None:
+    with (
+        opened(embedded, moved.name) as context,
+        context.connections.talos(moved.control_plane[0].address) as client,
+    ):
+        lines = list(client.health_check(wait_s=int(PATIENCE_S)))
+        assert lines[-1] == "waiting for all k8s nodes to report schedulable: OK"
+        insist(lambda: context.connections.kubernetes.cordon("worker-1"))
+        checks = client.health_check(wait_s=int(PATIENCE_S))
+        assert any(line.endswith("some nodes are not schedulable: [worker-1]") for line in checks)
+        insist(lambda: context.connections.kubernetes.cordon("worker-1", on=False))
 
 
 def test_a_changed_machine_configuration_is_a_drift(moved: Topology, embedded: Target) -> None:

@@ -1,0 +1,71 @@
+"""A plan as a graph: which step waits for which, and which of them decide when it ends."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any
+
+from meshlab.provision.plan.preview import duration, seconds
+from meshlab.provision.run.histories import schedule
+from meshlab.views.plots.time_axis import canvas
+from meshlab.views.style import FAINT, INK, MUTED
+
+if TYPE_CHECKING:
+    from matplotlib.figure import Figure
+
+    from meshlab.provision.plan.plan import Plan
+
+ROW_INCHES = 0.15
+STEP_INCHES, WORDS_INCHES = 0.07, 4.2
+"""How far each step stands to the right of the one before, and the room for the last one's words."""
+_WAITS: dict[str, Any] = {"color": FAINT, "linewidth": 0.7, "markersize": 4, "zorder": 1}
+_DECIDES = _WAITS | {"color": INK, "linewidth": 1.3, "zorder": 1.5}
+
+
+def critical_path(plan: Plan) -> list[str]:
+    """Gives the longest chain of steps that wait for each other, by their median durations, first to last."""
+    times = schedule(plan)
+    chain: list[str] = []
+    among = [step.id for step in reversed(plan.steps)]
+    while among:
+        chain.insert(0, max(among, key=lambda name: times[name][1]))
+        among = list(plan[chain[0]].needs)
+    return chain
+
+
+def plot_steps(plan: Plan) -> Figure:
+    """Plots the steps that do something, in their order; a line leads down from each to those that wait for it.
+
+    Each has a column of its own, so no line can be taken for another's. The time in the title is that of the critical
+    path: a run works on a few steps at a time, and takes no less.
+    """
+    working = {*(step.id for step in plan.changes), *(step.id for step in plan if step.intent == "check")}
+    place = {step.id: number for number, step in enumerate(step for step in plan if step.id in working)}
+    longest = [name for name in critical_path(plan) if name in place]
+    width = max(8.0, STEP_INCHES * len(place) + WORDS_INCHES)
+    figure, axes = canvas(None, (width, 1.0 + ROW_INCHES * len(place)))
+    for name, at in place.items():
+        step, colour = plan[name], INK if name in longest else MUTED
+        axes.plot(
+            at, at, "^" if step.irreversible else "o", color=colour, markersize=6 if step.irreversible else 4
+        )
+        words, weight = f"{step.title} · {duration(step)}", "bold" if name in longest else "normal"
+        axes.text(at + 1.2, at, words, va="center", fontsize=7, color=colour, weight=weight, parse_math=False)
+        for need in _nearest(plan, name, working):
+            line = _DECIDES if (need, name) in pairwise(longest) else _WAITS
+            axes.plot([place[need], place[need], at], [place[need], at, at], ".-", markevery=[1], **line)
+    axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(place), -1))
+    axes.set_axis_off()
+    end = max((end for _, end in schedule(plan).values()), default=0.0)
+    figure.suptitle(
+        f"What waits for what? {plan.name}: about {seconds(end)}", color=INK, fontsize=11, parse_math=False
+    )
+    key = "bold: the chain that decides when it ends · ▲ irreversible · times that nine of ten keep"
+    axes.set_title(key, color=MUTED, fontsize=8)
+    return figure
+
+
+def _nearest(plan: Plan, step: str, shown: set[str]) -> list[str]:
+    """Gives the shown steps that one waits for, without those that it waits for through another of them."""
+    before = plan.ancestors(step) & shown
+    return sorted(before.difference(*(plan.ancestors(one) for one in before)))

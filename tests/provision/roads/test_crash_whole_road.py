@@ -1,0 +1,91 @@
+"""A bring-up and a destroy of the embedded cluster whose runner is killed around every effect, on every system.
+
+Each step costs three runners: one before its intent, one after it, and one at a moment after its effect. Whatever else
+is in flight then is cut off wherever it is. `make crash-matrix` takes each of these last moments in turn.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from meshlab.emulate import lifecycle
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.cluster.approval import approve, phrase
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.systems.aws.calls import ours
+from meshlab.provision.systems.session import opened
+from own_time import until
+from whole_road import moved_reference
+
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
+AFTERWARDS = ("after-effect", "before-result", "after-result")
+ONE_OF_EACH = {
+    "vpc": 1,
+    "subnet": 3,
+    "security-group": 1,
+    "launch-template": 1,
+    "instance": 3,
+    "elastic-ip": 3,
+}
+
+
+@pytest.fixture
+def road(tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
+    moved = moved_reference(tmp_path)
+    yield moved, lifecycle.up(Path(moved.origin), state=tmp_path / "state")
+    lifecycle.down(tmp_path / "state")
+
+
+def carried(plan: Plan, moved: Topology, embedded: Target, runner: tuple[str, str], marks: Path) -> Attached:
+    """Gives the same command again for as long as its runner dies, and each death is one that was asked for."""
+    with opened(embedded, moved.name) as context:
+        assert context.journal is not None
+        approval = approve(plan, phrase(plan), context.journal)
+    while True:
+        before = len(list(marks.iterdir()))
+        run = start_or_attach(plan, moved, embedded, approval, runner=runner)
+        run.wait()
+        if run.outcome is not Outcome.RUNNING:
+            assert run.outcome is Outcome.DONE, run.text
+            return run
+        assert len(list(marks.iterdir())) > before, run.text
+
+
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("last", AFTERWARDS if os.environ.get("MESHLAB_CRASHES") == "all" else AFTERWARDS[:1])
+def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_nothing(
+    road: tuple[Topology, Target],
+    last: str,
+    fake_runner: tuple[str, str],
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    moved, embedded = road
+    (marks := tmp_path / "killed").mkdir()
+    monkeypatch.setenv("MESHLAB_TEST_KILL_EACH", f"before-intent after-intent {last}")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
+    plan = plan_bringup(moved, embedded)
+
+    run = carried(plan, moved, embedded, fake_runner, marks)
+
+    claims = run.results()["verify/claims"]["claims"]
+    assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
+    until(lambda: plan_bringup(moved, embedded).empty, "an empty plan")
+    with opened(embedded, moved.name) as context:
+        assert {kind: len(ours(context, kind)) for kind in ONE_OF_EACH} == ONE_OF_EACH
+
+    gone = carried(destroy(moved, embedded), moved, embedded, fake_runner, marks)
+
+    assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])
+    kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())
+    print(f"{kills.total()} kills: {dict(kills)}")
+    assert kills[last] > len(plan) / 2

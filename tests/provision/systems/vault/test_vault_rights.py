@@ -1,0 +1,139 @@
+"""A token with a step's policy is enough for it, and no path of that is idle: three real servers judge."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from test_executor import context
+
+from fake_world import quick_target
+from meshlab.live.secret import Secret
+from meshlab.live.vault import VaultError
+from meshlab.model.spec import reference
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.cluster.connections import VAULT_AUTHORITY
+from meshlab.provision.export.policies import vault_paths
+from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
+from meshlab.provision.maintenance.rekey_vault import plan_rekey
+from meshlab.provision.maintenance.saving import plan_save
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Found, StepFailed
+from meshlab.provision.systems.rights import Right
+from meshlab.provision.systems.vault import keys
+from meshlab.provision.systems.vault.operations import active
+from vault_site import SERVERS, until, vault_site
+
+PODS = ["vault-0", "vault-1", "vault-2"]
+MADE = ("sys/auth/kubernetes", "sys/auth/keeper", "sys/mounts/kv", "sys/audit/stdout", "sys/audit/file")
+
+
+@pytest.fixture(scope="module", params=SERVERS)
+def here(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Context]:
+    """Servers of its own, for everything is switched off and on; the target names a token."""
+    folder = tmp_path_factory.mktemp("rights")
+    with vault_site(folder, request.param) as site:
+        found = context(replace(quick_target(folder / "state"), vault_token_file=str(folder / "token")))
+        site.found(lambda reply: found.strongbox.put(keys.INIT_REPLY, reply))
+        authority = site.authority.certificate
+        found.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
+        kubernetes = SimpleNamespace(get=lambda *_: {"data": {"ca.crt": authority}})
+        yield found.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes))
+
+
+def allow(here: Context, rights: set[Right]) -> None:
+    """Switches off what steps make, and puts a token with these rights and no others where the target says."""
+    with active(here, PODS, keys.good(here.strongbox).root_token) as root:
+        for path in MADE:
+            with suppress(VaultError):  # OpenBao has its audit devices from its configuration
+                root.answer("DELETE", path)
+        root.write_policy("meshlab", "\n".join(vault_paths(rights)) or "# nothing")
+        made = root.answer(
+            "POST", "auth/token/create-orphan", {"policies": ["meshlab"], "no_default_policy": True}
+        )
+    Path(here.target.vault_token_file).write_text(json.loads(made.reveal())["auth"]["client_token"] + "\n")
+
+
+def carry(here: Context, step: Step) -> None:
+    operation = operation_for(step)
+    operation.probe(here)
+    operation.perform(here.within(token=step.id))
+    operation.probe(here)
+
+
+def step_of(here: Context, name: str) -> Step:
+    if name == "save":
+        return plan_save(reference(), here.target, "vault").steps[0]
+    return plan_bringup(reference(), here.target, looked=False)[f"vault/{name}"]
+
+
+@pytest.mark.parametrize(
+    "name", ["autopilot", "voters", "audit", "policy", "kv", "kubernetes-auth", "may-save", "save"]
+)
+def test_a_step_is_done_with_its_policy_and_not_without_any_path_of_it(here: Context, name: str) -> None:
+    step = step_of(here, name)
+    if name == "audit":
+        step = replace(step, settings={**step.settings, "file": "audit/own.log"})
+    rights = operation_for(step).rights()
+    allow(here, rights)
+    with active(here, PODS) as client:
+        declared = name == "audit" and bool(client.audit_devices())
+    carry(here, step)
+    assert name == "save" or operation_for(step).probe(here).differs == ()  # type: ignore[union-attr]
+
+    paths = {one.on for one in rights if one.system == "vault"} - set(MADE[3:] if declared else ())
+    assert paths
+    for path in sorted(paths):
+        allow(here, {one for one in rights if one.on != path})
+        with pytest.raises(StepFailed, match="permission denied"):
+            carry(here, step)
+
+
+def test_a_policy_that_somebody_widened_is_a_difference(here: Context) -> None:
+    step = step_of(here, "policy")
+    allow(here, operation_for(step).rights())
+    with active(here, PODS) as client:
+        client.write_policy("chains", 'path "kv/*" {\n  capabilities = ["read"]\n}\n')
+    found = operation_for(step).probe(here)
+    assert isinstance(found, Found) and '- the policy chains: path "kv/*" {' in found.differs[0].lines()
+    carry(here, step)
+    assert operation_for(step).probe(here) == Found()
+
+
+def test_new_shares_are_made_with_their_policy(here: Context) -> None:
+    step = plan_rekey(reference(), here.target, "3/4")["vault/rekey"]
+    allow(here, operation_for(step).rights())
+    carry(here, step)
+    assert len(keys.good(here.strongbox).shares) == 4
+
+
+def test_a_copy_is_put_back_by_the_root_token_only(here: Context) -> None:
+    with pytest.raises(CannotPlan, match="takes the root token"):
+        plan_restore(reference(), here.target, Path("vault-of-yesterday"))
+
+
+def test_it_is_the_root_token_that_is_revoked_and_the_targets_goes_on_looking(here: Context) -> None:
+    looking = step_of(here, "autopilot")
+    allow(here, operation_for(looking).rights())
+    carry(here, looking)
+
+    carry(here, replace(looking, operation="vault.revoke-root"))
+
+    with (
+        pytest.raises(StepFailed, match="denied"),
+        active(here, PODS, keys.good(here.strongbox).root_token) as root,
+    ):
+        root.policies()
+    until(lambda: operation_for(looking).probe(here) == Found())
+    Path(here.target.vault_token_file).unlink()
+    with pytest.raises(StepFailed, match="vault_token_file") as failed:
+        operation_for(looking).probe(here)
+    assert failed.value.reaction == "needs-you"

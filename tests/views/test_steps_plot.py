@@ -1,0 +1,47 @@
+"""A plan as a graph: what waits for what, and what decides when it ends."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+
+import networkx as nx
+import pytest
+
+from fake_world import plan_of, step
+from meshlab.live.target import Target
+from meshlab.model.spec import reference
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.plan import Action
+from meshlab.views.marks import png
+from meshlab.views.plots.steps import critical_path, plot_steps
+
+
+def test_the_chain_that_decides_the_end_is_the_longest_path_that_networkx_finds() -> None:
+    plan = plan_bringup(reference(), Target.live(), "direct", looked=False)
+    takes = {one.id: one.duration.quantile(0.5) for one in plan}
+    graph = nx.DiGraph(
+        (need, one.id, {"weight": takes[one.id]}) for one in plan for need in ("start", *one.needs)
+    )
+    chain = critical_path(plan)
+    assert nx.is_path(graph, chain)
+    assert sum(takes[name] for name in chain) == pytest.approx(nx.dag_longest_path_length(graph))
+
+
+def test_what_is_there_is_left_out_and_what_waited_through_it_still_waits(tmp_path: Path) -> None:
+    first, there, last = (
+        step(tmp_path, *one) for one in (("a", "once"), ("b", "tagged", "a"), ("$c^$", "tagged", "b"))
+    )
+    actions = {"a": Action.CREATE, "b": Action.UNCHANGED, "$c^$": Action.CHANGE}
+
+    figure = plot_steps(replace(plan_of(first, there, last), actions=actions))
+
+    (axes,) = figure.axes
+    assert [one.get_text() for one in axes.texts] == ["Make a · about 1.0 s", "Make $c^$ · about 1.0 s"]
+    assert [[0, 0], [0, 1], [1, 1]] in [line.get_xydata().tolist() for line in axes.lines]
+    assert figure.get_suptitle().endswith("about 2.0 s") and png(figure, 50)
+
+
+def test_a_plan_with_nothing_to_do_is_an_empty_picture(tmp_path: Path) -> None:
+    figure = plot_steps(replace(plan_of(step(tmp_path, "a", "tagged")), actions={"a": Action.UNCHANGED}))
+    assert not figure.axes[0].texts and png(figure, 50)
