@@ -33,6 +33,7 @@ from meshlab.provision.plan.preview import preview
 from meshlab.views import tables
 from meshlab.views.panels.bringup import BringUpPanel
 from meshlab.views.pictures import Picture
+from meshlab.views.plots.steps import plot_steps
 from meshlab.views.plots.timeline import plot_timeline
 
 # %% [markdown]
@@ -59,7 +60,12 @@ tables.plan_in_short(plan)
 
 # %% [markdown]
 # All the steps stand in the panel below; `tables.plan(plan)` gives them as one table, with their reasons.
-#
+# Here is what waits for what:
+
+# %%
+Picture(plot_steps(plan))
+
+# %% [markdown]
 # Every step says why it is there and what it does to the cluster. A few are done once in the cluster's life and
 # never retried blindly; this is the first of them.
 

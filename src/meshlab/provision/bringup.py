@@ -18,6 +18,7 @@ from meshlab.provision.run.attach import unfinished
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.authors import last_change
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
+from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.table import SYSTEMS
@@ -82,6 +83,7 @@ def plan_bringup(
         return _made(draft, "bring-up", fresh, looked)
     _need_ways(topology)
     _need_addresses(draft)
+    insist_on_what_is_made(draft)
     for system in (*SYSTEMS, verify.SYSTEM):
         system.bring_up(draft)
     plan = _made(draft, "bring-up", fresh, looked)

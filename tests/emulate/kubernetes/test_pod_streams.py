@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 import ssl
+import subprocess
 import threading
 from collections.abc import Iterator
 
@@ -76,6 +78,32 @@ def test_the_certificate_that_a_pod_shows_is_seen_through_the_api(api: Kubernete
         assert ended == [b""]  # the handshake was whole
     with pytest.raises(KubernetesError, match=f"{POD} port {port}"):
         certificate(api, "default", POD, port)
+
+
+def test_kubectl_runs_a_command_and_tells_how_it_ended(api: KubernetesApi, lab: Lab) -> None:
+    assert lab.kubectl("exec", POD, "--", "cat", "a") == "main: cat a"
+    failed = lab.try_kubectl("exec", POD, "--", "false")
+    assert (failed.returncode, failed.stderr.splitlines()[0]) == (3, "no")
+
+
+def test_kubectl_forwards_a_port_for_one_connection_after_another(api: KubernetesApi, lab: Lab) -> None:
+    host, long = loopback(lab.get("pod", POD)["status"]["podIP"]), bytes(range(256)) * 400
+    with socket.create_server((host, 0)) as door:
+        door.settimeout(PATIENCE_S)
+        argv = lab.argv("port-forward", "--address=127.0.0.1", POD, f":{door.getsockname()[1]}")
+        with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True, env=lab.environment()) as kubectl:
+            try:
+                assert kubectl.stdout
+                (port,) = re.findall(r":(\d+) ->", kubectl.stdout.readline())
+                for asked in (b"first", long):
+                    with socket.create_connection(("127.0.0.1", int(port)), PATIENCE_S) as caller:
+                        caller.sendall(asked)
+                        with door.accept()[0] as pod, pod.makefile("rb") as heard:
+                            pod.sendall(heard.read(len(asked))[::-1])
+                        with caller.makefile("rb") as answer:
+                            assert answer.read() == asked[::-1]
+            finally:
+                kubectl.kill()
 
 
 def test_a_changed_secret_reaches_a_running_pod_when_the_pod_is_touched(api: KubernetesApi, lab: Lab) -> None:

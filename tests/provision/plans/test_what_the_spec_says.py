@@ -16,7 +16,8 @@ from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Topology
 from meshlab.model import components as c
-from meshlab.provision.bringup import plan_bringup
+from meshlab.model.components import MachineGroup
+from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import CannotPlan
@@ -242,3 +243,18 @@ def test_a_disk_that_no_instance_gets_is_refused_or_said(cluster: Topology, targ
         plan_bringup(cluster.with_component(second), target, looked=False)
     rack = cluster.with_component(replace(machine, disks=(c.Disk("disk", 2.0**37, "ssd", system=True),)))
     assert "disk will be a gp3 volume" in passed_over(plan_bringup(rack, target, looked=False), rack)[0]
+
+
+def test_masters_behind_a_nat_or_in_scaling_groups_by_zone_are_refused_and_can_still_be_destroyed(
+    cluster: Topology, target: Target
+) -> None:
+    hidden = replace(cluster.machine("master-2"), public_address=False, elastic_ip=False)
+    group = MachineGroup(name="of-zone-a", technology="autoscaling-group", machines=("master-1",))
+    for other, why in ((hidden, "no NAT gateway.* master-2"), (group, "no Auto Scaling group.* of-zone-a")):
+        with pytest.raises(CannotPlan, match=why):
+            plan_bringup(cluster.with_component(other), target, looked=False)
+        assert destroy(cluster.with_component(other), target, looked=False).steps
+    assert (
+        "control-plane will be single instances"
+        in passed_over(plan_bringup(cluster, target, looked=False), cluster)[-1]
+    )

@@ -18,6 +18,7 @@ from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
 from meshlab.live import yaml_text
 from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.kubernetes_streams import run as run_in
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
 from meshlab.live.talos.errors import TalosError
@@ -34,11 +35,15 @@ from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.recovery.etcd import plan_recovery
 from meshlab.provision.maintenance.rotate_authority import Of, plan_rotation
 from meshlab.provision.maintenance.upgrade import Software, plan_upgrade
+from meshlab.provision.manifests.vault import accounts
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import Attached, start_or_attach
 from meshlab.provision.systems.chains.anew import begun_anew
+from meshlab.provision.systems.interface import Subject
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.vault.claims import vault_sign_in
 from meshlab.provision.systems.vault.keys import INIT_REPLY, good
 from own_time import PATIENCE_S, until
 from whole_road import kill_runner_at, moved_reference, start
@@ -152,6 +157,27 @@ def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
             pytest.fail("the token was sent")
 
         until(refused, "a pod that is not trusted")
+
+
+def test_a_vault_pod_tells_its_status_and_signs_nobody_in_without_its_right_to_review_tokens(
+    moved: Topology, embedded: Target
+) -> None:
+    subject = Subject([], {"vault": ["vault-0", "vault-1", "vault-2"], "chains": ["some"]})
+    (may_review,) = (one for one in accounts() if one["kind"] == "ClusterRoleBinding")
+    with opened(embedded, moved.name) as context:
+        api = context.connections.kubernetes
+        assert b"Sealed  " in insist(lambda: run_in(api, "vault", "vault-0", "vault", ["bao", "status"]))
+
+        def told() -> str:
+            try:
+                return next(vault_sign_in(context, subject)).measured
+            except (StepFailed, LiveError) as error:
+                return str(error)
+
+        insist(lambda: api.remove(may_review))
+        until(lambda: "permission denied" in told(), "a sign-in that is refused")
+        insist(lambda: api.apply(may_review))
+        until(lambda: told() == "policies chains, default", "a sign-in")
 
 
 def meshlab(target: Target, *words: str) -> subprocess.CompletedProcess[str]:

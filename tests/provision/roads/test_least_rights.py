@@ -99,7 +99,7 @@ def test_a_bring_up_stops_where_it_is_not_allowed_yet_and_goes_on_when_it_is(
     assert isinstance(claims, list) and all(
         one["holds"] and "does not say" not in one["measured"] for one in claims
     )
-    assert not drift(moved, narrow)
+    until(lambda: not drift(moved, narrow), "no drift")
 
 
 PLANS = {

@@ -88,6 +88,7 @@ def left_out(made: Plan, names: Sequence[str]) -> list[str]:
 def passed_over(plan: Plan, topology: Topology) -> list[str]:
     """Says what the spec has and a bring-up goes past: who approves it may think otherwise."""
     from meshlab.model.components import LoadBalancer
+    from meshlab.provision.systems.aws.variants import scaling_groups
     from meshlab.provision.systems.chains.anew import begun_anew
 
     if plan.purpose != "bring-up" or not plan.changes:
@@ -121,6 +122,10 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
         )
     if topology.workloads and not topology.versions.keeps_policies:
         lines.append(f"no network policies are made: {topology.versions.without_policies}")
+    lines += [
+        f"{name} will be single instances: an Auto Scaling group would end voters at any time"
+        for name in scaling_groups(topology)
+    ]
     return [*lines, *begun_anew(plan, topology)]
 
 

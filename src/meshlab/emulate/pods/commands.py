@@ -1,4 +1,4 @@
-"""What commands of a pod's containers do here: a file copied, a mounted one read, a signal sent. No other is run.
+"""What commands of a pod's containers do here: a file copied, a mounted one read, a signal sent, Vault's status.
 
 Nothing that a pod brings runs in a shell: the one script that is run is Vault's keeper, as meshlab has it. An init
 container's script of another kind does nothing, and its log says so; another command in a container is not found.
@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 import shlex
 import signal
+import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -74,6 +75,17 @@ class Ran:
     status: int = 0
     output: bytes = b""
     errors: bytes = b""
+
+
+def status(program: str, variables: Mapping[str, str]) -> Ran:
+    """Runs ``bao status`` or ``vault status``, with the variables of its container."""
+    try:
+        done = subprocess.run(
+            [program, "status"], env=variables, capture_output=True, timeout=60.0, check=False
+        )
+    except subprocess.TimeoutExpired:
+        return Ran(1, errors=b"Error checking seal status: context deadline exceeded\n")
+    return Ran(done.returncode, done.stdout, done.stderr)
 
 
 def run(command: Sequence[str], mounted: list[tuple[str, Path]], send: Callable[[int], None]) -> Ran:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -27,9 +28,9 @@ from meshlab.emulate.pods.pod_spec import (
     mounts,
     working_directory,
 )
-from meshlab.emulate.pods.probes import Asked, Timing, Verdict, ask
+from meshlab.emulate.pods.probes import Asked, Timing, Verdict, ask, http_status
 from meshlab.emulate.pods.programs import NoSuchProgram, refusal
-from meshlab.emulate.pods.vault import AS_VAULT, local_config, localise
+from meshlab.emulate.pods.vault import AS_VAULT, REGISTERS, local_config, localise
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import end
@@ -72,6 +73,8 @@ class Surroundings:
         Serves ports of the pod at hidden ports: {pod port: hidden port}.
     cloud
         The variables by which a Vault reaches the cloud.
+    account, proxy
+        The pod's service account, and the port of 127.0.0.1 by which a Vault asks the Kubernetes API as that.
     """
 
     namespace: str
@@ -85,6 +88,8 @@ class Surroundings:
     expose: Callable[[dict[int, int]], Awaitable[None]]
     chain_speed: float
     cloud: Mapping[str, str]
+    account: str = "default"
+    proxy: int = 0
 
 
 @dataclass(frozen=True)
@@ -117,6 +122,10 @@ class Container:
         self.running = False
         self.exit_code: int | None = None
         self.message = ""
+        self.account = f"{around.namespace}:{around.account}"
+        self.label = ""
+        """By which its server would say on the pod that it leads; nothing where it is configured to say nothing."""
+        self._launched: _Launch | None = None
         self._spec = spec
         self._around = around
         self._processes = processes
@@ -193,7 +202,7 @@ class Container:
                 return refused.status
             async with self._launching:
                 launch = self._launch()
-                self._ports = launch.ports
+                self._launched, self._ports = launch, launch.ports
                 child = await self._processes.spawn(
                     self.process_name,
                     launch.argv,
@@ -256,9 +265,20 @@ class Container:
         return _Launch(argv, env, dict.fromkeys(declared, hidden), _NOWHERE)
 
     def run(self, command: Sequence[str]) -> Ran:
-        """Runs a command in it."""
+        """Runs a command in it; that may take seconds."""
+        own = "bao" if is_openbao(self.image) else "vault"
+        if self.kind is Kind.VAULT and self._launched and list(command) == [own, "status"]:
+            address = f"https://127.0.0.1:{self._ports[min(self._ports)]}"
+            return commands.status(self._launched.argv[0], self._launched.env | {"VAULT_ADDR": address})
         mounted = mounts(self._spec, self._around.folders, self._around.variables)
         return commands.run(command, mounted, lambda number: self._processes.send(self.process_name, number))
+
+    async def leads(self) -> bool:
+        """Whether its Vault server is the active one."""
+        return (
+            await http_status(self._ports[min(self._ports)], "/v1/sys/health", https=True, timeout_s=5.0)
+            == 200
+        )
 
     def _data_folder(self) -> Path:
         """Directory of the first mounted volume, else one that goes with the pod."""
@@ -299,6 +319,10 @@ class Container:
                 namespace=around.namespace,
                 address_of=around.address_of,
             )
+        if re.search(REGISTERS, source.read_text()):
+            self.label = "openbao-active" if openbao else "vault-active"
+        if around.proxy:
+            env["HTTPS_PROXY"] = f"http://{self.account}@127.0.0.1:{around.proxy}"
         argv = [str(binaries.find(server)), "server", f"-config={local}"]
         folder = working_directory(self._spec, mounted, around.scratch)
         return _Launch(argv, env, {p.port: p.hidden for p in config.ports}, folder)

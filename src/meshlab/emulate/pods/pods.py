@@ -93,6 +93,8 @@ class Pods:
         self._backoff = backoff if backoff is not None else Backoff()
         self._sleep = sleep
         self._pods: dict[str, _Pod] = {}
+        self.proxies: dict[str, int] = {}
+        """By machine, the port of 127.0.0.1 by which its Vault reaches the Kubernetes API."""
 
     async def start(
         self,
@@ -174,6 +176,8 @@ class Pods:
             expose=expose,
             chain_speed=self._chain_speed,
             cloud=self._cloud(entry.machine),
+            account=str(pod["spec"].get("serviceAccountName", "default")),
+            proxy=self.proxies.get(entry.machine, 0),
         )
 
     @staticmethod

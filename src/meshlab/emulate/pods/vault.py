@@ -17,6 +17,7 @@ API_PORT = 8200
 CLUSTER_PORT = 8201
 AS_VAULT = "\nunsafe_allow_api_audit_creation = true\n"
 """What OpenBao is told where it stands in for HashiCorp Vault, which takes its audit devices over the API only."""
+REGISTERS = r'service_registration\s+"kubernetes"'
 _HELM_WORDS = ("HOST_IP", "POD_IP", "HOSTNAME", "API_ADDR", "TRANSIT_ADDR", "RAFT_ADDR")
 """Bare words that the Vault Helm chart's start script replaces by the variable of that name."""
 _CLUSTER_ADDRESS = re.compile(r"(?<![\d.])10(?:\.\d{1,3}){3}(?![\d.])")
@@ -114,7 +115,7 @@ def local_config(
     text = expand(text, environment)
     text = _keep_names(text, pod_names(pod_name))
     text = localise(text, pod_name=pod_name, namespace=namespace, address_of=address_of)
-    text = _edit(text, r'service_registration\s+"kubernetes"', lambda block: "")
+    text = _edit(text, REGISTERS, lambda block: "")
     ports: list[Listening] = []
 
     def move(block: str) -> str:

@@ -19,6 +19,7 @@ from meshlab.emulate.kubernetes.control_plane import (
     Server,
     emulated_managers,
 )
+from meshlab.emulate.kubernetes.node.in_cluster import InCluster
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTls, NodeFacts
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.real import server as real
@@ -84,6 +85,7 @@ class ClusterHooks:
         self._clients: dict[str, EtcdClient] = {}
         self._control_planes: dict[str, ControlPlane] = {}
         self._kubelets: dict[str, Kubelet] = {}
+        self._in_cluster: dict[str, InCluster] = {}
         self._node_settings: dict[str, NodeApply] = {}
         self._node_certificates: dict[str, CertificateAndKey] = {}
         self._real = real.available()  # once: real servers and stand-ins write etcd in different ways
@@ -211,8 +213,7 @@ class ClusterHooks:
 
     async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
         """Gives the nodes as a control plane is told them; none while no API server answers it."""
-        admin = machine_pki.kubernetes_certificate(machine, "admin", ["system:masters"], "client")
-        client = self._kube_client(machine, "admin", admin)
+        client = self._admin(machine)
         try:
             return list((await client.list(resource_named("nodes")))["items"])
         except KubeError:
@@ -290,11 +291,24 @@ class ClusterHooks:
         context = client_context(self._trusted(machine), _pair(issued))
         return KubeClient(urls, context, local_addr=loopback(machine.hardware.address), agent=user)
 
+    def _admin(self, machine: Host) -> KubeClient:
+        issued = machine_pki.kubernetes_certificate(
+            self._issuer(machine), "admin", ["system:masters"], "client"
+        )
+        return self._kube_client(machine, "admin", issued)
+
     # --- kubelet
 
     async def start_kubelet(self, machine: Host) -> None:
         await self._signer_known(machine)
         assert machine.config is not None
+        if machine.name not in self._in_cluster:
+            self._in_cluster[machine.name] = InCluster(
+                machine.name,
+                self._pods,
+                lambda: self._admin(machine),
+                lambda: self._serving_tls(self._issuer(machine)).serving_context(),
+            )
         user, known = self._node_certificate(machine)
         kubelet = Kubelet(
             self._node_facts(machine),
@@ -368,6 +382,8 @@ class ClusterHooks:
         return True
 
     async def stop_kubelet(self, machine: Host) -> None:
+        if (between := self._in_cluster.pop(machine.name, None)) is not None:
+            await between.close()
         if await self.end_kubelet(machine) and machine.powered:
             pods = self._pods.running(machine.name)
             await asyncio.gather(*(self._pods.stop(machine.name, key, SHUTDOWN_GRACE_S) for key in pods))

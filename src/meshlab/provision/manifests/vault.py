@@ -376,6 +376,7 @@ def _environment() -> list[Manifest]:
             "name": "VAULT_CLUSTER_ADDR",
             "value": f"https://$(HOSTNAME).{HEADLESS}.{NAMESPACE}.svc.cluster.local:8201",
         },
+        {"name": "VAULT_CACERT", "value": "/vault/tls/ca.crt"},  # for `kubectl exec vault-0 -- bao status`
         {"name": "SKIP_SETCAP", "value": "true"},
         {"name": "SKIP_CHOWN", "value": "true"},
     ]

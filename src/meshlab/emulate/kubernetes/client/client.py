@@ -167,8 +167,9 @@ class KubeClient:
         body: Any = None,
         content_type: str = "application/json",
         timeout_s: float | None = None,
+        acting_as: str = "",
     ) -> Object:
-        """One call; gives the decoded answer.
+        """One call, for another user where one is named; gives the decoded answer.
 
         Raises
         ------
@@ -182,13 +183,14 @@ class KubeClient:
             total=timeout_s or self._times.silence_s, sock_connect=self._times.dial_timeout_s
         )
         data = None if body is None else json.dumps(body)
+        headers = {"Content-Type": content_type if data else "", "Impersonate-User": acting_as}
         try:
             async with self._http().request(
                 method,
                 server + path,
                 params=query,
                 data=data,
-                headers={"Content-Type": content_type} if data else None,
+                headers={name: value for name, value in headers.items() if value},
                 timeout=limit,
             ) as answer:
                 text = await answer.text()

@@ -17,6 +17,7 @@ from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.client.informer import Informer
 from meshlab.emulate.kubernetes.client.leader import LEASES
 from meshlab.emulate.kubernetes.controllers.base import Recorder
+from meshlab.emulate.kubernetes.node import spdy
 from meshlab.emulate.kubernetes.node.mounts import Mounts, NotMountable
 from meshlab.emulate.kubernetes.node.podstatus import pod_status
 from meshlab.emulate.kubernetes.node.runtime import PodRuntime, RunState
@@ -234,7 +235,7 @@ class Kubelet:
             return web.Response(status=404, text="pod does not exist")
         command = request.query.getall("command", [])
         try:
-            ran = self._runtime.run(key, request.match_info["container"], command)
+            ran = await asyncio.to_thread(self._runtime.run, key, request.match_info["container"], command)
         except KeyError as error:
             return web.Response(status=500, text=f"container not found ({error})")
         return await execute(request, ran)
@@ -251,6 +252,8 @@ class Kubelet:
             async with asyncio.timeout(CONNECT_S):
                 return await asyncio.open_connection(sock=await dialled(loopback(address), port, own))
 
+        if spdy.wanted(request):
+            return await spdy.tunnel(request, connect)
         ports = [int(port) for port in request.query.get("port", "").split(",")]
         trouble = self._weather.strikes("vault") if ports == [API_PORT] else None
         return await forward(request, ports, connect, trouble)

@@ -1,7 +1,7 @@
 """What a kubelet does over a websocket (subprotocol v4.channel.k8s.io): a command in a container, ports of a pod.
 
-Each message begins with the number of its channel. After ``pkg/kubelet/server`` of Kubernetes 1.36; a kubelet speaks
-SPDY too, which this one does not.
+Each message begins with the number of its channel. After ``pkg/kubelet/server`` of Kubernetes 1.36; kubectl asks
+for commands by v5, which only adds a way to close their input, and for ports by `spdy`.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ async def execute(request: web.Request, ran: Ran) -> web.StreamResponse:
     """Tells what a command wrote, and how it ended."""
     from aiohttp import web
 
-    socket = web.WebSocketResponse(protocols=(PROTOCOL,))
+    socket = web.WebSocketResponse(protocols=("v5.channel.k8s.io", PROTOCOL))
     await socket.prepare(request)
     with contextlib.suppress(ConnectionError):
         for channel, text in ((_OUT, ran.output), (_ERRORS, ran.errors)):

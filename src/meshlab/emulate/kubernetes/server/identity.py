@@ -114,6 +114,10 @@ class Tokens:
         }
         return self._signer.token(claims), now + seconds
 
+    def audiences(self, token: str, asked: Iterable[str]) -> list[str]:
+        """Those of some audiences that a genuine token is for; the API's own where none is asked for."""
+        return sorted((set(asked) or {self._issuer}) & set(self._signer.claims(token)["aud"]))
+
     async def user(self, token: str, registry: Registry, audiences: Iterable[str] = ()) -> User | None:
         """The service account of a token that is genuine, not over, and of an account that still exists."""
         claims = self._signer.claims(token)
@@ -122,10 +126,9 @@ class Tokens:
             namespace, account = private["namespace"], private["serviceaccount"]
         except (KeyError, TypeError):
             return None
-        wanted = set(audiences) or {self._issuer}
         if claims["iss"] != self._issuer or claims["exp"] < time.time():
             return None
-        if not wanted & set(claims["aud"]):
+        if not self.audiences(token, audiences):
             return None
         try:
             found = await registry.get(resource_named("serviceaccounts"), namespace, account["name"])

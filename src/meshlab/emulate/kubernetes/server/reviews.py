@@ -35,7 +35,12 @@ class Reviews:
             )
             if found is None:
                 return {**shown, "spec": spec, "status": {"user": {}, "error": "[invalid bearer token]"}}
-            return {**shown, "spec": spec, "status": {"authenticated": True, "user": found.info}}
+            meant = self._tokens.audiences(spec["token"], spec.get("audiences") or ())
+            return {
+                **shown,
+                "spec": spec,
+                "status": {"authenticated": True, "user": found.info, "audiences": meant},
+            }
         if resource.kind == "SelfSubjectRulesReview":
             rules = await self._authorizer.rules(user, spec.get("namespace", ""))
             if "system:masters" in user.groups:

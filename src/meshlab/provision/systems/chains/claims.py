@@ -59,7 +59,10 @@ def rights(nodes: list[dict[str, str]]) -> set[Right]:
     volumes = on_kubernetes("list", "persistentvolumeclaims", CHAINS) | on_kubernetes(
         "list", "persistentvolumes"
     )
-    return volumes.union(SEEING_TROUBLE, *asking)
+    signing_in = on_kubernetes(
+        "create", "serviceaccounts/token", CHAINS, "default"
+    )  # at Vault, where there is one
+    return volumes.union(SEEING_TROUBLE, signing_in, *asking)
 
 
 CLAIMS = (chain_nodes,)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 
+from meshlab.live.secret import Secret
+from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
 from meshlab.provision.manifests.vault import NAMESPACE as VAULT
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject
@@ -17,7 +20,10 @@ from meshlab.provision.systems.vault.operations import (
     asking,
     autopilot,
     health,
+    vault_errors,
 )
+
+_NOBODYS = Secret("", name="no token")
 
 
 def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
@@ -65,15 +71,65 @@ def vault_budget(context: Context, subject: Subject) -> Iterator[Claim]:
     yield Claim("a drain takes one Vault pod at a time", f"maxUnavailable {allowed}", str(allowed) == "1")
 
 
+def vault_service(context: Context, subject: Subject) -> Iterator[Claim]:
+    """The Service of the active Vault pod leads to it."""
+    if not subject.parts["vault"]:
+        return
+    with kubernetes_errors("reading where the Service leads"):
+        slices = context.connections.kubernetes.list(
+            "discovery.k8s.io/v1", "EndpointSlice", VAULT, labels="kubernetes.io/service-name=vault-active"
+        )
+    ends = [one for part in slices for one in part.get("endpoints") or ()]
+    pods = sorted(one["targetRef"]["name"] for one in ends if one["conditions"].get("ready"))
+    yield Claim(
+        "the Service vault-active leads to the pod that leads",
+        f"to {', '.join(pods) or 'no pod'}",
+        len(pods) == 1 and health(context, pods[0]).active,
+    )
+
+
+def vault_sign_in(context: Context, subject: Subject) -> Iterator[Claim]:
+    """A chain node's service account signs in at Vault."""
+    if not subject.parts["vault"] or not subject.parts["chains"]:
+        return
+    api = context.connections.kubernetes
+    asked = {
+        "apiVersion": "authentication.k8s.io/v1",
+        "kind": "TokenRequest",
+        "spec": {"expirationSeconds": 600},
+    }
+    with kubernetes_errors("asking for a token of the account"):
+        made = api.request("POST", api.path("v1", "ServiceAccount", CHAINS, "default") + "/token", body=asked)
+    # With no token of ours: it is the pod's own that is tried.
+    with active(context, subject.parts["vault"], _NOBODYS) as client, vault_errors("signing in"):
+        told = client.answer(
+            "POST", "auth/kubernetes/login", {"role": "chains", "jwt": made["status"]["token"]}
+        )
+        given = json.loads(told.reveal())["auth"]
+        with client.with_token(Secret(given["client_token"], name="Vault token")) as signed_in:
+            signed_in.revoke_self()
+    policies = sorted(given["policies"])
+    yield Claim(
+        "a chain node's account signs in at Vault, and gets its policy",
+        f"policies {', '.join(policies)}",
+        policies == ["chains", "default"],
+    )
+
+
 def rights(pods: list[str]) -> set[Right]:
     """Gives what measuring takes."""
     if not pods:
         return set()
     budget = on_kubernetes("get", "poddisruptionbudgets.policy", VAULT, "vault")
-    return asking(pods) | on_kubernetes("list", "pods", VAULT) | budget | SEEING_VOTERS | SEEING_AUDIT
+    listing = on_kubernetes("list", "pods", VAULT) | on_kubernetes(
+        "list", "endpointslices.discovery.k8s.io", VAULT
+    )
+    return asking(pods) | listing | budget | SEEING_VOTERS | SEEING_AUDIT
 
 
 CLAIMS = (
     vault_group,
     vault_budget,
+    vault_service,
+    vault_sign_in,
 )

@@ -83,7 +83,8 @@ def active(context: Context, pods: list[str], token: Secret[str] | None = None) 
     StepFailed
         None is active now, or the one that is could not be asked.
     """
-    token = token or keys.token(context.target, context.strongbox)
+    if token is None:
+        token = keys.token(context.target, context.strongbox)
     unasked = False
     for pod in pods:
         try:

@@ -1,0 +1,124 @@
+"""What a Vault pod asks of Kubernetes with its service account, for a server that is a process of this machine.
+
+In a pod it finds its token under /var/run/secrets and the API by the cluster's DNS; here there is neither. So its
+reviews of tokens go by a proxy, and its pod is labelled for it: both as that account, which must be allowed to.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+import contextlib
+import json
+import re
+import socket
+import ssl
+from collections.abc import Callable
+from typing import Any
+
+from meshlab.emulate.kubernetes.client.client import MERGE, KubeClient, KubeError
+from meshlab.emulate.network.sockets import Address, Listener
+from meshlab.emulate.pods.pods import Pods
+from meshlab.emulate.processes.tasks import again_and_again, end
+from meshlab.live.listener import abort, streams
+
+API = b"kubernetes.default.svc"
+REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
+LOOK_S = 1.0
+
+
+class InCluster:
+    """Stands between the Vault pods of one machine and the Kubernetes API.
+
+    Parameters
+    ----------
+    admin
+        Gives a new client that may act as any account.
+    serving
+        Gives the API's own TLS.
+    """
+
+    def __init__(
+        self, machine: str, pods: Pods, admin: Callable[[], KubeClient], serving: Callable[[], ssl.SSLContext]
+    ) -> None:
+        self._machine, self._pods, self._admin, self._serving = machine, pods, admin, serving
+        self._door = Listener("127.0.0.1", 0, self._proxy)
+        self._told: dict[str, tuple[float | None, bool]] = {}
+        self._labelling = asyncio.create_task(
+            again_and_again(self._label, LOOK_S), name=f"labels on {machine}"
+        )
+        pods.proxies[machine] = self._door.port
+
+    async def close(self) -> None:
+        """Ends it, as the machine's pods end."""
+        self._pods.proxies.pop(self._machine, None)
+        await end(self._labelling)
+        await self._door.end()
+
+    async def _label(self) -> None:
+        """Does what ``service_registration "kubernetes"`` does: the pod says whether its server leads."""
+        for key, container in self._pods.containers(self._machine):
+            if not container.label:
+                continue
+            now = container.started_at, await container.leads()
+            if self._told.get(key) != now:
+                namespace, _, name = key.partition("/")
+                change = {"metadata": {"labels": {container.label: json.dumps(now[1])}}}
+                path = f"/api/v1/namespaces/{namespace}/pods/{name}"
+                with contextlib.suppress(KubeError):
+                    await self._as(container.account, "PATCH", path, change, MERGE)
+                    self._told[key] = now
+
+    async def _as(
+        self, account: str, method: str, path: str, body: Any, kind: str = "application/json"
+    ) -> Any:
+        client = self._admin()
+        try:
+            user = f"system:serviceaccount:{account}"
+            return await client.request(
+                method, path, body=body, content_type=kind, timeout_s=5.0, acting_as=user
+            )
+        finally:
+            await client.close()
+
+    async def _proxy(self, accepted: socket.socket, peer: Address) -> None:
+        """Serves one CONNECT to the API, and one review through it; the proxy's user is the pod's account."""
+        reader, writer = await streams(accepted)
+        try:
+            asked = await reader.readuntil(b"\r\n\r\n")
+            if not re.match(rb"CONNECT %b(\.cluster\.local)?:443 " % re.escape(API), asked):
+                await _answer(writer, 502, {"message": "no such host"})
+                return
+            account = base64.b64decode(
+                _header(asked, b"Proxy-Authorization").removeprefix(b"Basic ")
+            ).decode()
+            writer.write(b"HTTP/1.1 200 OK\r\n\r\n")
+            await writer.start_tls(self._serving())
+            head = await reader.readuntil(b"\r\n\r\n")
+            body = await reader.readexactly(int(_header(head, b"Content-Length") or 0))
+            await _answer(writer, *await self._reviewed(account, head, body))
+        except (OSError, EOFError, ValueError):
+            return
+        finally:
+            abort(writer.transport)
+
+    async def _reviewed(self, account: str, head: bytes, body: bytes) -> tuple[int, Any]:
+        if not head.startswith(f"POST {REVIEWS} ".encode()):
+            return 404, {"message": "only reviews of tokens are passed on for a pod"}
+        try:
+            review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", **json.loads(body)}
+            return 201, await self._as(account, "POST", REVIEWS, review)
+        except KubeError as error:
+            return error.code or 502, {"message": str(error)}
+
+
+def _header(head: bytes, name: bytes) -> bytes:
+    found = re.search(rb"(?im)^%b: *(.*?)\r$" % name, head)
+    return found[1] if found else b""
+
+
+async def _answer(writer: asyncio.StreamWriter, code: int, said: Any) -> None:
+    body = json.dumps(said).encode()
+    head = f"HTTP/1.1 {code} \r\nContent-Type: application/json\r\nContent-Length: {len(body)}\r\nConnection: close"
+    writer.write(f"{head}\r\n\r\n".encode() + body)
+    await writer.drain()
