@@ -40,7 +40,7 @@ from meshlab.provision.systems.aws.instances import LaunchTemplate as LaunchTemp
 from meshlab.provision.systems.aws.preflight import Preflight
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Found
-from meshlab.provision.systems.vault.keeping import ROLE
+from meshlab.provision.systems.vault.keeping import POLICY, ROLE
 
 RUNNING = SimpleNamespace(state="Running", health=SimpleNamespace(healthy=True))
 
@@ -230,6 +230,9 @@ class _Vault:
         return Autopilot(whole, int(whole), self.pod, tuple(self.cluster.pods), ())
 
     def read(self, path: str) -> dict[str, Any]:
+        if path.startswith("sys/policy/"):
+            chains = self.cluster.plan["vault/policy"].settings["policy"]
+            return {"rules": chains if path.endswith("chains") else POLICY}
         if path == ROLE:
             return {"certificate": authority().certificate}
         return {"min_quorum": len(self.cluster.pods), "cleanup_dead_servers": False}

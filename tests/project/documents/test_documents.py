@@ -54,6 +54,8 @@ OTHER_PROGRAMS = {
     "pip": "installs; that the extra exists is tested",
     "kubectl": "needs the embedded cluster; tests/emulate",
     "talosctl": "needs the embedded cluster; tests/emulate/talos",
+    "bao": "needs a Vault; tests/provision/roads/test_least_rights.py does the same by its API",
+    "cp": "copies the credentials of a cluster",
     "dask": "starts a cluster that does not end",
     "source": "of the shell itself",
     "echo": "of the shell itself",

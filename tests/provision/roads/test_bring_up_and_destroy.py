@@ -338,10 +338,21 @@ def test_an_authority_is_followed_by_another_although_the_runner_is_killed(
     assert run.wait() is Outcome.DONE, run.text
 
 
+def as_it_runs(moved: Topology, embedded: Target) -> Topology:
+    """The spec with the versions that the upgrades have brought."""
+    with opened(embedded, moved.name) as context:
+        node = insist(lambda: context.connections.kubernetes.get("v1", "Node", "master-1"))["status"][
+            "nodeInfo"
+        ]
+    talos = node["osImage"].removeprefix("Talos (").removesuffix(")")
+    return replace(moved, versions=replace(moved.versions, talos=talos, kubernetes=node["kubeletVersion"]))
+
+
 def test_a_worker_that_is_another_machine_now_brings_its_chain_node_back(
     moved: Topology, embedded: Target
 ) -> None:
     plans: list[Plan] = []
+    moved = as_it_runs(moved, embedded)
 
     def another() -> bool:
         with (

@@ -40,6 +40,9 @@ def test_a_node_on_a_new_machine_is_told_with_the_time_that_its_data_takes(
         "tron has its data where the disk that held it is in worker-3 now; else it begins anew"
     )
     assert "90.3 d (60.2 d to 120 d), from the first block on" in told
+    changing = {step.format(master.name): Action.CHANGE for master in cluster.control_plane}
+    both = replace(stands, actions={**stands.actions, **changing, step.format("worker-3"): comes})
+    assert begun_anew(both, cluster) == [told], "also where the masters' configuration changes"
 
 
 def test_what_is_on_a_disk_is_wiped_only_when_a_person_has_said_so(

@@ -46,7 +46,7 @@ def _comes(plan: Plan, machine: str) -> bool:
 
 def _stands(plan: Plan, topology: Topology) -> bool:
     return any(
-        plan.actions.get(step) in (Action.UNCHANGED, Action.ADOPT)
+        plan.actions.get(step) in (Action.UNCHANGED, Action.ADOPT, Action.CHANGE)
         for master in topology.control_plane
         for step in (f"talos/{master.name}-config", f"omni/{master.name}-joined")
     )
