@@ -18,14 +18,17 @@ import sys
 import tempfile
 import tomllib
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
+
+import psutil
 
 ROOT = Path(__file__).resolve().parent.parent
 ROOM = Path("src/meshlab/provision")
 TESTS = Path("tests/provision")
 KNOWN = ROOT / TESTS / "mutants.toml"
-HANGS_S = 120
+HANGS_S = 60
 """Tests that take longer than this with a mutant have found it: they would not end."""
 _GUARD = (
     "guard/test_guard.py",
@@ -108,8 +111,8 @@ def possible() -> Iterator[Mutant]:
                 yield Mutant(name, file, (text[:begin] + new.encode() + text[end:]).decode(), tests)
 
 
-def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> bool:
-    """Whether a test fails with it."""
+def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> str:
+    """Says how the tests find it: one fails, or hangs. Nothing where they pass."""
     file = copy / ROOM / mutant.file
     before = file.read_text()
     file.write_text(mutant.text)
@@ -121,6 +124,7 @@ def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> bool:
         "-p",
         "no:cacheprovider",
         f"--timeout={HANGS_S}",
+        f"--basetemp={copy / 'state'}",
         *marks,
     ]
     env = os.environ | {"PYTHONPATH": str(copy / "src"), "PYTHONDONTWRITEBYTECODE": ""}
@@ -131,11 +135,20 @@ def found(mutant: Mutant, copy: Path, marks: Sequence[str] = ()) -> bool:
             [*command, *tests], cwd=ROOT, env=env, capture_output=True, text=True, check=False
         )
     finally:
+        _end_runners(copy)
         file.write_text(before)
         shutil.rmtree(file.with_name("__pycache__"), ignore_errors=True)
     if done.returncode not in (0, 1):
         sys.exit(f"{mutant.name}: the tests did not run\n{done.stdout[-2000:]}{done.stderr[-2000:]}")
-    return done.returncode == 1
+    return "" if done.returncode == 0 else "hangs" if "+ Timeout +" in done.stdout else "found"
+
+
+def _end_runners(copy: Path) -> None:
+    """A runner outlives who started it, and with a defect it may spin for ever."""
+    for process in psutil.process_iter(["cmdline"]):
+        if any(word.startswith(str(copy / "state")) for word in process.info["cmdline"] or ()):
+            with suppress(psutil.NoSuchProcess):
+                process.kill()
 
 
 def main(what: str = "check", *more: str) -> int:
@@ -158,8 +171,8 @@ def main(what: str = "check", *more: str) -> int:
             if found(replace(one, text=(ROOT / ROOM / one.file).read_text()), Path(folder), marks):
                 sys.exit(f"{', '.join(one.tests)}: red without any defect")
         for mutant in chosen:
-            caught += (seen := found(mutant, Path(folder), marks))
-            print(f"{'found' if seen else 'NOT FOUND':9} {mutant.name}", flush=True)
+            caught += bool(seen := found(mutant, Path(folder), marks))
+            print(f"{seen or 'NOT FOUND':9} {mutant.name}", flush=True)
     print(f"{caught} of {len(chosen)} found")
     return int(what == "known" and caught < len(chosen))
 

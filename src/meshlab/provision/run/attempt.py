@@ -147,7 +147,10 @@ class Attempt:
             return None
         resolution = resolve(self._operation, self._ready(), intent.time)
         if resolution.verdict == "adopted":
-            return self._adopt(resolution.reason, resolution.result or {})
+            self._boundary("before-result", self._step.id)
+            adopted = self._adopt(resolution.reason, resolution.result or {})
+            self._boundary("after-result", self._step.id)
+            return adopted
         if resolution.verdict == "needs-you":
             raise StepFailed(resolution.reason, "needs-you")
         self._journal.add(
@@ -181,6 +184,7 @@ class Attempt:
                     raise
                 self._note_failure(error)
                 if error.reaction == "unknown":
+                    self._boundary("after-effect", self._step.id)
                     intent = open_intent([r for r in self._history() if r.run == self._run])
                     settled = self._resolve(intent) if intent else None
                     if settled is not None:
