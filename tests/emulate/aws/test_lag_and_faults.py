@@ -149,3 +149,11 @@ def test_an_unsigned_request_is_refused(lab: Lab) -> None:
         opener.open(lab.cloud.endpoint, data=b"Action=DescribeVpcs&Version=2016-11-15")
     assert caught.value.code == 403
     caught.value.close()
+
+
+def test_a_role_that_was_taken_out_of_its_profile_is_not_found_there_again(lab: Lab) -> None:
+    """A destroy whose first answer was lost asked again, and met an internal error for ever."""
+    iam, names = lab.client("iam"), {"InstanceProfileName": "twice", "RoleName": "twice"}
+    iam.create_role(RoleName="twice", AssumeRolePolicyDocument="{}")
+    iam.create_instance_profile(InstanceProfileName="twice")
+    assert refused(iam.remove_role_from_instance_profile, **names) == "NoSuchEntity"

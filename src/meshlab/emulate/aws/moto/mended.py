@@ -13,6 +13,23 @@ def mend() -> None:
     _only_gp3_has_a_throughput()
     _another_attribute_leaves_the_groups_alone()
     _an_elastic_ip_is_called_so()
+    _a_role_that_is_in_no_profile_is_not_found_there()
+
+
+def _a_role_that_is_in_no_profile_is_not_found_there() -> None:
+    """moto fails with an error of its own. Source: IAM API reference, RemoveRoleFromInstanceProfile, NoSuchEntity."""
+    from moto.iam.exceptions import NotFoundException
+    from moto.iam.models import IAMBackend
+
+    remove = IAMBackend.remove_role_from_instance_profile
+
+    def removed(backend: Any, profile: str, role: str) -> None:
+        try:
+            remove(backend, profile, role)
+        except ValueError:
+            raise NotFoundException(f"Role {role} in Instance Profile {profile} cannot be found.") from None
+
+    IAMBackend.remove_role_from_instance_profile = removed  # type: ignore[method-assign,assignment]
 
 
 def _an_elastic_ip_is_called_so() -> None:
