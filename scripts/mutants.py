@@ -32,13 +32,27 @@ HANGS_S = 60
 """Tests that take longer than this with a mutant have found it: they would not end."""
 _GUARD = (
     "guard/test_guard.py",
+    "guard/test_gate.py",
+    "guard/test_guards_words.py",
     "guard/test_guard_every_plan.py",
     "guard/test_risk.py",
     "guard/test_brute_force.py",
 )
-_RUN = ("test_executor.py", "test_attempt.py", "test_resolve.py", "test_crash.py")
+_RUN = (
+    "test_attempt.py",
+    "test_resolve.py",
+    "test_executor.py",
+    "guard/test_guard_every_plan.py",
+    "test_crash.py",
+)
+_JOURNAL = (
+    "cluster/test_journal.py",
+    "cluster/test_damaged_state.py",
+    "test_executor.py",
+    "cluster/test_journal_chain.py",
+)
 SCORED = {
-    "cluster/journal.py": ("cluster/test_journal.py", "test_executor.py", "cluster/test_journal_chain.py"),
+    "cluster/journal.py": _JOURNAL,
     **{f"guard/{name}.py": _GUARD for name in ("case", "course", "gate", "guard", "membership", "rule")},
     **{f"run/{name}.py": _RUN for name in ("attempt", "executor", "resolve")},
 }

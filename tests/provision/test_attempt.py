@@ -5,13 +5,15 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 import pytest
 from test_executor import context
 
 from fake_world import World, operation, plan_of, step
 from meshlab.live.target import Target
-from meshlab.provision.cluster.journal import Journal
+from meshlab.model import LiveError
+from meshlab.provision.cluster.journal import Fenced, Journal
 from meshlab.provision.cluster.lease import Lease
 from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.cluster.workspace import Workspace
@@ -73,8 +75,13 @@ class Bench:
 
     def run(self, plan: Plan, stop: threading.Event | None = None, **patience: float) -> Outcome:
         target = replace(self.target, patience=replace(self.target.patience, **patience))
+        return replace(self, target=target).executor(plan, stop).run()
+
+    def executor(self, plan: Plan, stop: threading.Event | None = None, **more: Any) -> Executor:
         self.journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
-        return Executor(plan, context(target).within(stop=stop or threading.Event()), self.journal).run()
+        return Executor(
+            plan, context(self.target).within(stop=stop or threading.Event()), self.journal, **more
+        )
 
     def told(self, name: str = "a") -> list[Kind]:
         return [
@@ -196,3 +203,128 @@ def test_what_the_plan_found_in_place_is_taken_up_below_a_failure_but_never_made
     plan = plan_of(bench.step("a", Script(calls=[StepFailed("no")])), bench.step("b", script, "a"))
     assert bench.run(replace(plan, actions={"a": Action.CREATE, "b": Action.UNCHANGED})) is Outcome.FAILED
     assert (bench.told("b"), script.tokens) == ([Kind.ADOPTED] if taken else [], [])
+
+
+@pytest.mark.parametrize("trouble", [ValueError("hunter2"), LiveError("it is in our own words")])
+def test_an_error_that_no_step_foresaw_is_in_the_journal_in_our_own_words_only(
+    bench: Bench, trouble: Exception
+) -> None:
+    assert bench.run(plan_of(bench.step("a", Script(calls=[trouble])))) is Outcome.FAILED
+    assert bench.told() == [Kind.INTENT, Kind.FAILED]
+    own = isinstance(trouble, LiveError)
+    assert (str(trouble) in bench.said, "an unforeseen ValueError at test_attempt.py" in bench.said) == (
+        own,
+        not own,
+    )
+
+
+def test_each_failed_call_is_written_down_and_said_before_it_is_tried_again(bench: Bench) -> None:
+    script = Script([StepFailed("slow", "retry")], [StepFailed("busy", "retry", "request-1")])
+    assert bench.run(plan_of(bench.step("a", script))) is Outcome.DONE
+    rows = [(row.kind, row.text, row.request_id) for row in bench.journal.records() if row.step == "a"]
+    assert rows == [
+        (Kind.PROGRESS, "cannot look yet: slow", ""),
+        (Kind.INTENT, "Make a", ""),
+        (Kind.FAILED, "busy", "request-1"),
+        (Kind.PROGRESS, "busy", ""),
+        (Kind.INTENT, "Make a", ""),
+        (Kind.RESULT, "", ""),
+    ]
+
+
+@pytest.mark.parametrize(("by_this_run", "calls"), [(True, 1), (False, 0)])
+def test_what_may_be_repeated_is_sent_again_only_by_the_run_whose_token_it_had(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, by_this_run: bool, calls: int
+) -> None:
+    monkeypatch.setattr(Scripted, "repeatable", True)
+    plan = plan_of(bench.step("a", script := Script([Found()])))
+    bench.journal.add(plan.run if by_this_run else "earlier", "a", Kind.INTENT)
+    assert (bench.run(plan), len(script.tokens)) == (Outcome.DONE, calls)
+
+
+@pytest.mark.parametrize(
+    ("look", "intent", "kind", "text"),
+    [
+        (Absent("it is not listed"), "ensure", Kind.NEVER_HAPPENED, "it is not listed"),
+        (Absent(), "ensure", Kind.NEVER_HAPPENED, "it is not there, and reads have had time to show it"),
+        (Found(), "ensure", Kind.ADOPTED, "found by name a"),
+        (Found(), "remove", Kind.NEVER_HAPPENED, "it is still there"),
+        (Absent(), "remove", Kind.ADOPTED, "it is gone"),
+    ],
+)
+def test_the_journal_says_what_became_of_an_earlier_runs_call_and_how_that_is_known(
+    bench: Bench, look: Probe, intent: str, kind: Kind, text: str
+) -> None:
+    bench.journal.add("earlier", "a", Kind.INTENT)
+    assert (
+        bench.run(plan_of(bench.step("a", Script([look]), intent=intent), purpose="maintenance"))
+        is Outcome.DONE
+    )
+    assert (kind, text) in [(row.kind, row.text) for row in bench.journal.records()]
+
+
+MOMENTS = ["before-intent", "after-intent", "after-effect", "before-result", "after-result"]
+
+
+@pytest.mark.parametrize("calls", [[], [StepFailed("no answer", "unknown")]])
+def test_each_moment_around_an_effect_is_passed_also_where_its_answer_is_lost(
+    bench: Bench, calls: list[Exception]
+) -> None:
+    passed: list[str] = []
+    plan = plan_of(bench.step("a", Script([Absent(), Found()], list(calls))))
+    assert bench.executor(plan, boundary=lambda name, _: passed.append(name)).run() is Outcome.DONE
+    assert passed == MOMENTS
+
+
+def test_a_runner_that_is_replaced_stops_its_other_steps_and_writes_nothing_more(bench: Bench) -> None:
+    stop = threading.Event()
+    plan = plan_of(bench.step("a", Script(calls=[Fenced("another one")])))
+    with pytest.raises(Fenced):
+        bench.executor(plan, stop).run()
+    assert stop.is_set() and bench.told() == [Kind.INTENT]
+    assert bench.journal.runs()[-1].outcome is Outcome.RUNNING
+
+
+def test_after_a_stop_nothing_more_is_begun_although_it_waits_for_nobody(bench: Bench) -> None:
+    (stop := threading.Event()).set()
+    plan = plan_of(
+        bench.step("a", Script(calls=[StepFailed("busy", "retry")])), bench.step("b", later := Script())
+    )
+    assert (bench.executor(plan, stop, workers=1).run(), later.tokens) == (Outcome.FAILED, [])
+
+
+@pytest.mark.parametrize(
+    ("waits", "outcome", "said"),
+    [(False, Outcome.HELD, "held"), (True, Outcome.FAILED, "the runner was stopped while")],
+)
+def test_a_held_run_begins_nothing_and_says_how_it_was_left(
+    bench: Bench, waits: bool, outcome: Outcome, said: str
+) -> None:
+    stop, seen = threading.Event(), list[Outcome]()
+
+    def permit() -> None:
+        seen.append(bench.journal.runs()[-1].outcome)
+        stop.set()
+
+    bench.journal.hold(True)
+    plan = plan_of(bench.step("a", script := Script()))
+    assert bench.executor(plan, stop, waits_on_hold=waits, permit=permit).run() is outcome
+    assert bench.said.startswith(said) and not script.tokens and seen == [Outcome.HELD] * waits
+
+
+def test_a_run_that_is_let_go_runs_again(bench: Bench) -> None:
+    seen: list[Outcome] = []
+    bench.journal.hold(True)
+    executor = bench.executor(
+        plan_of(bench.step("a", Script())),
+        waits_on_hold=True,
+        permit=lambda: bench.journal.hold(False),
+        boundary=lambda *_: seen.append(bench.journal.runs()[-1].outcome),
+    )
+    assert (executor.run(), set(seen), bench.said) == (Outcome.DONE, {Outcome.RUNNING}, "")
+
+
+def test_a_destroy_that_failed_ends_no_life(bench: Bench) -> None:
+    script = Script([Found()], [StepFailed("no")])
+    assert bench.run(plan_of(bench.step("a", script, intent="remove"), purpose="destroy")) is Outcome.FAILED
+    assert (bench.journal.life(), bench.said) == (0, "no")

@@ -10,15 +10,19 @@ import subprocess
 import sys
 import threading
 import time
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from meshlab.live.secret import Secret
-from meshlab.provision.cluster.journal import Fenced, Journal, JournalDamaged, JournalError
+from meshlab.provision.cluster import journal as journals
+from meshlab.provision.cluster.journal import Fenced, Journal, JournalDamaged, JournalError, read_record
 from meshlab.provision.cluster.lease import Busy, Lease, runner_alive, runner_hangs
-from meshlab.provision.cluster.records import Kind
+from meshlab.provision.cluster.records import Kind, Outcome, checksum
 from meshlab.provision.cluster.workspace import Workspace
 from own_processes import running
 from own_time import PATIENCE_S, HandClock
@@ -265,3 +269,86 @@ def test_what_was_irreversible_in_one_life_does_not_bind_the_next(workspace: Wor
 def test_a_directory_that_cannot_be_written_is_a_clear_error(tmp_path: Path) -> None:
     with pytest.raises(JournalError, match="cannot be opened"):
         Journal(tmp_path / "missing" / "journal.sqlite")
+
+
+CHANGES: dict[str, Callable[[Journal], object]] = {
+    "a run is begun": lambda journal: journal.begin("second", "hash", "bring-up", 1),
+    "a run ends": lambda journal: journal.set_outcome("r", Outcome.DONE),
+    "a run is given up": lambda journal: journal.supersede("r", "by ann"),
+    "an approval is given": lambda journal: journal.enter_approval("other", "hash", "apply", "ann", 4e9),
+    "an approval is used": lambda journal: journal.use_approval("nonce", "hash", "override", "r"),
+    "a row is added": lambda journal: journal.add("r", "a", Kind.INTENT),
+    "a life ends": lambda journal: journal.end_life(),
+    "an older journal is taken over": lambda journal: journal.begin_with([], 3),
+}
+
+
+@pytest.fixture
+def begun(workspace: Workspace) -> Iterator[Journal]:
+    with writer(workspace) as journal:
+        journal.enter_approval("nonce", "hash", "override", "ann", 4e9)
+        journal.begin("r", "hash", "bring-up", 0)
+        yield journal
+
+
+@pytest.mark.parametrize("change", CHANGES)
+def test_each_change_is_a_link_of_the_chain_at_once(begun: Journal, change: str) -> None:
+    before = begun.check()
+    CHANGES[change](begun)
+    assert begun.check(before) != before
+
+
+@pytest.mark.parametrize("change", ["a run ends", "a row is added", "a life ends"])
+def test_who_carried_a_run_that_was_given_up_changes_nothing_more(begun: Journal, change: str) -> None:
+    begun.supersede("r", "by ann")
+    with pytest.raises(Fenced):
+        CHANGES[change](begun)
+    assert (begun.runs()[0].outcome, begun.records(), begun.life()) == (Outcome.SUPERSEDED, [], 0)
+
+
+def test_an_override_counts_for_its_run_once_it_was_used_and_it_is_used_once(begun: Journal) -> None:
+    assert not begun.overrides("hash", "r")
+    assert [begun.use_approval("nonce", "hash", "override", run) for run in ("r", "s")] == [True, False]
+    assert (begun.overrides("hash", "r"), begun.overrides("hash", "s")) == (True, False)
+
+
+def test_who_holds_a_run_is_known_until_it_is_let_go(begun: Journal) -> None:
+    begun.hold(True, "ann")
+    assert (begun.held, begun.held_by) == (True, "ann")
+    begun.hold(False, "ben")
+    assert (begun.held, begun.held_by) == (False, "")
+
+
+def test_what_is_left_of_an_older_journal_is_kept_and_no_name_of_a_run_comes_again(
+    begun: Journal, tmp_path: Path
+) -> None:
+    row = begun.add("bring-up-0-4-0123456789ab", "a", Kind.RESULT)
+    with Journal(tmp_path / "new.sqlite") as new:
+        new.begin_with([row], 0)
+        assert (new.records(), new.ever("a"), new.ever("b"), new.next_serial()) == ([row], [row], [], 5)
+
+
+def test_a_journal_is_its_owners_alone_waits_for_the_disk_and_is_not_made_by_who_only_reads(
+    begun: Journal, tmp_path: Path
+) -> None:
+    assert begun.path.stat().st_mode & 0o777 == 0o600
+    asked = ("journal_mode", "synchronous", "fullfsync")
+    assert [begun._rows(f"PRAGMA {name}", ())[0][0] for name in asked] == ["wal", 2, 1]
+    with pytest.raises(JournalError, match="nothing was ever run here"):
+        Journal(tmp_path / "none.sqlite", read_only=True)
+
+
+def test_a_row_whose_checksum_fits_and_that_is_none_is_called_damaged() -> None:
+    values = ("r", "a", "nonsense", 0, 0, "", "", "", 1.0, 0, "", "{}")
+    with pytest.raises(JournalDamaged, match=r"row 7 of the journal is none.*`meshlab journal mend`"):
+        read_record((7, *values, checksum(*values[:8], repr(values[8]), *values[9:])))
+
+
+@pytest.mark.parametrize(("code", "tries"), [(sqlite3.SQLITE_BUSY, 2), (sqlite3.SQLITE_IOERR, 1)])
+def test_only_a_journal_that_is_busy_is_opened_once_more(code: int, tries: int) -> None:
+    error = sqlite3.OperationalError()
+    error.sqlite_errorcode = code
+    db = Mock(execute=Mock(side_effect=[error, None]))
+    with suppress(sqlite3.OperationalError):
+        journals._write_ahead(db)
+    assert db.execute.call_count == tries

@@ -1,0 +1,97 @@
+"""What the guard says, word for word: it is read by somebody who has to decide whether to overrule it."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from test_guard import five_masters, maintenance, reboot
+
+from fake_world import plan_of, step
+from meshlab.model import RaftGroup, State, Topology
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.membership import Members
+from meshlab.provision.guard.rule import joined
+from meshlab.provision.plan.step import Effect
+
+THREE = frozenset(("master-1", "master-2", "master-3"))
+TAKES = "refused: it takes master-3 down while "
+
+
+def said(cluster: Topology, members: Members, *down: str) -> str:
+    """The verdict on a reboot of master-3 where etcd has these members."""
+
+    def of(group: RaftGroup) -> Members:
+        return members if group.engine == "etcd" else Members.as_planned(group)
+
+    return Guard(cluster, lambda: down, of).verdicts(maintenance(reboot(Path(), "master-3")))[0].text
+
+
+@pytest.mark.parametrize(
+    ("members", "down", "words"),
+    [
+        (Members(THREE), (), "safe: etcd keeps 2 of 3 voters, needs 2; vault keeps 2 of 3 voters, needs 2"),
+        (
+            Members(THREE, alarms=("NOSPACE",)),
+            (),
+            "safe: etcd keeps 2 of 3 voters, needs 2, and complains of NOSPACE;",
+        ),
+        (
+            Members(THREE),
+            ("master-1",),
+            TAKES + "master-1 is down already: etcd would have 1 of 3 voters and needs 2",
+        ),
+        (
+            Members(THREE),
+            ("master-1", "master-2"),
+            TAKES + "master-1 and master-2 are down already: etcd has none now,",
+        ),
+        (
+            Members(THREE, frozenset({"master-2"})),
+            (),
+            TAKES + "master-2 is up but without a part in etcd: etcd would",
+        ),
+        (
+            Members(THREE - {"master-1"}),
+            (),
+            TAKES + "master-1 is no voter of etcd: etcd would have 1 of 2 voters",
+        ),
+        (
+            Members(THREE, strangers=frozenset({"old"})),
+            (),
+            TAKES + "etcd counts old, which is no machine of the spec:",
+        ),
+    ],
+)
+def test_a_verdict_names_who_is_away_and_in_what_way(
+    cluster: Topology, members: Members, down: tuple[str, ...], words: str
+) -> None:
+    assert said(cluster, members, *down).startswith(words)
+
+
+def test_a_lost_quorum_is_told_with_the_services_that_go_with_it_and_no_others(cluster: Topology) -> None:
+    out = set(said(cluster, Members(THREE), "master-1").partition("then out of service: ")[2].split(", "))
+    assert {"etcd", "vault", "kubernetes-api"} <= out and out.isdisjoint({"solana", "master-1", "master-3"})
+
+
+def test_a_margin_that_can_be_kept_is_told_with_the_way_to_keep_it(cluster: Topology) -> None:
+    five = five_masters(cluster)
+    told = said(five, Members.as_planned(five.raft_groups[0]), "master-1")
+    assert told.endswith(
+        "one loss away from losing its quorum, which can be avoided: bring back master-1 first"
+    )
+
+
+def test_a_destroy_says_from_which_step_on_the_quorum_is_gone(cluster: Topology) -> None:
+    names, ends = sorted(THREE), []
+    for number, name in enumerate(names):
+        ends.append(step(Path(), name, "named", *names[:number], effects=(Effect(name, after=State.DOWN),)))
+    verdicts = Guard(cluster).verdicts(plan_of(*ends, purpose="destroy"))
+    assert [(one.ruling, "its quorum is gone" in one.text) for one in verdicts] == [
+        ("declared", gone) for gone in (False, True, True)
+    ]
+    assert [one["meanwhile"] for one in verdicts[1].to_dict()["margins"]] == [-1, -1]
+
+
+def test_names_are_listed_as_a_person_would() -> None:
+    assert [joined("abc"[:count]) for count in (1, 2, 3)] == ["a", "a and b", "a, b and c"]
