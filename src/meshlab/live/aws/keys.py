@@ -218,7 +218,9 @@ def delete_instance_profile(aws: AwsSession, name: str) -> None:
 
 def delete_role(aws: AwsSession, name: str) -> None:
     """Removes a role with the policy that :func:`allow_unseal` gave it; DEPENDENCY while a profile holds it."""
-    for policy in aws.rows("iam", "list_role_policies", "PolicyNames", RoleName=name):
-        if str(policy) == POLICY:
-            aws.call("iam", "delete_role_policy", RoleName=name, PolicyName=POLICY)
+    try:
+        aws.call("iam", "delete_role_policy", RoleName=name, PolicyName=POLICY)
+    except AwsError as error:
+        if error.kind is not ErrorKind.NOT_FOUND:  # a policy that is gone does not say that the role is
+            raise
     aws.call("iam", "delete_role", RoleName=name)

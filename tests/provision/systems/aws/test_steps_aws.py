@@ -508,6 +508,22 @@ def test_pods_of_machines_that_run_get_the_key_and_nothing_else_and_lose_it_agai
 
 
 @pytest.mark.long
+def test_a_role_is_removed_although_its_policy_is_not_found(account: Account, cluster: Topology) -> None:
+    """The answer to the policy's removal was lost; "not found" the second time was taken for the role, which stayed."""
+    sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms"))
+    assert account.carry(account.plan(sealed, only="aws/vault-role")) is Outcome.DONE
+    account.cloud.faults.error_after_commit("DeleteRolePolicy", code="NoSuchEntity")
+    plan = account.plan(sealed, "destroy", serial=1)
+
+    assert (
+        account.carry(replace(plan, steps=(replace(plan["remove/aws/vault-role"], needs=()),)))
+        is Outcome.DONE
+    )
+
+    with account.connections() as connections:
+        assert not keys.role_exists(connections.aws, "hybrid-vault")
+
+
 def test_a_vault_that_unseals_itself_gets_its_key_and_a_role_that_may_use_only_that(
     account: Account, cluster: Topology
 ) -> None:

@@ -121,7 +121,6 @@ class SealRole(AwsOperation):
         "iam:PassRole",
     )
     removes = (
-        "iam:ListRolePolicies",
         "iam:DeleteRolePolicy",
         "iam:RemoveRoleFromInstanceProfile",
         "iam:DeleteInstanceProfile",
