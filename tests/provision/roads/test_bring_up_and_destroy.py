@@ -26,6 +26,7 @@ from meshlab.live.target import Target
 from meshlab.live.vault import VaultError
 from meshlab.live.vault.archive import examined
 from meshlab.model import LiveError, State, Topology
+from meshlab.model.spec import load
 from meshlab.provision.bringup import Difference, destroy, drift, plan_bringup
 from meshlab.provision.cluster.approval import phrase
 from meshlab.provision.cluster.connections import VAULT_AUTHORITY
@@ -54,7 +55,10 @@ pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 
 @pytest.fixture(scope="module")
 def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
-    return moved_reference(tmp_path_factory.mktemp("spec"))
+    """With the Talos before the newest one: there is no image of a later one to upgrade to."""
+    path = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
+    path.write_text(path.read_text().replace("v1.13.9", "v1.13.8"))
+    return load(path)
 
 
 @pytest.fixture(scope="module")
@@ -300,7 +304,7 @@ def test_talos_is_upgraded_machine_after_machine_although_the_runner_is_killed(
 
     until(whole, "a plan that the guard lets pass")
     assert runs[0].wait() is Outcome.DONE, runs[0].text
-    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.10"))
+    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9"))
     plan = planned_upgrade(newer, embedded, "talos")
     second = [step.id for step in plan if step.operation == "talos.upgrade"][1]
     kill_runner_at(start(plan, newer, embedded), second)
@@ -314,7 +318,7 @@ def test_talos_is_upgraded_machine_after_machine_although_the_runner_is_killed(
 
 
 def test_kubernetes_is_upgraded_program_after_program(moved: Topology, embedded: Target) -> None:
-    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.10", kubernetes="v1.36.4"))
+    newer = replace(moved, versions=replace(moved.versions, talos="v1.13.9", kubernetes="v1.36.4"))
     run = start(planned_upgrade(newer, embedded, "kubernetes"), newer, embedded)
     assert run.wait() is Outcome.DONE, run.text
     assert planned_upgrade(newer, embedded, "kubernetes").empty
