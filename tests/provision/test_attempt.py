@@ -328,3 +328,13 @@ def test_a_destroy_that_failed_ends_no_life(bench: Bench) -> None:
     script = Script([Found()], [StepFailed("no")])
     assert bench.run(plan_of(bench.step("a", script, intent="remove"), purpose="destroy")) is Outcome.FAILED
     assert (bench.journal.life(), bench.said) == (0, "no")
+
+
+@pytest.mark.parametrize(("reads", "taken"), [("a", False), ("c", True)])
+def test_a_step_is_taken_up_early_only_when_what_its_look_reads_is_known(
+    bench: Bench, reads: str, taken: bool
+) -> None:
+    failing, other = bench.step("a", Script(calls=[StepFailed("no")])), bench.step("c", Script())
+    plan = plan_of(failing, other, bench.step("b", Script([Found()]), "a", "c", reads=(reads,)))
+    bench.run(replace(plan, actions={"a": Action.CREATE, "c": Action.CREATE, "b": Action.UNCHANGED}))
+    assert bench.told("b") == [Kind.ADOPTED] * taken

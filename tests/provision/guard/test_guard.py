@@ -100,3 +100,21 @@ def test_the_guard_agrees_with_the_simulator_on_every_set_of_machines(
         for taken in combinations(masters, size):
             lost = standing(cluster, set(taken))["etcd"] is State.NO_QUORUM
             assert bool(Guard(cluster).judge(reboot(world.path, *taken))) == lost, taken
+
+
+@pytest.mark.parametrize(("needs", "ruling"), [(("back",), "safe"), ((), "refused")])
+def test_a_master_that_a_step_brings_back_counts_only_for_those_that_wait_for_it(
+    world: World, cluster: Topology, needs: tuple[str, ...], ruling: str
+) -> None:
+    back = step(world.path, "back", "named", effects=(Effect("master-1", after=State.UP),))
+    plan = maintenance(back, reboot(world.path, "master-2", needs=needs))
+    assert Guard(cluster, lambda: ["master-1"]).verdicts(plan)[1].ruling == ruling
+
+
+def test_only_a_group_that_is_founded_and_not_given_up_refuses_a_step(
+    world: World, cluster: Topology
+) -> None:
+    guard, asking = Guard(cluster, lambda: ["master-1"]), reboot(world.path, "master-2")
+    refusal = guard.judge(asking, exist={"vault"})
+    assert refusal is not None and refusal.group == "vault"
+    assert guard.judge(asking, exist={"vault"}, declared={"vault"}) is None
