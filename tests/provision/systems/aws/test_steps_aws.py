@@ -40,6 +40,7 @@ from meshlab.provision.run.executor import Executor
 from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
 from meshlab.provision.systems.aws.authors import last_change
 from meshlab.provision.systems.aws.calls import PART, TAG
+from meshlab.provision.systems.aws.network import Vpc
 from meshlab.provision.systems.aws.planned import aws_gone, aws_removal, aws_steps
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
@@ -385,6 +386,23 @@ def test_what_something_still_holds_is_waited_for_longer_than_a_failed_call(
     )
     account.cloud.faults.error_before_commit("DeleteVpc", 3, "DependencyViolation")
     assert account.carry(plan) is Outcome.DONE, account.said
+
+
+def test_what_the_run_before_has_just_made_is_not_made_again_for_one_stale_read(
+    account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A new plan at once after a run that was given up made a second VPC."""
+    plan = replace(account.plan(cluster), steps=_first(account, cluster))
+    assert account.carry(plan) is Outcome.DONE
+    account.ours("vpc")
+    stale, find_all = [[], []], Vpc.find_all
+    monkeypatch.setattr(Vpc, "find_all", lambda *given: stale.pop() if stale else find_all(*given))
+    monkeypatch.setattr(Vpc, "_wait", lambda *_: stale.clear())
+    account.target = replace(account.target, patience=replace(account.target.patience, read_lag=PATIENCE_S))
+
+    assert account.carry(replace(plan, serial=1)) is Outcome.DONE
+
+    assert not stale and len(account.ours("vpc")) == 1
 
 
 def test_what_was_just_destroyed_is_not_built_upon_although_aws_still_shows_it(

@@ -190,17 +190,22 @@ class AwsOperation(Operation):
     def _let_an_earlier_attempt_show(self, context: Context) -> bool:
         """Waits while AWS may not show what an attempt before this one has made; says whether there was one.
 
-        That one may have made the object and failed at its next call. A read that has shown it does not bind the next.
+        That one may have made the object and failed at its next call, or have ended well in the run before. A read that
+        has shown it does not bind the next.
         """
         tried: list[Record] = []
+        made_at = 0.0
         for row in context.journal.records() if context.journal else []:
             if row.step == self.step.id and row.kind in SETTLED:
                 tried.clear()
+                made_at = row.time
             elif row.step == self.step.id and row.kind in (Kind.INTENT, Kind.FAILED):
                 tried.append(row)
-        if len(tried) < 2 or tried[-1].kind is not Kind.INTENT:
+        if len(tried) > 1 and tried[-1].kind is Kind.INTENT:
+            made_at = tried[-2].time
+        elif not _lag_left(context, made_at):
             return False
-        self._wait(context, _lag_left(context, tried[-2].time))
+        self._wait(context, _lag_left(context, made_at))
         context.connections.aws.look_anew()
         return True
 
