@@ -84,6 +84,16 @@ def whole(here: Context, site: VaultSite) -> None:
     site.whole(keys.good(here.strongbox).root_token)
 
 
+def test_a_copy_of_an_earlier_meshlab_is_known_by_the_root_tokens_cubbyhole(on_vault: Context) -> None:
+    def as_it_was() -> None:
+        with active(on_vault, PODS) as client:
+            client.answer("DELETE", "sys/policy/meshlab-copy")
+            client.write("cubbyhole/meshlab", {"copy": "vault-of-before"})
+
+    patient(as_it_was)
+    assert do(on_vault, "vault.known", copy="vault-of-before")["holds"]
+
+
 def test_what_was_saved_comes_back_and_a_mark_of_its_time_proves_it(
     on_vault: Context, vault_servers: VaultSite
 ) -> None:

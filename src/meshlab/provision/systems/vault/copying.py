@@ -25,6 +25,8 @@ KNOWN = "sys/policy/meshlab-copy"
 
 It is the comment of a policy that allows nothing: every Vault has policies, and a cubbyhole is that of one token.
 """
+KNOWN_EARLIER = "cubbyhole/meshlab"
+"""Where copies of an earlier meshlab have it, for the root token."""
 FOR_A_MOMENT = "vault keys for a moment"
 """Name in the strongbox of the keys of an empty Vault, until a copy is put into it."""
 
@@ -149,6 +151,7 @@ class Known(OnVault):
         wanted = str(self.settings["copy"])
         with active(context, self.pods) as client, vault_errors(self.step.title):
             found = str(client.find(KNOWN).get("rules", "")).removeprefix("# ")
+            found = found or str(client.find(KNOWN_EARLIER).get("copy", ""))
         said = f"Vault has the mark that was written before the copy: {found or 'none'}"
         return {"holds": found == wanted, "said": said}
 
