@@ -9,12 +9,11 @@ from meshlab.model import Topology
 from meshlab.model.meeting import stranded
 from meshlab.model.review.interface import names, stated
 from meshlab.provision.adopt import adopted, insist_on_our_own, look_after
-from meshlab.provision.compare import compare
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
-from meshlab.provision.plan.plan import CHANGING, Plan, Purpose, in_order
+from meshlab.provision.plan.plan import CHANGING, Plan
 from meshlab.provision.plan.step import Step
-from meshlab.provision.run.attach import unfinished
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.authors import last_change
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
@@ -69,7 +68,7 @@ def plan_bringup(
     Parameters
     ----------
     mode
-        ``omni``: machines join Omni, which configures them; ``direct``: we do. None: as `mode_of` gives it.
+        ``omni``: machines join Omni, which configures them; ``direct``: we do. None: as the `Situation` has it.
     revoke_root
         Whether Vault's root token is revoked at the end.
     fresh
@@ -77,18 +76,22 @@ def plan_bringup(
     looked
         Whether to compare with the live systems; without it no action is known (a preview without any access).
     """
-    draft = Draft(topology, target, revoke_root=revoke_root, mode=mode_of(topology, target, mode))
-    if adopted(topology, target):
-        look_after(draft)
-        return _made(draft, "bring-up", fresh, looked)
-    _need_ways(topology)
-    _need_addresses(draft)
-    insist_on_what_is_made(draft)
-    for system in (*SYSTEMS, verify.SYSTEM):
-        system.bring_up(draft)
-    plan = _made(draft, "bring-up", fresh, looked)
-    if draft.mode == "direct":
-        insist_on_a_way(draft, plan)
+    ours = not adopted(topology, target)
+
+    def write(draft: Draft, _: Situation) -> None:
+        if not ours:
+            return look_after(draft)
+        draft.revoke_root = revoke_root
+        _need_ways(topology)
+        _need_addresses(draft)
+        insist_on_what_is_made(draft)
+        for system in (*SYSTEMS, verify.SYSTEM):
+            system.bring_up(draft)
+
+    name = f"Bring up {topology.name}"
+    plan = planned(topology, target, name, write, purpose="bring-up", mode=mode, fresh=fresh, looked=looked)
+    if ours and plan.mode == "direct":
+        insist_on_a_way(Draft(topology, target), plan)
     return plan
 
 
@@ -130,12 +133,16 @@ def destroy(
         cluster's keys on their disks.
     """
     insist_on_our_own(topology, target)
-    draft = Draft(topology, target, left_out=leave_out, mode=mode_of(topology, target, mode))
-    for system in reversed(SYSTEMS):
-        system.removal(draft)
-    for system in reversed(SYSTEMS):
-        system.gone(draft)
-    return _made(draft, "destroy", fresh, looked)
+
+    def write(draft: Draft, _: Situation) -> None:
+        draft.left_out = leave_out
+        for system in reversed(SYSTEMS):
+            system.removal(draft)
+        for system in reversed(SYSTEMS):
+            system.gone(draft)
+
+    name = f"Destroy {topology.name}"
+    return planned(topology, target, name, write, purpose="destroy", mode=mode, fresh=fresh, looked=looked)
 
 
 def left_out(plan: Plan, topology: Topology) -> list[str]:
@@ -172,28 +179,3 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
         tuple(of(s, plan.reasons[s.id]) for s in plan.unseen),
         tuple(hidden),
     )
-
-
-def _made(draft: Draft, purpose: Purpose, fresh: bool, looked: bool) -> Plan:
-    cluster, steps = draft.topology.name, in_order(tuple(draft.steps))
-    words = {"bring-up": "Bring up", "destroy": "Destroy", "maintenance": "Maintain"}
-    if not fresh:
-        begun = unfinished(draft.target, cluster, purpose, steps)
-        if begun is not None:
-            return begun
-    if not looked:
-        return Plan(f"{words[purpose]} {cluster}", purpose, cluster, draft.target.name, draft.mode, steps)
-    with opened(draft.target, cluster) as context:
-        journal = context.journal
-        assert journal is not None
-        plan = Plan(
-            f"{words[purpose]} {cluster}",
-            purpose,
-            cluster,
-            draft.target.name,
-            draft.mode,
-            steps,
-            life=journal.life(),
-            serial=journal.next_serial(),
-        )
-        return compare(plan, context, journal)

@@ -58,7 +58,7 @@ def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Pla
     for step in plan:
         action, reason = _action(step, looks[step.id], {n: actions[n] for n in plan.ancestors(step.id)}, ours)
         if action is Action.UNCHANGED and step.intent == "ensure" and step.id not in ours and journal:
-            action = Action.UNCHANGED if _waits(step) else Action.ADOPT
+            action = Action.UNCHANGED if waits(step) else Action.ADOPT
         actions[step.id] = action
         if reason:
             reasons[step.id] = reason
@@ -141,7 +141,7 @@ def _action(
     if isinstance(look, Below):
         if before.get(look.missing) is Action.UNREACHABLE or (step.irreversible and step.id in ours):
             return Action.UNREACHABLE, f"not looked at (it needs {look.missing}, which was not seen)"
-        return (Action.WAIT if _waits(step) else Action.CREATE), ""
+        return (Action.WAIT if waits(step) else Action.CREATE), ""
     if step.irreversible and step.id in ours:
         raise StepFailed(
             f"{step.title}: the journal says that it was done in this life of the cluster, but nothing shows it"
@@ -149,7 +149,7 @@ def _action(
             " snapshot, or destroy the cluster first",
             "needs-you",
         )
-    if not _waits(step):
+    if not waits(step):
         return Action.CREATE, look.reason
     unseen = next((name for name, action in before.items() if action is Action.UNREACHABLE), None)
     if unseen:
@@ -157,7 +157,7 @@ def _action(
     return Action.WAIT, look.reason
 
 
-def _waits(step: Step) -> bool:
+def waits(step: Step) -> bool:
     """Says whether a step's operation has no effect of its own, but waits for something."""
     return isinstance(operation_for(step), Waiting)
 

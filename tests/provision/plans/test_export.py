@@ -13,14 +13,14 @@ from meshlab.live.target import Target
 from meshlab.model import Disk, Firewall, Topology
 from meshlab.model.exchange import import_design
 from meshlab.model.spec.load import data_file, parse
-from meshlab.provision import bringup
+from meshlab.provision import planner
 from meshlab.provision.export.files import AWS, KUBERNETES, OMNI, exported
 from meshlab.provision.plan.draft import CannotPlan
 
 
 @pytest.fixture(autouse=True)
 def nobody_is_asked(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bringup, "compare", lambda *_: pytest.fail("a live system is asked"))
+    monkeypatch.setattr(planner, "compare", lambda *_: pytest.fail("a live system is asked"))
 
 
 def test_what_is_read_back_gives_the_same_files(cluster: Topology, tmp_path: Path) -> None:

@@ -215,7 +215,7 @@ def test_a_policy_is_written_without_a_look_at_anything_live(
     def live(*_: object, **__: object) -> None:
         raise AssertionError("a policy follows from the steps alone")
 
-    monkeypatch.setattr("meshlab.provision.bringup.compare", live)
+    monkeypatch.setattr("meshlab.provision.planner.compare", live)
     monkeypatch.setattr("meshlab.provision.guard.observed.verdicts", live)
     where, written = tmp_path / "target.json", tmp_path / "policies"
     target.save(where)

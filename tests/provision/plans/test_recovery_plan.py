@@ -5,15 +5,16 @@ from __future__ import annotations
 import hashlib
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from meshlab.commands.bringup.asked import Asked
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
+from meshlab.provision import situation
 from meshlab.provision.cluster.approval import phrase
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.maintenance import saving
 from meshlab.provision.maintenance.recovery import etcd as recover
 from meshlab.provision.maintenance.recovery.etcd import Master, plan_recovery
 from meshlab.provision.maintenance.saving import plan_save
@@ -119,10 +120,11 @@ def test_what_etcd_holds_is_saved_from_a_master_that_has_a_quorum(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     second = cluster.control_plane[1].address
-    monkeypatch.setattr(saving, "etcd_members", lambda _, address: ["m"] if address == second else [])
+    member = SimpleNamespace(peer_urls=[f"https://{second}:2380"])
+    monkeypatch.setattr(situation, "etcd_members", lambda _, address: [member] if address == second else [])
     plan = plan_save(cluster, target, "etcd")
     assert [step.settings for step in plan] == [{"address": second}]
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --save etcd"
-    monkeypatch.setattr(saving, "etcd_members", lambda *_: [])
+    monkeypatch.setattr(situation, "etcd_members", lambda *_: [])
     with pytest.raises(CannotPlan, match="--recover etcd"):
         plan_save(replace(cluster, name="other"), target, "etcd")

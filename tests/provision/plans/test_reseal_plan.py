@@ -13,9 +13,9 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.live.vault import Seal
 from meshlab.model import RaftGroup, Topology
+from meshlab.provision import planner
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
-from meshlab.provision.maintenance.made import made
 from meshlab.provision.maintenance.rekey_vault import plan_rekey
 from meshlab.provision.maintenance.reseal_vault import Pod, steps
 from meshlab.provision.plan.draft import CannotPlan, Draft
@@ -41,8 +41,9 @@ def planned(draft: Draft, *seals: Seal | None, half_way: bool = False) -> Plan:
         Pod(f"vault-{n}", f"master-{n + 1}", workload.image, seal, leads=n == 0, answers=seal is not None)
         for n, seal in enumerate(seals)
     ]
-    steps(draft, workload, pods, half_way=half_way)
-    return made(draft, "test")
+    return planner.planned(
+        draft.topology, draft.target, "test", lambda own, _: steps(own, workload, pods, half_way=half_way)
+    )
 
 
 def starts(plan: Plan) -> list[str]:

@@ -28,7 +28,7 @@ def grown(cluster: Topology) -> Topology:
 @pytest.fixture
 def down(monkeypatch: pytest.MonkeyPatch) -> Callable[..., None]:
     """Says which machines do not answer; all masters are in etcd."""
-    monkeypatch.setattr(retire, "_members", lambda _, draft: tuple(draft.control_plane))
+    monkeypatch.setattr(retire, "_members", lambda now: [m.address for m in now.topology.control_plane])
 
     def told(*silent: str) -> None:
         monkeypatch.setattr(Connections, "machines_down", lambda *_: silent)

@@ -7,14 +7,14 @@ import pytest
 from meshlab.commands.bringup.asked import Asked
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance.recovery import vault as recover_vault
 from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.situation import Situation
 
 
 def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
     """Lets the pods be as said: they lead, have data, are empty, or silent."""
-    monkeypatch.setattr(recover_vault, "asked", lambda _, pods: dict(zip(pods, states, strict=True)))
+    monkeypatch.setattr(Situation, "vault", lambda _, pods: dict(zip(pods, states, strict=True)))
 
 
 @pytest.mark.parametrize(

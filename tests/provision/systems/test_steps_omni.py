@@ -25,10 +25,10 @@ from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.connections import TALOSCONFIG
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.situation import situation_of
 from meshlab.provision.systems.omni.rendering import template
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
@@ -291,6 +291,11 @@ def test_disks_are_encrypted_by_omni_where_the_spec_says_so(cluster: Topology, t
         (wanted, *_) = read(template(settings, {name: str(uuid4()) for name in settings["nodes"]}))
         found.append(wanted.spec.features.disk_encryption)
     assert found == [False, True]
+
+
+def mode_of(cluster: Topology, target: Target) -> str:
+    with situation_of(cluster, target) as now:
+        return now.mode()
 
 
 def test_who_configures_the_machines_is_said_by_the_target_or_else_by_the_spec(

@@ -3,25 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from concurrent.futures import ThreadPoolExecutor
 
 from meshlab.live.target import Target
 from meshlab.model import Machine, Topology
-from meshlab.provision.maintenance.made import made
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import begun
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.planned import VOTERS
 from meshlab.provision.systems.talos.space import Room, room
 
 CALL = Takes(3.0, 0.6, 0.3)
 STANDS = Takes(10.0, 0.8, 0.5)
-TRIES = 2
 
 
 def plan_defragmentation(topology: Topology, target: Target) -> Plan:
@@ -34,14 +29,12 @@ def plan_defragmentation(topology: Topology, target: Target) -> Plan:
     CannotPlan
         A master is away, or there is nothing to give back; says what to do.
     """
-    open_plan = begun(target, topology.name, defragments)
-    if open_plan is not None:
-        return open_plan
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    with opened(target, topology.name) as context:
-        rooms = _asked(context, topology.control_plane)
-    _steps(draft, _worth_it(rooms))
-    return made(draft, f"Give back what etcd of {topology.name} does not use")
+
+    def write(draft: Draft, situation: Situation) -> None:
+        _steps(draft, _worth_it(_asked(situation.context, topology.control_plane)))
+
+    name = f"Give back what etcd of {topology.name} does not use"
+    return planned(topology, target, name, write, same=defragments)
 
 
 def defragments(plan: Plan) -> bool:
@@ -50,16 +43,8 @@ def defragments(plan: Plan) -> bool:
 
 
 def _asked(context: Context, masters: tuple[Machine, ...]) -> dict[str, Room | None]:
-    def ask(machine: Machine) -> Room | None:
-        for _ in range(TRIES):  # one question may get lost
-            try:
-                return room(context, machine.address)
-            except StepFailed:
-                continue
-        return None
-
-    with ThreadPoolExecutor(len(masters) or 1) as pool:
-        return dict(zip((m.name for m in masters), pool.map(ask, masters), strict=True))
+    rooms = of_each(lambda machine: room(context, machine.address), masters)
+    return dict(zip((machine.name for machine in masters), rooms, strict=True))
 
 
 def _worth_it(rooms: Mapping[str, Room | None]) -> dict[str, Room]:

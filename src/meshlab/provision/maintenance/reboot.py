@@ -7,12 +7,11 @@ from collections.abc import Sequence
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
 from meshlab.provision.maintenance.back import control_plane_back, pods_back
-from meshlab.provision.maintenance.made import made
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.run.attach import unfinished
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems.talos.planned import REBOOT
 
 
@@ -43,13 +42,13 @@ def plan_reboot(
             raise InputError.single(
                 "--reboot", f"{name} is named twice", "one reboot of each machine is planned"
             )
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    before: list[str] = []
-    for name in machines:
-        last = _reboot(draft, topology.machine(name), () if at_once else before)
-        before = last
-    begun = None if fresh else unfinished(target, topology.name, "maintenance", tuple(draft.steps))
-    return begun or made(draft, f"Reboot {', '.join(machines)}")
+
+    def write(draft: Draft, _: Situation) -> None:
+        before: list[str] = []
+        for name in machines:
+            before = _reboot(draft, topology.machine(name), () if at_once else before)
+
+    return planned(topology, target, f"Reboot {', '.join(machines)}", write, fresh=fresh)
 
 
 def rebooted(plan: Plan) -> list[str]:

@@ -6,14 +6,12 @@ import re
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.maintenance.made import made
 from meshlab.provision.manifests import vault
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import unfinished
-from meshlab.provision.systems.session import opened
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems.vault.keys import SEAL_TO_COME, has_token
 from meshlab.provision.systems.vault.operations import HALF_WAY
 from meshlab.provision.systems.vault.planned import VOTERS, unseal_again
@@ -41,8 +39,14 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
         There can be no such shares.
     """
     threshold, number = _read(shares)
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    pods = insist_on_token(draft)
+
+    def write(draft: Draft, situation: Situation) -> None:
+        _steps(draft, insist_on_token(draft, situation), threshold, number)
+
+    return planned(topology, target, f"New unseal shares for Vault of {topology.name}", write)
+
+
+def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
     why = "A pod that is away while the keys change asks for the old ones when it is back."
     unsealed = unseal_again(draft, pods, why)
     whole = draft.add(
@@ -65,8 +69,6 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
         natural_key="the strongbox",
         preconditions=("the strongbox can be written", "nobody else is changing the keys"),
     )
-    begun = unfinished(target, topology.name, "maintenance", tuple(draft.steps))
-    return begun or made(draft, f"New unseal shares for Vault of {topology.name}")
 
 
 def rekeyed(plan: Plan) -> str:
@@ -77,7 +79,7 @@ def rekeyed(plan: Plan) -> str:
     return ""
 
 
-def insist_on_token(draft: Draft, *, half_way: bool = False) -> list[str]:
+def insist_on_token(draft: Draft, situation: Situation, *, half_way: bool = False) -> list[str]:
     """Gives Vault's pods, where there is a token to ask them with.
 
     Raises
@@ -88,14 +90,14 @@ def insist_on_token(draft: Draft, *, half_way: bool = False) -> list[str]:
     workload = draft.vault()
     if workload is None:
         raise CannotPlan("the spec has no Vault")
-    with opened(draft.target, draft.topology.name) as context:
-        if not has_token(draft.target, context.strongbox):
-            raise CannotPlan(
-                "Vault's root token was revoked, and the target names no other (vault_token_file): name one, or holders"
-                " of the shares do it by hand (`bao operator`, `vault operator`)"
-            )
-        if SEAL_TO_COME in context.strongbox and not half_way:
-            raise CannotPlan(HALF_WAY)
+    box = situation.context.strongbox
+    if not has_token(draft.target, box):
+        raise CannotPlan(
+            "Vault's root token was revoked, and the target names no other (vault_token_file): name one, or holders"
+            " of the shares do it by hand (`bao operator`, `vault operator`)"
+        )
+    if SEAL_TO_COME in box and not half_way:
+        raise CannotPlan(HALF_WAY)
     return vault.pods(workload.replicas)
 
 

@@ -9,22 +9,21 @@ from typing import TYPE_CHECKING
 from meshlab.live.target import Target
 from meshlab.model import State, Topology, Workload
 from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.maintenance.made import made
 from meshlab.provision.maintenance.rekey_vault import insist_on_token
 from meshlab.provision.maintenance.saving import save_vault
 from meshlab.provision.manifests import vault
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.run.attach import attach, begun
+from meshlab.provision.planner import planned
+from meshlab.provision.run.attach import attach
+from meshlab.provision.situation import Situation, insisted
 from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.planned import APPLY
 from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import health
 from meshlab.provision.systems.vault.planned import CALL, configured, lacks_kms, pod_set
@@ -34,7 +33,6 @@ if TYPE_CHECKING:
     from meshlab.live.vault import Seal
 
 ANEW = Takes(40.0, 0.4, 8.0)
-TRIES = 3
 _GOES_ON = (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)
 _PAUSE = "Who leads steps down first: Vault answers nobody until another pod has taken over, for some seconds"
 
@@ -70,24 +68,25 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
     CannotPlan
         Vault has that seal, or cannot get it now; says why, and what to do.
     """
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    names, workload = insist_on_token(draft, half_way=True), draft.vault()
-    assert workload is not None
-    wanted = workload.seal or "shamir"
-    open_plan = begun(target, topology.name, lambda plan: reseals(plan) == wanted)
-    if open_plan is not None and attach(target, topology.name, open_plan.run).outcome in _GOES_ON:
-        return open_plan
-    with opened(target, topology.name) as context:
-        if keys.INIT_REPLY not in context.strongbox:
+    workload = Draft(topology, target).vault()
+    wanted = (workload and workload.seal) or "shamir"
+
+    def same(plan: Plan) -> bool:
+        return reseals(plan) == wanted and attach(target, topology.name, plan.run).outcome in _GOES_ON
+
+    def write(draft: Draft, situation: Situation) -> None:
+        names, box = insist_on_token(draft, situation, half_way=True), situation.context.strongbox
+        assert workload is not None
+        if keys.INIT_REPLY not in box:
             raise CannotPlan(
                 f"{topology.name} has no Vault yet: `meshlab apply` founds it with the seal {wanted}"
             )
-        if keys.TO_COME in context.strongbox:
+        if keys.TO_COME in box:
             raise CannotPlan("Vault's shares are being changed: let `meshlab apply --rekey` end first")
-        half_way = keys.SEAL_TO_COME in context.strongbox
-        pods = [_looked_at(context, name) for name in names]
-    steps(draft, workload, pods, half_way=half_way)
-    return made(draft, f"The seal {wanted} for Vault of {topology.name}")
+        pods = [_looked_at(situation.context, name) for name in names]
+        steps(draft, workload, pods, half_way=keys.SEAL_TO_COME in box)
+
+    return planned(topology, target, f"The seal {wanted} for Vault of {topology.name}", write, same=same)
 
 
 def reseals(plan: Plan) -> str:
@@ -101,12 +100,14 @@ def _looked_at(context: Context, name: str) -> Pod:
     if there is None or not there["spec"].get("nodeName"):
         raise CannotPlan(f"{name} is on no machine now: bring its master back first")
     pod = Pod(name, there["spec"]["nodeName"], there["spec"]["containers"][0]["image"], None, answers=False)
-    for _ in range(TRIES):  # one question may get lost
-        try:
-            return replace(pod, seal=seal_of(context, name), leads=health(context, name).active, answers=True)
-        except StepFailed as error:
-            pod = replace(pod, answers=not error.silent)
-    return pod
+    try:
+        return insisted(
+            lambda: replace(
+                pod, seal=seal_of(context, name), leads=health(context, name).active, answers=True
+            )
+        )
+    except StepFailed as error:
+        return replace(pod, answers=not error.silent)
 
 
 def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bool) -> None:

@@ -6,18 +6,14 @@ from collections.abc import Collection, Iterable, Sequence
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
-from meshlab.provision.maintenance.made import made
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.run.attach import begun
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems.aws.addresses import leaves_name_step, own_name
 from meshlab.provision.systems.aws.planned import remove_instance
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.calls import etcd_members, peer_hosts
 from meshlab.provision.systems.talos.planned import RESET, VOTERS
 
 DRAIN = Takes(60.0, 0.7, 6.0)
@@ -46,23 +42,20 @@ def plan_retirement(
         One is named as lost that does not leave.
     """
     asked = tuple(machines), frozenset(lost)
-    open_plan = begun(
-        target,
-        topology.name,
-        lambda plan: (retired(plan), frozenset(lost_ones(plan))) == asked and bool(machines),
-    )
-    if open_plan is not None:
-        return open_plan
-    leaving = [topology.machine(name) for name in machines]
-    _check(topology, leaving, lost)
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    with opened(target, topology.name) as context:
-        _look(context.connections.machines_down(topology), asked[0], lost)
-        masters = _members(context, draft) if any(m.role == "control-plane" for m in leaving) else ()
-    before: Sequence[str] = ()
-    for machine in leaving:
-        before = [_leave(draft, machine, machine.name in lost, masters, before)]
-    return made(draft, f"Retire {', '.join(machines)}")
+
+    def same(plan: Plan) -> bool:
+        return (retired(plan), frozenset(lost_ones(plan))) == asked and bool(machines)
+
+    def write(draft: Draft, situation: Situation) -> None:
+        leaving = [topology.machine(name) for name in machines]
+        _check(topology, leaving, lost)
+        _look(situation.silent, machines, lost)
+        masters = _members(situation) if any(m.role == "control-plane" for m in leaving) else ()
+        before: Sequence[str] = ()
+        for machine in leaving:
+            before = [_leave(draft, machine, machine.name in lost, masters, before)]
+
+    return planned(topology, target, f"Retire {', '.join(machines)}", write, same=same)
 
 
 def _look(silent: Iterable[str], leaving: Sequence[str], lost: Collection[str]) -> None:
@@ -109,15 +102,12 @@ def _check(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]
         raise CannotPlan(f"{masters[0]} is the only master: `meshlab destroy` gives the cluster up")
 
 
-def _members(context: Context, draft: Draft) -> tuple[str, ...]:
-    """Gives the addresses of the masters that are in etcd: the spec may have one that left, or is still to come."""
-    for address in draft.control_plane:
-        if members := etcd_members(context, address):
-            there = frozenset[str]().union(*map(peer_hosts, members))
-            return tuple(a for a in draft.control_plane if a in there)
-    raise CannotPlan(
-        "etcd does not tell its members, so it has no quorum: a master leaves only a group that is whole"
-    )
+def _members(situation: Situation) -> tuple[str, ...]:
+    if situation.etcd is None:
+        raise CannotPlan(
+            "etcd does not tell its members, so it has no quorum: a master leaves only a group that is whole"
+        )
+    return situation.etcd.members
 
 
 def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], before: Sequence[str]) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Literal
 
 from meshlab.live import yaml_text
@@ -14,17 +14,14 @@ from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle
 from meshlab.live.target import Target
 from meshlab.model import Machine, Topology
 from meshlab.provision.cluster.connections import TALOS_SECRETS
-from meshlab.provision.maintenance.made import made
 from meshlab.provision.manifests import vault
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import begun
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.planned import PODS
-from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.strongbox.succession import PARTS, authorities_in
 from meshlab.provision.systems.strongbox.turns import TURNS, Turn, turn_of
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
@@ -33,7 +30,6 @@ from meshlab.provision.systems.vault.planned import CALL, VOTERS, sign_in, unsea
 
 Of = Literal["talos", "kubernetes"]
 OF: Mapping[Of, Authority] = {"talos": "os", "kubernetes": "kubernetes"}
-TRIES = 2
 
 BOX = Takes(0.5, 0.3, 0.5)
 FOLLOWS: Mapping[Of, Takes] = {"talos": Takes(3.0, 0.5, 0.5), "kubernetes": Takes(45.0, 0.5, 4.0)}
@@ -71,10 +67,12 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
     CannotPlan
         A machine is away, or has an authority that is not ours; or Omni has the authorities. Says what to do.
     """
-    open_plan = begun(target, topology.name, lambda plan: rotated(plan) == of)
-    if open_plan is not None:
-        return open_plan
-    draft = Draft(topology, target, mode=mode_of(topology, target))
+    name = f"A new certificate authority for {of.capitalize()} of {topology.name}"
+    return planned(topology, target, name, partial(_write, of), same=lambda plan: rotated(plan) == of)
+
+
+def _write(of: Of, draft: Draft, situation: Situation) -> None:
+    topology, target, context = draft.topology, draft.target, situation.context
     if draft.mode == "omni":
         raise CannotPlan(
             f"Omni has the authorities of {topology.name}, and rotates them itself, in the same three turns:"
@@ -86,12 +84,11 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
             f"{target.kubeconfig} would not know the new authority half-way: use a target without a kubeconfig of its"
             " own, and write that one anew afterwards"
         )
-    with opened(target, topology.name) as context:
-        if TALOS_SECRETS not in context.strongbox:
-            raise CannotPlan(f"{topology.name} has no authorities yet: bring it up first")
-        bundle = context.connections.talos_secrets
-        _insist(context, topology.machines, bundle, OF[of])
-        ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
+    if TALOS_SECRETS not in context.strongbox:
+        raise CannotPlan(f"{topology.name} has no authorities yet: bring it up first")
+    bundle = context.connections.talos_secrets
+    _insist(context, topology.machines, bundle, OF[of])
+    ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
     present = turn_of(bundle, OF[of])
     turns = TURNS if present == "alone" else TURNS[TURNS.index(present) :]
     last: Sequence[str] = ()
@@ -99,7 +96,6 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
         last = _turned(draft, of, turn, last)
         if of == "kubernetes":
             last = _told(draft, turn, last, ours=ours)
-    return made(draft, f"A new certificate authority for {of.capitalize()} of {topology.name}")
 
 
 def rotated(plan: Plan) -> Of | None:
@@ -113,20 +109,14 @@ def rotated(plan: Plan) -> Of | None:
 def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle, which: Authority) -> None:
     """Insists that every machine answers, and knows the authorities of the strongbox and no others."""
 
-    def ask(machine: Machine) -> Secret[str] | None:
-        for _ in range(TRIES):  # one question may get lost
-            try:
-                with (
-                    talos_errors(f"asking {machine.name}"),
-                    context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
-                ):
-                    return client.machine_configuration()
-            except StepFailed:
-                continue
-        return None
+    def ask(machine: Machine) -> Secret[str]:
+        with (
+            talos_errors(f"asking {machine.name}"),
+            context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
+        ):
+            return client.machine_configuration()
 
-    with ThreadPoolExecutor(len(machines)) as pool:
-        found = dict(zip((m.name for m in machines), pool.map(ask, machines), strict=True))
+    found = dict(zip((machine.name for machine in machines), of_each(ask, machines), strict=True))
     silent = [name for name, config in found.items() if config is None]
     if silent:
         raise CannotPlan(

@@ -2,23 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
-from concurrent.futures import ThreadPoolExecutor
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import TypeVar
 
 from meshlab.model import LiveError, Machine, Topology
 from meshlab.model.review.versions.known import numbers
+from meshlab.provision.situation import insisted, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.upgrading import own_pods
-from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
-
-TRIES = 3
-"""How often each is asked: one question may get lost on a busy machine or path."""
-
-T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -51,9 +44,8 @@ def running(context: Context, topology: Topology) -> Running:
     LiveError
         Somebody does not answer; names all who do not. A cluster is repaired before it is upgraded.
     """
-    with ThreadPoolExecutor(len(topology.machines) or 1) as pool:
-        asked = pool.map(lambda machine: _asked(context, machine), topology.machines)
-        told = {machine.name: answer for machine, answer in zip(topology.machines, asked, strict=True)}
+    asked = of_each(lambda machine: _asked(context, machine), topology.machines)
+    told = {machine.name: answer for machine, answer in zip(topology.machines, asked, strict=True)}
     silent = [name for name, answer in told.items() if answer is None]
     if silent:
         raise LiveError(
@@ -66,15 +58,15 @@ def running(context: Context, topology: Topology) -> Running:
             found = context.connections.kubernetes.list("v1", "Node")
         return {node["metadata"]["name"]: str(node["status"]["nodeInfo"]["kubeletVersion"]) for node in found}
 
-    known = _insisted(nodes)
+    known = insisted(nodes)
     missing = [machine.name for machine in topology.machines if machine.name not in known]
     if missing:
         raise LiveError(f"{', '.join(missing)}: not a node of the cluster yet; bring-up comes first")
-    answers = {name: answer for name, answer in told.items() if answer is not None}
+    said = {name: answer for name, answer in told.items() if answer is not None}
     return Running(
-        {name: answer.talos for name, answer in answers.items()},
-        {name: min((known[name], *answer.programs), key=numbers) for name, answer in answers.items()},
-        next((name for name, answer in answers.items() if answer.leads), ""),
+        {name: answer.talos for name, answer in said.items()},
+        {name: min((known[name], *answer.programs), key=numbers) for name, answer in said.items()},
+        next((name for name, answer in said.items() if answer.leads), ""),
     )
 
 
@@ -87,40 +79,13 @@ class _Answer:
     programs: tuple[str, ...] = ()
 
 
-def _asked(context: Context, machine: Machine) -> _Answer | None:
-    """Asks a machine; None where it does not answer."""
-
-    def ask() -> _Answer:
-        with (
-            talos_errors(f"asking {machine.name}"),
-            context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
-        ):
-            version = client.talos_version()
-            if machine.role != "control-plane":
-                return _Answer(version)
-            status = client.etcd_status()
-            return _Answer(version, status.leader == status.member_id, tuple(own_pods(client).values()))
-
-    try:
-        return _insisted(ask)
-    except StepFailed as error:
-        if error.silent:
-            return None
-        raise
-
-
-def _insisted(ask: Callable[[], T]) -> T:
-    """Gives the first answer of a few tries.
-
-    Raises
-    ------
-    StepFailed
-        There was none; the last one's.
-    """
-    for _ in range(TRIES - 1):
-        try:
-            return ask()
-        except StepFailed as error:
-            if not (error.silent or error.reaction == "retry"):
-                raise
-    return ask()
+def _asked(context: Context, machine: Machine) -> _Answer:
+    with (
+        talos_errors(f"asking {machine.name}"),
+        context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
+    ):
+        version = client.talos_version()
+        if machine.role != "control-plane":
+            return _Answer(version)
+        status = client.etcd_status()
+        return _Answer(version, status.leader == status.member_id, tuple(own_pods(client).values()))

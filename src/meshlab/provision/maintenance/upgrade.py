@@ -8,18 +8,16 @@ from typing import Literal, get_args
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.maintenance.back import control_plane_back, pods_back
-from meshlab.provision.maintenance.made import made
 from meshlab.provision.maintenance.running import Running, running
 from meshlab.provision.maintenance.through_omni import upgrade_kubernetes, upgrade_talos
 from meshlab.provision.maintenance.upgrade_path import refuse_pair, refuse_path
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.run.attach import begun
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems.kubernetes.upgrading import PLACES
-from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.images import INSTALLER
 from meshlab.provision.systems.talos.planned import REBOOT
 
@@ -56,18 +54,21 @@ def plan_upgrade(
         A machine does not answer.
     """
     wanted = topology.versions.talos if software == "talos" else topology.versions.kubernetes
-    open_plan = (
-        None if fresh else begun(target, topology.name, lambda plan: upgraded(plan) == (software, wanted))
+
+    def write(draft: Draft, situation: Situation) -> None:
+        runs = running(situation.context, topology) if looked else Running({}, {})
+        machines = _behind(topology, runs, software, wanted) if looked else topology.machines
+        _steps(draft, machines, runs, software, wanted)
+
+    def same(plan: Plan) -> bool:
+        return upgraded(plan) == (software, wanted)
+
+    return planned(
+        topology, target, f"Upgrade {software.capitalize()} to {wanted}", write, same=same, fresh=fresh
     )
-    if open_plan is not None:
-        return open_plan
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    machines: Sequence[Machine] = topology.machines
-    runs = Running({}, {})
-    if looked:
-        with opened(target, topology.name) as context:
-            runs = running(context, topology)
-        machines = _behind(topology, runs, software, wanted)
+
+
+def _steps(draft: Draft, machines: Sequence[Machine], runs: Running, software: Software, wanted: str) -> None:
     if draft.mode == "omni":
         if software == "talos":
             upgrade_talos(draft, machines, runs.talos, wanted)
@@ -79,7 +80,6 @@ def plan_upgrade(
             last = _talos(draft, machine, wanted, last)
     else:
         _kubernetes(draft, machines, wanted)
-    return made(draft, f"Upgrade {software.capitalize()} to {wanted}")
 
 
 def upgraded(plan: Plan) -> tuple[Software, str] | None:

@@ -8,6 +8,7 @@ from typing import Any, Literal
 from meshlab.live.target import Target
 from meshlab.model import Machine, MeshlabError, Topology, Workload
 from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Step
 
 MIB = 2**20
@@ -31,6 +32,8 @@ class Draft:
     left_out: tuple[str, ...] = ()
     """Machines that a destroy leaves as they are, because they do not answer any more."""
     mode: Mode = "direct"
+    edits: dict[str, tuple[Edit, ...]] = field(default_factory=dict)
+    """What steps of work on a running cluster will change, where that is known before."""
 
     def add(
         self, id: str, operation: str, title: str, why: str, takes: Takes, *needs: str, **more: Any

@@ -26,8 +26,7 @@ from meshlab.provision.cluster.seal import seal, verify
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import RunDirectory, Workspace
 from meshlab.provision.guard.observed import live_guard
-from meshlab.provision.plan.plan import Plan, Purpose
-from meshlab.provision.plan.step import Step
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.histories import executed
 from meshlab.provision.run.standing import stands
 
@@ -255,11 +254,6 @@ def open_runs(target: Target, cluster: str) -> list[str]:
     closed = (Outcome.DONE, Outcome.SUPERSEDED)
     with Journal(path) as journal:
         return [run.run for run in journal.runs() if run.outcome not in closed]
-
-
-def unfinished(target: Target, cluster: str, purpose: Purpose, steps: tuple[Step, ...]) -> Plan | None:
-    """Gives the plan of a begun, unfinished run of the very same steps; None where there is none."""
-    return begun(target, cluster, lambda plan: plan.purpose == purpose and plan.steps == steps)
 
 
 def begun(target: Target, cluster: str, wanted: Callable[[Plan], bool]) -> Plan | None:

@@ -20,6 +20,7 @@ from test_steps_aws import Account, account, steps
 import fake_world
 from meshlab.emulate.network.weather import Weather
 from meshlab.live.aws import keys, names
+from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
@@ -51,12 +52,11 @@ WHOLE = {
 
 def counted(account: Account) -> Counter[str]:
     """Gives how many there are of each kind; a key that was given up is none."""
-    with account.connections() as connections:
-        serving = [
-            key for key in keys.keys_tagged(connections.aws, {TAG: "hybrid"}) if key.state == "Enabled"
-        ]
-        others = {"key": serving, "zone": names.private_zones(connections.aws)}
-    return Counter({kind: len(others[kind] if kind in others else account.ours(kind)) for kind in WHOLE})
+    ours = {TAG: "hybrid"}
+    with account.looking() as aws:
+        serving = [key for key in keys.keys_tagged(aws, ours) if key.state == "Enabled"]
+        others = {"key": serving, "zone": names.private_zones(aws)}
+        return Counter({k: len(others[k] if k in others else find_by_tag(aws, k, ours)) for k in WHOLE})
 
 
 def kills() -> list[tuple[Purpose, str, str]]:

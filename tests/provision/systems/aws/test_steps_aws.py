@@ -104,10 +104,16 @@ class Account:
 
     def ours(self, kind: str) -> list[Any]:
         """What there is, once the cloud shows all that was made."""
+        with self.looking() as aws:
+            return find_by_tag(aws, kind, {TAG: "hybrid"})
+
+    @contextmanager
+    def looking(self) -> Iterator[AwsSession]:
+        """A session, once the cloud shows all that was made."""
         seen = self.cloud._visibility
         until(lambda: not any(map(seen.hidden, tuple(seen._from))), "the cloud to show what was made")
         with self.connections() as connections:
-            return find_by_tag(connections.aws, kind, {TAG: "hybrid"})
+            yield connections.aws
 
 
 def steps(cluster: Topology, target: Target, purpose: Purpose) -> tuple[Step, ...]:

@@ -14,8 +14,8 @@ from meshlab.commands.bringup.asked import Asked
 from meshlab.live.vault.archive import NotASnapshot, examined
 from meshlab.model import InputError
 from meshlab.model.spec import reference
+from meshlab.provision import situation
 from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.maintenance.recovery import vault_copy as restore_vault
 from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
@@ -112,7 +112,8 @@ def test_what_was_saved_comes_back_and_a_mark_of_its_time_proves_it(
 def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
     on_vault: Context, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(restore_vault, "opened", lambda target, cluster: nullcontext(on_vault))
+    monkeypatch.setattr(situation, "opened", lambda target, cluster: nullcontext(on_vault))
+    monkeypatch.setattr(situation.Situation, "mode", lambda *_: "direct")
     write(on_vault, "one")
     with active(on_vault, PODS) as client:
         client.enable_engine("kv", "old", version="1")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Collection, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 from meshlab.live.talos.etcd_database import Examined, NotEtcd
@@ -13,23 +13,20 @@ from meshlab.live.target import Target
 from meshlab.model import InputError, Machine, State, Topology
 from meshlab.provision.cluster.copies import Copies
 from meshlab.provision.maintenance.back import pods_back
-from meshlab.provision.maintenance.made import made
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
-from meshlab.provision.run.attach import begun
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.planned import API, NODES_READY
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.calls import LOOK_S
+from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.talos.planned import REBOOT, VOTERS
 from meshlab.provision.systems.talos.recovering import copies, pieces_of
 
 SAVE = Takes(30.0, 0.6, 0.5)
 FOUND = Takes(40.0, 0.4, 3.0)
-TRIES = 2
 
 
 @dataclass(frozen=True)
@@ -78,27 +75,31 @@ def plan_recovery(
     InputError
         The file is no snapshot of etcd, or a name no master's.
     """
-    open_plan = begun(target, topology.name, lambda plan: recovered(plan, topology) is not None)
-    if open_plan is not None:
-        return open_plan
+
+    def same(plan: Plan) -> bool:
+        return recovered(plan, topology) is not None
+
+    write = partial(_write, lost, snapshot)
+    return planned(topology, target, f"Recover etcd of {topology.name}", write, purpose="recovery", same=same)
+
+
+def _write(lost: Collection[str], snapshot: Path | None, draft: Draft, situation: Situation) -> None:
+    topology = draft.topology
     masters = {machine.name: machine for machine in topology.control_plane}
     for name in lost:
         if name not in masters:
             raise InputError.single(
                 "--lost", f"{name} is no master of this cluster", f"one of {', '.join(masters)}"
             )
-    draft = Draft(topology, target, mode=mode_of(topology, target))
     if draft.mode == "omni":
         raise CannotPlan(
             "Omni lets nobody but itself reset the machines of this cluster and found its etcd. Where its template asks"
             " for backups, make the cluster anew from one (`bootstrapSpec` of its template)"
         )
-    with opened(target, topology.name) as context:
-        left = _left(_asked(context, topology), lost)
-        copy = _described(snapshot, copies(context))
+    left = _left(_asked(situation.context, topology), lost)
+    copy = _described(snapshot, copies(situation.context))
     source = _source(left, snapshot)
     _steps(draft, [master.machine for master in left], source, copy)
-    return made(draft, f"Recover etcd of {topology.name}", "recovery")
 
 
 def recovered(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | None] | None:
@@ -113,30 +114,30 @@ def recovered(plan: Plan, topology: Topology) -> tuple[tuple[str, ...], Path | N
 
 
 def _asked(context: Context, topology: Topology) -> list[Master]:
-    with ThreadPoolExecutor(len(topology.control_plane) or 1) as pool:
-        return list(pool.map(lambda machine: _ask(context, machine), topology.control_plane))
+    masters = topology.control_plane
+    told = of_each(partial(_ask, context), masters)
+    return [said or Master(machine) for machine, said in zip(masters, told, strict=True)]
 
 
-def _ask(context: Context, machine: Machine, tries: int = TRIES) -> Master:
-    """Asks one master; whoever does not answer is asked again, for one question may get lost."""
+def _ask(context: Context, machine: Machine) -> Master:
     from meshlab.live.talos.errors import TalosError
 
-    try:
-        with context.connections.talos(machine.address, timeout_s=LOOK_S) as client:
-            service = client.service_list().get("etcd")
-            if service is None or service.state == "Preparing":
-                return Master(machine, answers=True)
-            try:
-                applied = int(client.etcd_status().raft_applied_index)
-            except TalosError:
-                return Master(machine, answers=True, holds=True)
-            try:
-                client.etcd_member_list(query_local=True)
-            except TalosError:
-                return Master(machine, answers=True, holds=True, applied=applied)
-            return Master(machine, answers=True, holds=True, applied=applied, serves=True)
-    except TalosError:
-        return _ask(context, machine, tries - 1) if tries > 1 else Master(machine)
+    with (
+        talos_errors(f"asking {machine.name}"),
+        context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
+    ):
+        service = client.service_list().get("etcd")
+        if service is None or service.state == "Preparing":
+            return Master(machine, answers=True)
+        try:
+            applied = int(client.etcd_status().raft_applied_index)
+        except TalosError:
+            return Master(machine, answers=True, holds=True)
+        try:
+            client.etcd_member_list(query_local=True)
+        except TalosError:
+            return Master(machine, answers=True, holds=True, applied=applied)
+        return Master(machine, answers=True, holds=True, applied=applied, serves=True)
 
 
 def _left(masters: Sequence[Master], lost: Collection[str]) -> list[Master]:

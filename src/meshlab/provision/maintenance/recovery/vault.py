@@ -6,20 +6,13 @@ from collections.abc import Mapping
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance.made import made
 from meshlab.provision.manifests import vault
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import begun
-from meshlab.provision.systems.context import Context
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation, VaultPod
 from meshlab.provision.systems.kubernetes.planned import APPLY, PODS
-from meshlab.provision.systems.outcome import StepFailed
-from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.vault.operations import health
 from meshlab.provision.systems.vault.planned import CALL, UNSEAL, VOTERS, vault_steps
-
-TRIES = 3
 
 
 def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
@@ -32,36 +25,23 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
     CannotPlan
         There is another way, or no pod has data; says what to do.
     """
-    open_plan = begun(target, topology.name, lambda plan: any(s.operation == "vault.restart" for s in plan))
-    if open_plan is not None:
-        return open_plan
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    workload = draft.vault()
-    if workload is None:
-        raise CannotPlan("the spec has no Vault")
-    pods = vault.pods(workload.replicas)
-    with opened(target, topology.name) as context:
-        survivors = _survivors(asked(context, pods))
-    _steps(draft, pods, survivors)
-    return made(draft, f"Recover Vault of {topology.name}", "recovery")
+
+    def same(plan: Plan) -> bool:
+        return any(step.operation == "vault.leads" for step in plan)
+
+    def write(draft: Draft, situation: Situation) -> None:
+        workload = draft.vault()
+        if workload is None:
+            raise CannotPlan("the spec has no Vault")
+        pods = vault.pods(workload.replicas)
+        _steps(draft, pods, _survivors(situation.vault(pods)))
+
+    return planned(
+        topology, target, f"Recover Vault of {topology.name}", write, purpose="recovery", same=same
+    )
 
 
-def asked(context: Context, pods: list[str]) -> dict[str, str]:
-    """Gives how each pod is: ``leads``, ``has data``, ``empty`` or ``silent``."""
-    found = {}
-    for pod in pods:
-        for _ in range(TRIES):  # one question may get lost
-            try:
-                now = health(context, pod)
-            except StepFailed:
-                found[pod] = "silent"
-                continue
-            found[pod] = "leads" if now.active else "has data" if now.initialized else "empty"
-            break
-    return found
-
-
-def _survivors(states: Mapping[str, str]) -> list[str]:
+def _survivors(states: Mapping[str, VaultPod]) -> list[str]:
     """Gives the pods that have Vault's data, once it is sure that they cannot find a leader by themselves."""
 
     def those(state: str) -> list[str]:

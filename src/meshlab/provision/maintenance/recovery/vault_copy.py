@@ -4,25 +4,22 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.maintenance.made import made
-from meshlab.provision.maintenance.recovery.vault import asked
 from meshlab.provision.maintenance.rekey_vault import insist_on_token
 from meshlab.provision.maintenance.saving import save_vault
-from meshlab.provision.mode import mode_of
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import begun
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.planned import PODS
-from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.recovering import copies, pieces_of
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.changed import changed_since
@@ -57,22 +54,24 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
     InputError
         There is no such copy, or it is damaged.
     """
-    open_plan = begun(target, topology.name, lambda plan: restored(plan) == snapshot)
-    if open_plan is not None:
-        return open_plan
-    draft = Draft(topology, target, mode=mode_of(topology, target))
-    if target.vault_token_file:
-        raise CannotPlan(
-            "a copy takes Vault's tokens back to what they were, so this takes the root token: use a target without"
-            " vault_token_file"
-        )
-    pods = insist_on_token(draft)
-    with opened(target, topology.name) as context:
-        copy = _copy(context, snapshot)
-        lost = _lost(context, pods, copy)
-    _steps(draft, pods, copy, lives=lost is not None)
-    plan = made(draft, f"Put back what Vault of {topology.name} held", "recovery")
-    return replace(plan, edits={"vault/restore": tuple(edit.masked() for edit in lost)}) if lost else plan
+
+    def write(draft: Draft, situation: Situation) -> None:
+        if target.vault_token_file:
+            raise CannotPlan(
+                "a copy takes Vault's tokens back to what they were, so this takes the root token: use a target without"
+                " vault_token_file"
+            )
+        pods = insist_on_token(draft, situation)
+        copy = _copy(situation.context, snapshot)
+        lost = _lost(situation, pods, copy)
+        _steps(draft, pods, copy, lives=lost is not None)
+        if lost:
+            draft.edits["vault/restore"] = lost
+
+    name = f"Put back what Vault of {topology.name} held"
+    return planned(
+        topology, target, name, write, purpose="recovery", same=lambda plan: restored(plan) == snapshot
+    )
 
 
 def restored(plan: Plan) -> Path | None:
@@ -111,11 +110,14 @@ def _copy(context: Context, snapshot: Path) -> Copy:
     return Copy({"copy": str(snapshot)}, when)
 
 
-def _lost(context: Context, pods: list[str], copy: Copy) -> tuple[Edit, ...] | None:
+def _lost(situation: Situation, pods: list[str], copy: Copy) -> tuple[Edit, ...] | None:
     """Gives what was written since the copy was made; None where Vault holds nothing at all."""
-    states = asked(context, pods)
+    states = situation.vault(pods)
     if "leads" in states.values():
-        with active(context, pods) as client, vault_errors("looking at what is newer than the copy"):
+        with (
+            active(situation.context, pods) as client,
+            vault_errors("looking at what is newer than the copy"),
+        ):
             return changed_since(client, copy.made)
     if set(states.values()) == {"empty"}:
         return None

@@ -1,0 +1,75 @@
+"""The one way to a plan: for bring-up, destroy, maintenance and recovery alike."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.compare import compare, waits
+from meshlab.provision.plan.draft import Draft, Mode
+from meshlab.provision.plan.plan import Action, Plan, Purpose, in_order
+from meshlab.provision.run.attach import begun
+from meshlab.provision.situation import Situation, situation_of
+
+TO_A_STATE: tuple[Purpose, ...] = ("bring-up", "destroy")
+"""Plans that say how things are to be, and do what is missing. The others say what is to be done, and do all of it."""
+
+
+def planned(
+    topology: Topology,
+    target: Target,
+    name: str,
+    write: Callable[[Draft, Situation], object],
+    *,
+    purpose: Purpose = "maintenance",
+    same: Callable[[Plan], bool] | None = None,
+    mode: Mode | None = None,
+    fresh: bool = False,
+    looked: bool = True,
+) -> Plan:
+    """Gives the plan whose steps `write` adds to a draft, by the cluster's situation.
+
+    Where a run for the same was begun and is not finished, its plan is given again: going on with it is what applying
+    it does.
+
+    Parameters
+    ----------
+    same
+        Tells the plan of such a run, where the steps depend on what it has changed by now. None: it has the very same
+        steps.
+    mode
+        Who configures the machines; None: as the situation has it.
+    fresh
+        Make a new plan although one is open.
+    looked
+        Whether a bring-up or destroy is compared with the live systems; without it no action is known.
+
+    Raises
+    ------
+    CannotPlan
+        There is no such plan in this situation; says what to do.
+    """
+    if same and not fresh and (open_plan := begun(target, topology.name, same)):
+        return open_plan
+    with situation_of(topology, target) as situation:
+        draft = Draft(topology, target, mode=situation.mode(mode))
+        write(draft, situation)
+        steps = in_order(tuple(draft.steps)) if purpose in TO_A_STATE else tuple(draft.steps)
+        if not (same or fresh):
+            open_plan = begun(
+                target, topology.name, lambda plan: (plan.purpose, plan.steps) == (purpose, steps)
+            )
+            if open_plan is not None:
+                return open_plan
+        plan = Plan(name, purpose, topology.name, target.name, draft.mode, steps)
+        if purpose in TO_A_STATE and not looked:
+            return plan
+        journal = situation.journal
+        plan = replace(plan, life=journal.life(), serial=journal.next_serial())
+        if purpose in TO_A_STATE:
+            return compare(plan, situation.context, journal)
+    actions = {s.id: Action.CHECK if s.intent == "check" or waits(s) else Action.CHANGE for s in steps}
+    edits = {step: tuple(edit.masked() for edit in foreseen) for step, foreseen in draft.edits.items()}
+    return replace(plan, actions=actions, edits=edits)
