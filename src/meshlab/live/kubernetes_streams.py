@@ -199,6 +199,7 @@ def _channels(
     permission.insist()
     try:
         plain = socket.create_connection((server.hostname, server.port or 443), limits.connect_s)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each small message waits for an ack
         with api.tls().wrap_socket(plain, server_hostname=api.host) as to_api:
             to_api.settimeout(limits.answer_s)
             connection: Any = websocket.WebSocket()

@@ -18,8 +18,6 @@ from meshlab.live.reach.ways import Ways
 from meshlab.live.secret import Secret
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
-from meshlab.model.exchange.stated import Part, Stated
-from meshlab.model.exchange.table import stated_in
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
@@ -29,6 +27,7 @@ if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
     from meshlab.live.talos.secrets_bundle import SecretsBundle
     from meshlab.live.talos.talosconfig import Talosconfig
+    from meshlab.model.exchange.stated import Part, Stated
 
 LOOK = Takes(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
@@ -63,6 +62,9 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
     InputError
         The talosconfig leads through Omni, or to nobody who answers an administrator.
     """
+    from meshlab.model.exchange.stated import Stated
+    from meshlab.model.exchange.table import stated_in
+
     if talosconfig.through_omni:
         raise InputError.single(
             "--live",
@@ -122,6 +124,8 @@ def _members(
 
 
 def _member(spec: Any) -> Part:
+    from meshlab.model.exchange.stated import Part
+
     addresses = [str(ip_address(one.ip)) for one in spec.addresses]
     role = "control-plane" if spec.machine_type in _CONTROL_PLANE else "worker"
     said = {"address": addresses[0], "role": role}

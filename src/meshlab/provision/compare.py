@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, replace
 
+from meshlab.once import Once
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import SETTLED
 from meshlab.provision.cluster.strongbox import StrongboxError
@@ -79,6 +80,7 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
     absent: set[str] = set()
     waiting = [step for step in plan if step.id not in looks]
     flying: dict[Future[Look], str] = {}
+    context = context.within(look=Once())
     with context.connections.one_look(), ThreadPoolExecutor(LOOKERS, thread_name_prefix="look") as pool:
         while waiting or flying:
             ready = [step for step in waiting if all(name in looks for name in step.reads)]

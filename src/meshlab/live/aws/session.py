@@ -11,7 +11,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from copy import deepcopy
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from functools import cache
 from ipaddress import ip_address
 from typing import Any
@@ -22,6 +22,7 @@ from meshlab.live.aws.credentials import NOBODY, Credentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
+from meshlab.once import Once
 
 _READS = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATES = ("create_", "run_", "allocate_")
@@ -53,14 +54,6 @@ class Exchange:
     token: str | None
     code: str
     seconds: float
-
-
-@dataclass
-class _Read:
-    """One question of a look, and its answer once somebody has it."""
-
-    turn: threading.Lock = field(default_factory=threading.Lock)
-    answer: dict[str, Any] | None = None
 
 
 def _is_loopback(url: str) -> bool:
@@ -128,7 +121,7 @@ class AwsSession:
         self._boto: Any = None
         self._fresh: dict[str, float] = {}
         self._random = random.Random()
-        self._reads: dict[str, _Read] | None = None
+        self._reads: Once | None = None
 
     @classmethod
     def to(cls, target: Target, on_call: Callable[[Exchange], None] | None = None) -> AwsSession:
@@ -223,7 +216,7 @@ class AwsSession:
     @contextmanager
     def one_look(self) -> Iterator[None]:
         """Takes all reads in the block as one look: the same question is put to AWS once."""
-        before, self._reads = self._reads, {}
+        before, self._reads = self._reads, Once()
         try:
             yield
         finally:
@@ -232,7 +225,7 @@ class AwsSession:
     def look_anew(self) -> None:
         """Forgets the answers of this look so far."""
         if self._reads is not None:
-            self._reads = {}
+            self._reads = Once()
 
     def expect(self, *names: str) -> None:
         """Says that these objects exist although they may not be visible yet (known from a journal, say)."""
@@ -296,11 +289,9 @@ class AwsSession:
         reads = self._reads
         if reads is None or not operation.startswith(_READS):
             return self._call(service, operation, params)
-        read = reads.setdefault(repr((service, operation, params)), _Read())
-        with read.turn:
-            if read.answer is None:
-                read.answer = self._call(service, operation, params)
-        return deepcopy(read.answer)
+        return deepcopy(
+            reads.asked(repr((service, operation, params)), lambda: self._call(service, operation, params))
+        )
 
     def _call(self, service: str, operation: str, params: dict[str, Any]) -> dict[str, Any]:
         client = self.client(service, repeat=operation.startswith(_READS) or "ClientToken" in params)

@@ -75,8 +75,13 @@ def standard_key_pem(key: Secret[str]) -> Secret[str]:
     return Secret(key.reveal().replace(ED25519_LABEL, "PRIVATE KEY"), name=key.name)
 
 
-def load_key(key: Secret[str]) -> Any:
+def load_key(key: Secret[str], *, used: bool = True) -> Any:
     """Read a private key written by Talos or by :func:`key_pem`.
+
+    Parameters
+    ----------
+    used
+        Whether anything is done with it. Only then are the primes of an RSA key tested, which takes half a second.
 
     Raises
     ------
@@ -86,7 +91,8 @@ def load_key(key: Secret[str]) -> Any:
     from cryptography.hazmat.primitives import serialization
 
     try:
-        return serialization.load_pem_private_key(standard_key_pem(key).reveal().encode(), password=None)
+        pem = standard_key_pem(key).reveal().encode()
+        return serialization.load_pem_private_key(pem, password=None, unsafe_skip_rsa_key_validation=not used)
     except (ValueError, TypeError):
         raise ValueError(f"{key.name or 'private key'}: not a PEM private key") from None
 

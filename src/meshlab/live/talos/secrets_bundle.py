@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import base64
 import binascii
-import hashlib
 import secrets
 import string
 from collections.abc import Mapping
@@ -17,8 +16,6 @@ from meshlab.live.talos import pki
 from meshlab.live.talos.pki import CertificateAndKey
 from meshlab.model.errors import MeshlabError
 
-_SOUND_KEYS: set[bytes] = set()
-"""Digests of the keys that were checked: an RSA key takes a third of a second, and every look reads the bundle."""
 TOKEN_ALPHABET = string.digits + string.ascii_lowercase
 
 
@@ -234,13 +231,10 @@ def _decoded(document: Mapping[str, Any], path: str) -> str:
 
 def _key_at(document: Mapping[str, Any], path: str) -> Secret[str]:
     key = Secret(_decoded(document, path), name=path)
-    digest = hashlib.sha256(key.reveal_bytes()).digest()
-    if digest not in _SOUND_KEYS:
-        try:
-            pki.load_key(key)
-        except ValueError as error:
-            raise SecretsBundleError(f"secrets bundle: {error}") from None
-        _SOUND_KEYS.add(digest)
+    try:
+        pki.load_key(key, used=False)
+    except ValueError as error:
+        raise SecretsBundleError(f"secrets bundle: {error}") from None
     return key
 
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.live.reach.ways import Ways
 from meshlab.live.target import Target
+from meshlab.once import Once
 from meshlab.provision.cluster.silence import Silence
 from meshlab.provision.cluster.strongbox import Strongbox
 
@@ -65,6 +66,7 @@ class Connections:
         self._asked_with: Secret[bytes] | None = None
         self._heard = threading.local()
         self._silence: Silence | None = None
+        self._kept = Once()
         self._bundle: tuple[Secret[bytes], SecretsBundle] | None = None
 
     def __enter__(self) -> Connections:
@@ -84,7 +86,7 @@ class Connections:
     def one_look(self) -> Iterator[None]:
         """Takes all questions in the block as one look: who is silent twice is not asked, and waited for, again.
 
-        AWS is not asked the same twice.
+        AWS is not asked the same twice, and one connection to a machine serves as long as it answers.
         """
         before, self._silence = self._silence, Silence()
         try:
@@ -93,7 +95,7 @@ class Connections:
                     self._looking.enter_context(self._aws.one_look())
                 yield
         finally:
-            self._silence = before
+            self._silence, self._kept = before, Once()
 
     # -- AWS
 
@@ -161,7 +163,7 @@ class Connections:
 
     @property
     def talos_secrets(self) -> SecretsBundle:
-        """The cluster's Talos secrets. Reading them checks every key, which takes a tenth of a second: done once."""
+        """The cluster's Talos secrets. Reading them checks every key, and is done once."""
         from meshlab.live.secret import Secret
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
@@ -204,10 +206,22 @@ class Connections:
         silence = self._silence
         if silence is not None:
             silence.broken_by(address)
+        way = address, maintenance, timeout, fingerprint
+
+        def connected(until: ExitStack) -> TalosClient:
+            return until.enter_context(
+                self.reach.talos(address, config, timeout_s=timeout, fingerprint=fingerprint)
+            )
+
         try:
-            with self.reach.talos(address, config, timeout_s=timeout, fingerprint=fingerprint) as client:
-                yield client
+            with ExitStack() as block:
+                yield (
+                    connected(block)
+                    if silence is None
+                    else self._kept.asked(way, lambda: connected(self._looking))
+                )
         except TalosError as error:
+            self._kept.forget(way)
             if silence is not None and error.silent:
                 silence.heard_nothing(address, error)
             raise

@@ -6,15 +6,18 @@ import threading
 import time
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from meshlab.live.target import Target
+from meshlab.once import Once
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.systems.outcome import Found, NothingToAsk, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.provision.cluster.connections import Connections
+
+T = TypeVar("T")
 
 
 def _silent(text: str) -> None:
@@ -26,7 +29,8 @@ class Context:
     """The world of one operation. `token` is the client token of this attempt; `cluster` names the tag of everything.
 
     ``say`` tells a watching person what is going on; it goes to the journal, so it must not carry a secret.
-    ``absent``, while a plan is compared with what is: the steps whose thing is known not to be there.
+    ``absent``, while a plan is compared with what is: the steps whose thing is known not to be there; ``look``
+    has the answers that its steps share then.
     """
 
     target: Target
@@ -39,6 +43,11 @@ class Context:
     token: str = ""
     say: Callable[[str], None] = _silent
     stop: threading.Event = field(default_factory=threading.Event)
+    look: Once | None = None
+
+    def shared(self, question: str, ask: Callable[[], T]) -> T:
+        """Gives an answer; while a plan is compared with what is, the one that another step has got."""
+        return ask() if self.look is None else self.look.asked(question, ask)
 
     def result(self, step: str) -> Result:
         """Gives what an earlier step left.

@@ -18,6 +18,7 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action
+from meshlab.provision.systems.aws import preflight
 from meshlab.provision.systems.aws.addresses import ENDPOINT, ElasticAddress, leaves_name_step
 from meshlab.provision.systems.aws.planned import policy
 from meshlab.provision.systems.context import Context
@@ -158,6 +159,16 @@ def test_who_gives_running_masters_fixed_addresses_is_told_what_they_lose(
 
 
 @pytest.mark.long
+def test_our_own_addresses_do_not_count_twice_against_the_quota_for_one_stale_read(
+    account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert account.carry(account.plan(cluster)) is Outcome.DONE
+    assert len(account.ours("elastic-ip")) == 3
+    monkeypatch.setattr(preflight, "ours", lambda *_: [])
+
+    assert account.compared(account.plan(cluster, only="aws/preflight")).empty
+
+
 def test_an_address_that_a_failed_attempt_has_made_is_not_made_again_for_one_stale_read(
     account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Callable
-from contextlib import nullcontext
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, TypeVar
 
 import pytest
 
 from meshlab.commands.bringup.asked import Asked
+from meshlab.live.target import Target
 from meshlab.live.vault.archive import NotASnapshot, examined
 from meshlab.model import InputError
 from meshlab.model.spec import reference
@@ -22,6 +23,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import StepFailed
+from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.recovering import copies
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.copying import FOR_A_MOMENT
@@ -112,7 +114,12 @@ def test_what_was_saved_comes_back_and_a_mark_of_its_time_proves_it(
 def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
     on_vault: Context, vault_servers: VaultSite, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(situation, "opened", lambda target, cluster: nullcontext(on_vault))
+    @contextmanager
+    def with_these_servers(target: Target, cluster: str) -> Iterator[Context]:
+        with opened(target, cluster) as own:
+            yield on_vault.within(journal=own.journal)
+
+    monkeypatch.setattr(situation, "opened", with_these_servers)
     monkeypatch.setattr(situation.Situation, "mode", lambda *_: "direct")
     write(on_vault, "one")
     with active(on_vault, PODS) as client:

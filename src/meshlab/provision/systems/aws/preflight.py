@@ -93,14 +93,16 @@ class Preflight(AwsLook):
         from meshlab.live.aws import compute, sweep
 
         wanted = int(self.settings.get("addresses", 0))
-        need = wanted - len(ours(context, "elastic-ip")) if wanted else 0
-        if need > 0:
-            quota, used = compute.address_quota(aws), len(sweep.find_by(aws, "elastic-ip"))
-            if quota < used + need:
-                yield (
-                    f"it may have {quota:.0f} elastic IPs and has {used}, {need} more are needed: raise the quota"
-                    f" {compute.ADDRESS_QUOTA}, or say `elastic-ip: false` in the spec"
-                )
+        if not wanted or len(ours(context, "elastic-ip")) >= wanted:
+            return
+        # Counted in one answer: of two, one may be older than the other, and ours would count twice.
+        there, quota = sweep.find_by(aws, "elastic-ip"), compute.address_quota(aws)
+        need = wanted - sum(one.tags.get(TAG) == context.cluster for one in there)
+        if need > 0 and quota < len(there) + need:
+            yield (
+                f"it may have {quota:.0f} elastic IPs and has {len(there)}, {need} more are needed: raise the quota"
+                f" {compute.ADDRESS_QUOTA}, or say `elastic-ip: false` in the spec"
+            )
 
     def _rights(self, aws: AwsSession, identity: Identity, context: Context) -> Iterator[str]:
         from meshlab.live.aws.objects import tagged

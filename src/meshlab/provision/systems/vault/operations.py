@@ -70,8 +70,12 @@ def vault_errors(what: str) -> Iterator[None]:
 
 def health(context: Context, pod: str) -> Health:
     """Gives a pod's health; a pod that does not answer is a StepFailed to retry."""
-    with vault_errors(f"looking at {pod}"), context.connections.vault(pod) as client:
-        return client.health()
+
+    def ask() -> Health:
+        with vault_errors(f"looking at {pod}"), context.connections.vault(pod) as client:
+            return client.health()
+
+    return context.shared(f"health of {pod}", ask)
 
 
 @contextmanager
