@@ -94,3 +94,12 @@ def test_a_node_follows_its_machines_configuration_but_for_a_workers_taints(tmp_
                 await becomes(api, "worker-1", "disk", "slow")
 
     asyncio.run(story())
+
+
+def test_talos_cordons_a_node_that_it_switches_off_and_takes_back_no_other_cordon() -> None:
+    up, leaving = NodeSpec({}, {}, {}), NodeSpec({}, {}, {}, cordoned=True)
+    closed = applied(node({}), leaving)
+    assert closed["spec"] == {"unschedulable": True}
+    assert applied(closed, up)["spec"] == {}
+    by_a_person = {**node({}), "spec": {"unschedulable": True}}
+    assert applied(applied(by_a_person, leaving), up)["spec"] == {"unschedulable": True}

@@ -55,7 +55,11 @@ OF_A_MASTER = (
     ("kubeconfig kubeconfig", r"^$"),
     (
         "health --wait-timeout 60s",
-        r"discovered nodes[\s\S]+waiting for all nodes to finish boot sequence: OK",
+        r"discovered nodes[\s\S]+waiting for all k8s nodes to report schedulable: OK",
+    ),
+    (
+        "health --server=false --wait-timeout 120s",
+        r"kube-proxy to report ready: OK[\s\S]+coredns to report ready: OK",
     ),
 )
 OF_A_WORKER = (

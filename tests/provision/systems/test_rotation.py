@@ -121,7 +121,7 @@ def test_a_new_authority_of_kubernetes_reaches_every_kubelet_and_api_server(
                     context.strongbox.change({**secrets, KUBECONFIG: old})
                     await call(own_time.until, lambda: len(nodes(context)) == 2, "both nodes")
                     steps = await planned(site, target, "kubernetes")
-                    await done([step for step in steps if step.id != "kubernetes/system-pods"], context)
+                    await done(steps, context)
                     assert await call(nodes, context) == ["master-1", "worker-1"]
                     with connect(old, dial=loopback) as api, pytest.raises(KubernetesError):
                         await call(api.list, "v1", "Node")
@@ -135,7 +135,9 @@ class Pods:
     def __init__(self, told: str) -> None:
         self.told = told
         self.there = {
-            "DaemonSet": {"kube-proxy": {"desiredNumberScheduled": 3, "updatedNumberScheduled": 3}},
+            "DaemonSet": {
+                "kube-proxy": {"desiredNumberScheduled": 3, "updatedNumberScheduled": 3, "numberAvailable": 3}
+            },
             "Deployment": {"coredns": {"updatedReplicas": 2, "availableReplicas": 2}},
         }
         self.templates: dict[str, dict[str, Any]] = {"kube-proxy": {}, "coredns": {}}

@@ -21,6 +21,7 @@ from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.kubernetes.upgrading import proxy_runs
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
@@ -226,3 +227,27 @@ def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgra
             operation_for(upgrade["kubernetes/drain-master-2"]).perform(live)
     assert refused.value.reaction == "needs-you"
     assert sorted(api.pods) == ["debug", "vault-1"] and not api.node["spec"]
+
+
+@pytest.mark.parametrize(
+    ("seen", "updated", "serving", "done"),
+    [(1, 6, 6, False), (2, 5, 6, False), (2, 6, 5, False), (2, 6, 6, True)],
+    ids=["its status is that of before", "one is old", "the last one does not serve", "all serve"],
+)
+def test_kube_proxy_is_upgraded_when_every_node_serves_with_it(
+    seen: int, updated: int, serving: int, done: bool
+) -> None:
+    counts = {"desiredNumberScheduled": 6, "updatedNumberScheduled": updated, "numberAvailable": serving}
+    there = {
+        "kind": "DaemonSet",
+        "metadata": {"generation": 2},
+        "spec": {
+            "template": {"spec": {"containers": [{"name": "kube-proxy", "image": "kube-proxy:v1.36.4"}]}}
+        },
+        "status": {"observedGeneration": seen, **counts},
+    }
+    live: Any = SimpleNamespace(
+        connections=SimpleNamespace(kubernetes=SimpleNamespace(find=lambda *_: there))
+    )
+    step: Any = SimpleNamespace(title="Upgrade kube-proxy", settings={"version": "v1.36.4"})
+    assert isinstance(proxy_runs(step, live), Found) is done

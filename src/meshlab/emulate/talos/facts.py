@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cosi.store import ResourceStore
+from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, cni_of
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import prefix_message
 from meshlab.emulate.talos.hardware import Hardware
@@ -92,17 +93,11 @@ def publish(machine: Host) -> None:
     store.put(types.INFO, "current", info)
 
 
-CONTROL_PLANE_PODS = {
-    "kube-apiserver": "cluster.apiServer.image",
-    "kube-controller-manager": "cluster.controllerManager.image",
-    "kube-scheduler": "cluster.scheduler.image",
-}
-"""The pods that a control plane runs by itself, and where its configuration names their images."""
-
-
 def publish_control_plane_pods(machine: Host) -> None:
     """Publish the status of the control plane's pods as the machine's kubelet gives it."""
     assert machine.config is not None
+    made = k8s_pb.BootstrapManifestsConfigSpec(cni_name=cni_of(machine.config))
+    machine.store.put(types.BOOTSTRAP_MANIFESTS, "manifests", made)
     for name, place in CONTROL_PLANE_PODS.items():
         spec = k8s_pb.StaticPodStatusSpec()
         image, own = str(machine.config.at(place) or ""), f"containerd://{uuid.uuid4().hex}"

@@ -22,6 +22,8 @@ from meshlab.emulate.kubernetes.control_plane import (
 from meshlab.emulate.kubernetes.node.in_cluster import InCluster
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTls, NodeFacts
 from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.emulate.kubernetes.own_objects import make_missing, manifests, static_pods
 from meshlab.emulate.kubernetes.real import server as real
 from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER, ManagerProcesses, beside
 from meshlab.emulate.kubernetes.real.server import ApiServerProcess, EtcdAccess
@@ -33,6 +35,7 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.processes.processes import ProcessTable
+from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.node_apply import NodeApply, NodeSpec
 from meshlab.emulate.talos.node_facts import folder_of, node_facts
@@ -47,6 +50,8 @@ if TYPE_CHECKING:
 KUBELET_PORT = 10250
 SHUTDOWN_GRACE_S = 5.0
 """How long pods get to end when their machine goes down in order (Talos: 30 s)."""
+_LEAVING = ("shutting down", "resetting")
+"""The stages in which Talos cordons its node (v1.13.9 ``controllers/k8s/node_cordoned_spec.go``); not a reboot."""
 
 
 class ClusterHooks:
@@ -84,6 +89,8 @@ class ClusterHooks:
         self._members: dict[str, EtcdMember] = {}
         self._clients: dict[str, EtcdClient] = {}
         self._control_planes: dict[str, ControlPlane] = {}
+        self._static: dict[str, list[Object]] = {}
+        self._making: dict[str, asyncio.Task[None]] = {}
         self._kubelets: dict[str, Kubelet] = {}
         self._in_cluster: dict[str, InCluster] = {}
         self._node_settings: dict[str, NodeApply] = {}
@@ -153,6 +160,10 @@ class ClusterHooks:
         plane = ControlPlane(machine.name, server, self._managers(machine, server, tls), self._fabric)
         self._control_planes[machine.name] = plane
         await plane.start()
+        assert machine.config is not None
+        self._static[machine.name] = static_pods(machine.config)
+        making = make_missing(self._admin(machine), manifests(machine.config))
+        self._making[machine.name] = asyncio.create_task(making, name=f"manifests of {machine.name}")
 
     def _api_server(self, machine: Host, tls: ServingTls) -> Server:
         """The API server of a machine on its own etcd member: a real one where there is one, else the stand-in."""
@@ -208,14 +219,16 @@ class ClusterHooks:
 
     async def stop_control_plane(self, machine: Host) -> None:
         plane = self._control_planes.pop(machine.name, None)
+        self._static.pop(machine.name, None)
+        await end(self._making.pop(machine.name, None))
         if plane is not None:
             await (plane.stop() if machine.powered else plane.kill())
 
-    async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
-        """Gives the nodes as a control plane is told them; none while no API server answers it."""
+    async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
+        """Gives the objects of a kind as a control plane is told them; none while no API server answers it."""
         client = self._admin(machine)
         try:
-            return list((await client.list(resource_named("nodes")))["items"])
+            return list((await client.list(resource_named(plural), namespace))["items"])
         except KubeError:
             return []
         finally:
@@ -317,6 +330,7 @@ class ClusterHooks:
             lambda path: folder_of(machine, path),
             self._kubelet_tls(machine),
             weather=machine.site.weather,
+            static=lambda: self._static.get(machine.name, ()),
         )
         self._kubelets[machine.name] = kubelet
         await kubelet.start()
@@ -368,7 +382,7 @@ class ClusterHooks:
         if kubelet is not None:
             kubelet.describe(self._node_facts(machine))
         if settings is not None and machine.config is not None:
-            settings.describe(NodeSpec.of(machine.config))
+            settings.describe(NodeSpec.of(machine.config, cordoned=machine.stage in _LEAVING))
 
     async def end_kubelet(self, machine: Host) -> bool:
         """Stops the kubelet alone; False when there was none."""

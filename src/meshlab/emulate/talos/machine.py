@@ -14,6 +14,7 @@ from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
+from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS
 from meshlab.emulate.kubespan.discovery import Affiliate, DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode, mesh_endpoint
@@ -486,7 +487,7 @@ class Machine:
             others = before.trusted("cluster") != now.trusted("cluster")
             if others or before.kubernetes_version != now.kubernetes_version:
                 await self.restart_kubelet()
-            places = machine_facts.CONTROL_PLANE_PODS.values()
+            places = CONTROL_PLANE_PODS.values()
             if self.etcd is not None and (others or any(before.at(at) != now.at(at) for at in places)):
                 machine_facts.withdraw_control_plane_pods(self)
                 await self.site.hooks.stop_control_plane(self)
@@ -501,6 +502,7 @@ class Machine:
         }
         sequence, stage = names[request.kind]
         self._move(stage)
+        self.site.hooks.node_changed(self)
         self._sequence(sequence, "START", request.actor_id)
         if request.kind == "reset" and request.graceful:
             await self._leave()

@@ -21,6 +21,8 @@ from meshlab.live.talos.config_view import ConfigView
 
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 NODES = BY_PATH[("", "v1", "nodes")]
+_CORDONED = "talos.dev/cordoned"
+"""An annotation: Talos has cordoned the node, and takes that back. Anybody else's cordon stays."""
 _OWNED = "talos.dev/owned-"
 _LOOK_S = 5.0
 """How often the node is looked at; Talos watches it."""
@@ -36,9 +38,10 @@ class NodeSpec:
     labels: Mapping[str, str]
     annotations: Mapping[str, str]
     taints: Mapping[str, tuple[str, str]]
+    cordoned: bool = False
 
     @classmethod
-    def of(cls, config: ConfigView) -> NodeSpec:
+    def of(cls, config: ConfigView, *, cordoned: bool = False) -> NodeSpec:
         """Reads it from a machine's configuration."""
 
         def texts(path: str) -> dict[str, str]:
@@ -52,7 +55,7 @@ class NodeSpec:
         for key, text in texts("machine.nodeTaints").items():
             value, _, effect = text.rpartition(":")
             taints[key] = (value, effect)
-        return cls(labels, texts("machine.nodeAnnotations"), taints)
+        return cls(labels, texts("machine.nodeAnnotations"), taints, cordoned)
 
 
 def applied(node: Object, spec: NodeSpec) -> Object:
@@ -73,10 +76,15 @@ def applied(node: Object, spec: NodeSpec) -> Object:
             annotations[_OWNED + kind] = json.dumps(sorted(keys), separators=(",", ":"))
     ours = {key: _taint(key, *taints[key]) for key in sorted(own_taints)}
     listed = [ours.pop(taint["key"], taint) for taint in before if taint["key"] in taints]
+    closed = bool(node["spec"].get("unschedulable"))
+    if spec.cordoned and not closed:
+        closed, annotations[_CORDONED] = True, "true"
+    elif closed and not spec.cordoned and annotations.pop(_CORDONED, None):
+        closed = False
     return {
         **node,
         "metadata": _with(metadata, labels=labels, annotations=annotations),
-        "spec": _with(node["spec"], taints=[*listed, *ours.values()]),
+        "spec": _with(node["spec"], taints=[*listed, *ours.values()], unschedulable=closed),
     }
 
 

@@ -179,8 +179,8 @@ class MachineHooks(Protocol):
     async def stop_control_plane(self, machine: Host) -> None:
         """Stop them if they run."""
 
-    async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
-        """Give the nodes as a control plane is told them; None where these machines have no Kubernetes."""
+    async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
+        """Give the objects of a kind as a control plane is told them; None where these machines have no Kubernetes."""
 
     async def start_kubelet(self, machine: Host) -> None:
         """Start the kubelet; the API server may not be there yet."""
@@ -227,7 +227,7 @@ class NoHooks:
     async def stop_control_plane(self, machine: Host) -> None:
         """Do nothing."""
 
-    async def nodes(self, machine: Host) -> list[dict[str, Any]] | None:
+    async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
         """Give None."""
         return None
 

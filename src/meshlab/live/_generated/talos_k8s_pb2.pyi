@@ -7,6 +7,12 @@ from typing import ClassVar as _ClassVar, Optional as _Optional, Union as _Union
 
 DESCRIPTOR: _descriptor.FileDescriptor
 
+class BootstrapManifestsConfigSpec(_message.Message):
+    __slots__ = ("cni_name",)
+    CNI_NAME_FIELD_NUMBER: _ClassVar[int]
+    cni_name: str
+    def __init__(self, cni_name: _Optional[str] = ...) -> None: ...
+
 class NodenameSpec(_message.Message):
     __slots__ = ("nodename", "hostname_version", "skip_node_registration")
     NODENAME_FIELD_NUMBER: _ClassVar[int]

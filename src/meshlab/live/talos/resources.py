@@ -245,6 +245,19 @@ STATIC_POD_STATUS = ResourceType(
     aliases=("podstatus",),
     columns=(("Ready", '{.conditions[?(@.type=="Ready")].status}'),),
 )
+BOOTSTRAP_MANIFESTS = ResourceType(
+    "BootstrapManifestsConfigs.kubernetes.talos.dev",
+    "controlplane",
+    "talos_k8s",
+    "BootstrapManifestsConfigSpec",
+)
+DIAGNOSTIC = ResourceType(
+    "Diagnostics.runtime.talos.dev",
+    "runtime",
+    "talos_runtime",
+    "DiagnosticSpec",
+    columns=(("Message", "{.message}"),),
+)
 SIDEROLINK_STATUS = ResourceType(
     "SiderolinkStatuses.siderolink.talos.dev",
     "runtime",
@@ -328,6 +341,8 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
         SYSTEM_INFORMATION,
         NODENAME,
         STATIC_POD_STATUS,
+        BOOTSTRAP_MANIFESTS,
+        DIAGNOSTIC,
         SIDEROLINK_STATUS,
         DISK,
         SYSTEM_DISK,

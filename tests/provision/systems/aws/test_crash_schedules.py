@@ -17,7 +17,9 @@ from test_rights import whole
 from test_steps_aws import Account, account
 
 from meshlab.emulate.network.weather import Weather
+from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
+from meshlab.once import Once
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.run.executor import Executor
@@ -66,6 +68,15 @@ def interfere(account: Account, chance: Random) -> None:
             ec2.terminate_instances(InstanceIds=[gone])
         elif templates := account.ours("launch-template"):
             ec2.delete_launch_template(LaunchTemplateId=templates[0].id)
+
+
+@pytest.fixture(autouse=True)
+def clients_are_made_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Making boto3's clients for each runner anew took a quarter of the time; they know nothing of a run."""
+    made, make = Once(), AwsSession._new_client
+    monkeypatch.setattr(
+        AwsSession, "_new_client", lambda own, *which: made.asked(which, lambda: make(own, *which))
+    )
 
 
 @pytest.mark.long

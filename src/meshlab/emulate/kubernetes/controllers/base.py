@@ -61,7 +61,7 @@ class Controller:
                 log.debug("%s: %s", self.name, error)
                 await asyncio.sleep(_RETRY_S)
                 self._dirty.set()
-            except (ValueError, KeyError, TypeError, AttributeError):
+            except (ValueError, LookupError, TypeError, AttributeError, RuntimeError):
                 # A mistake in one round must not end the loop for good, and must be seen.
                 log.exception("%s failed in a round", self.name)
                 await asyncio.sleep(10 * _RETRY_S)

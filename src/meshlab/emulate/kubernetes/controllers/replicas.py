@@ -279,7 +279,7 @@ class DaemonSets(Controller):
         owned = [p for p in self._pods.items.values() if is_owned_by(p, item) and not meta.is_finished(p)]
         by_node = {_target(p): p for p in owned}
         wanted = []
-        for node in self._nodes.items.values():
+        for node in list(self._nodes.items.values()):  # others join meanwhile
             pod = self._pod(item, meta.name_of(node))
             bare = {
                 **pod,

@@ -8,7 +8,7 @@ import logging
 import random
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -17,7 +17,7 @@ from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.client.informer import Informer
 from meshlab.emulate.kubernetes.client.leader import LEASES
 from meshlab.emulate.kubernetes.controllers.base import Recorder
-from meshlab.emulate.kubernetes.node import spdy
+from meshlab.emulate.kubernetes.node import mirror, spdy
 from meshlab.emulate.kubernetes.node.mounts import Mounts, NotMountable
 from meshlab.emulate.kubernetes.node.podstatus import pod_status
 from meshlab.emulate.kubernetes.node.runtime import PodRuntime, RunState
@@ -111,6 +111,8 @@ class Kubelet:
         Port on 127.0.0.1 of the kubelet's own HTTPS server (10250 behind the fabric); 0 takes a free one.
     published_port
         Port that the node publishes for it; by default 10250, or the real one when ``published_port`` is 0.
+    static
+        Gives the pods that the machine runs by itself now.
     """
 
     def __init__(
@@ -125,7 +127,9 @@ class Kubelet:
         published_port: int = 10250,
         times: KubeletTimes | None = None,
         weather: Weather | None = None,
+        static: Callable[[], Sequence[Object]] = tuple,
     ) -> None:
+        self._static = static
         self._weather = weather or Weather()
         self.facts = facts
         self.port = port
@@ -156,6 +160,7 @@ class Kubelet:
         self._tasks = [
             asyncio.create_task(self._register(), name=f"kubelet {self.facts.name}"),
             asyncio.create_task(self._renew(), name=f"node lease {self.facts.name}"),
+            asyncio.create_task(self._mirror(), name=f"mirror pods of {self.facts.name}"),
         ]
 
     def describe(self, facts: NodeFacts) -> None:
@@ -416,6 +421,12 @@ class Kubelet:
             self._lease = await self._client.create(LEASES, body, timeout_s=10.0)
 
     # --- pods --------------------------------------------------------------------------------------------------
+
+    async def _mirror(self) -> None:
+        while True:
+            with contextlib.suppress(KubeError):
+                await mirror.show(self._client, self.facts.name, self._static(), [*self._pods.items.values()])
+            await asyncio.sleep(2 * self._times.look_s)
 
     def _touched(self, pod: Object) -> None:
         key = meta.key_of(pod)

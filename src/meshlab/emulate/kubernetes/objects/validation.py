@@ -240,6 +240,8 @@ def _workload(item: Object, old: Object | None) -> list[Cause]:
         *({"name": c, "emptyDir": {}} for c in claims),
     ]
     causes += pod_spec(inner, "spec.template.spec")
+    if inner.get("restartPolicy") in ("Never", "OnFailure"):
+        causes.append(unsupported("spec.template.spec.restartPolicy", inner["restartPolicy"], ["Always"]))
     if spec.get("replicas", 1) < 0:
         causes.append(bad("spec.replicas", spec["replicas"], "must be greater than or equal to 0"))
     return causes

@@ -6,7 +6,8 @@ import datetime
 
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import Resource, resource_named
-from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.emulate.kubernetes.objects.status import Object, invalid
+from meshlab.emulate.kubernetes.objects.validation import bad
 from meshlab.emulate.kubernetes.server.identity import Attributes, Authorizer, Tokens, User
 from meshlab.emulate.kubernetes.storage.registry import Registry
 
@@ -65,7 +66,10 @@ class Reviews:
         """The answer to a TokenRequest for a service account."""
         account = await self._registry.get(resource_named("serviceaccounts"), namespace, name)
         spec = dict(body.get("spec") or {})
-        seconds = max(600, int(spec.get("expirationSeconds") or 3600))
+        seconds = int(spec.get("expirationSeconds") or 3600)
+        if seconds < 600:
+            short = bad("spec.expirationSeconds", seconds, "may not specify a duration less than 10 minutes")
+            raise invalid("TokenRequest", "authentication.k8s.io", "", [short])
         token, ends = self._tokens.issue(account, spec.get("audiences"), seconds, spec.get("boundObjectRef"))
         stamp = datetime.datetime.fromtimestamp(ends, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         spec["expirationSeconds"] = seconds

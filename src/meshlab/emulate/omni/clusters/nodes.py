@@ -10,10 +10,11 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
+from meshlab.emulate.kubernetes.node.mirror import mirrored
+
 if TYPE_CHECKING:
     from meshlab.emulate.omni.kubernetes_door import KubernetesDoor
 
-MIRROR = "kubernetes.io/config.mirror"
 AGAIN_S = 0.5
 
 
@@ -79,7 +80,7 @@ class Nodes:
         return [
             f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
             for pod in pods
-            if MIRROR not in (pod["metadata"].get("annotations") or {})
+            if not mirrored(pod)
             and not any(o["kind"] == "DaemonSet" for o in pod["metadata"].get("ownerReferences") or ())
         ]
 

@@ -7,10 +7,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
+from meshlab.emulate.kubernetes.objects.selectors import labels_of
+from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, NAMESPACE
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.etcd import EtcdNotHere
-from meshlab.emulate.talos.facts import CONTROL_PLANE_PODS
 from meshlab.live._generated import cluster_pb2
 from meshlab.live.kubernetes import is_ready
 from meshlab.live.talos import resources as types
@@ -21,12 +22,15 @@ if TYPE_CHECKING:
 pb: Any = cluster_pb2
 POLL_S = 0.5
 DEFAULT_WAIT_S = 300.0
+LEAST_MIB = (1698, 874)
+"""Of memory, on a control plane and on a worker (``pkg/minimal``)."""
+LEAST_EPHEMERAL = int(3.8 * 2**30)
 
 Check = Callable[[list["Host"], list["Host"]], Awaitable[str]]
 
 
 class ClusterCalls:
-    """``cluster.ClusterService``: the checks of Talos, but those of sizes, diagnostics, kube-proxy and CoreDNS."""
+    """``cluster.ClusterService``: the checks of Talos (v1.13.9 ``pkg/cluster/check/default.go``)."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
@@ -46,7 +50,7 @@ class ClusterCalls:
         yield pb.HealthCheckProgress(
             message=f"discovered nodes: {names[0]!r} (control plane), {names[1]!r} (worker)"
         )
-        with_kubernetes = await machine.site.hooks.nodes(machine) is not None
+        with_kubernetes = await machine.site.hooks.listed(machine, "nodes") is not None
         for title, check in (*self._checks(), *(self._of_kubernetes() if with_kubernetes else ())):
             last = ""
             while True:
@@ -86,6 +90,9 @@ class ClusterCalls:
             ("etcd members to be consistent across nodes", self._etcd_consistent),
             ("etcd members to be control plane nodes", self._etcd_members),
             ("apid to be ready", self._apid),
+            ("all nodes memory sizes", self._memory),
+            ("all nodes disk sizes", self._disks),
+            ("no diagnostics", self._diagnostics),
             ("kubelet to be healthy", self._kubelet),
             ("all nodes to finish boot sequence", self._booted),
         ]
@@ -94,14 +101,62 @@ class ClusterCalls:
         return [
             ("all k8s nodes to report", self._each_node(lambda node: True, "missing")),
             ("all control plane static pods to be running", self._static_pods),
-            ("all control plane components to be ready", self._static_pods),
+            ("all control plane components to be ready", self._components),
             ("all k8s nodes to report ready", self._each_node(is_ready, "not ready")),
+            ("kube-proxy to report ready", self._all_ready("daemonsets", "kube-proxy")),
+            ("coredns to report ready", self._all_ready("deployments", "kube-dns")),
             ("all k8s nodes to report schedulable", self._each_node(_schedulable, "not schedulable")),
         ]
 
+    async def _listed(self, plural: str, app: str = "") -> list[Any]:
+        found = await self._machine.site.hooks.listed(self._machine, plural, NAMESPACE if app else "") or []
+        return [one for one in found if not app or labels_of(one).get("k8s-app") == app]
+
+    async def _ready(self, app: str, wanted: int) -> str:
+        pods = [pod for pod in await self._listed("pods", app) if "deletionTimestamp" not in pod["metadata"]]
+        if late := [pod["metadata"]["name"] for pod in pods if not is_ready(pod)]:
+            return f"some pods are not ready: [{' '.join(late)}]"
+        return (
+            "" if pods and len(pods) == wanted else f"expected {wanted} ready pods of {app}, got {len(pods)}"
+        )
+
+    def _all_ready(self, plural: str, app: str) -> Check:
+        async def check(control_planes: list[Host], workers: list[Host]) -> str:
+            for one in await self._listed(plural, app):
+                wanted = one["spec"].get("replicas") or one.get("status", {}).get("desiredNumberScheduled", 0)
+                return await self._ready(app, wanted)
+            return ""
+
+        return check
+
+    async def _components(self, control_planes: list[Host], workers: list[Host]) -> str:
+        problems = [await self._ready(app, len(control_planes)) for app in CONTROL_PLANE_PODS]
+        return next(filter(None, problems), "")
+
+    async def _memory(self, control_planes: list[Host], workers: list[Host]) -> str:
+        for machines, least in ((control_planes, LEAST_MIB[0]), (workers, LEAST_MIB[1])):
+            for machine in machines:
+                if (has := machine.hardware.memory_bytes // 2**20) < least:
+                    return (
+                        f'node "{machine.hardware.address}" does not meet memory requirements: expected at least'
+                        f" {least} MiB, actual {has} MiB"
+                    )
+        return ""
+
+    async def _disks(self, control_planes: list[Host], workers: list[Host]) -> str:
+        for machine in (*control_planes, *workers):
+            volume = machine.store.specs(types.VOLUME_STATUS).get("EPHEMERAL")
+            if volume is None or volume.size < LEAST_EPHEMERAL:
+                return f'ephemeral partition for node "{machine.hardware.address}" is too small'
+        return ""
+
+    async def _diagnostics(self, control_planes: list[Host], workers: list[Host]) -> str:
+        warned = [m.hardware.address for m in (*control_planes, *workers) if m.store.specs(types.DIAGNOSTIC)]
+        return f"active diagnostics: {', '.join(warned)}" if warned else ""
+
     def _each_node(self, well: Callable[[Any], bool], otherwise: str) -> Check:
         async def check(control_planes: list[Host], workers: list[Host]) -> str:
-            nodes = await self._machine.site.hooks.nodes(self._machine) or []
+            nodes = await self._listed("nodes")
             good = {node["metadata"]["name"] for node in nodes if well(node)}
             late = [m.hostname for m in (*control_planes, *workers) if m.hostname not in good]
             return f"some nodes are {otherwise}: [{' '.join(late)}]" if late else ""

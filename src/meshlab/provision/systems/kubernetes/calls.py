@@ -31,3 +31,23 @@ def is_true(thing: Mapping[str, Any], condition: str) -> bool:
     """Says whether a node's or pod's condition is True."""
     conditions = thing.get("status", {}).get("conditions") or ()
     return any(c["type"] == condition and c["status"] == "True" for c in conditions)
+
+
+def rolled_out(workload: Mapping[str, Any]) -> bool:
+    """Tells whether all pods of a DaemonSet or Deployment are of its present template, and serve.
+
+    As `kubectl rollout status` has it: until its controller has seen a change, the status is that of before.
+    """
+    status = workload.get("status") or {}
+    if int(status.get("observedGeneration", 0)) < int(workload["metadata"].get("generation", 0)):
+        return False
+    if workload["kind"] == "DaemonSet":
+        wanted, counts = (
+            int(status.get("desiredNumberScheduled", 0)),
+            ("updatedNumberScheduled", "numberAvailable"),
+        )
+    else:
+        wanted, counts = int(workload["spec"].get("replicas", 1)), ("updatedReplicas", "availableReplicas")
+        if int(status.get("replicas", 0)) > int(status.get("updatedReplicas", 0)):
+            return False
+    return min(int(status.get(count, 0)) for count in counts) >= wanted

@@ -10,7 +10,7 @@ from typing import Any
 
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, rolled_out
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes, resource_of
 from meshlab.provision.systems.talos.group import patiently
@@ -51,7 +51,7 @@ class SystemPods(Operation):
     def probe(self, context: Context) -> Probe:
         own = self._print(context)
         late = [
-            one["metadata"]["name"] for one in self._all(context) if _mark(one) != own or not _rolled(one)
+            one["metadata"]["name"] for one in self._all(context) if _mark(one) != own or not rolled_out(one)
         ]
         return Absent(f"pods of before: {', '.join(sorted(late))}") if late else Found()
 
@@ -79,17 +79,6 @@ class SystemPods(Operation):
 
 def _mark(one: Mapping[str, Any]) -> str:
     return str((one["spec"]["template"]["metadata"].get("annotations") or {}).get(_MARK, ""))
-
-
-def _rolled(one: Mapping[str, Any]) -> bool:
-    """Whether all pods are of the present template."""
-    status = one.get("status") or {}
-    if int(status.get("observedGeneration", 0)) < int(one["metadata"].get("generation", 0)):
-        return False
-    if one["kind"] == "DaemonSet":
-        return int(status.get("updatedNumberScheduled", 0)) >= int(status.get("desiredNumberScheduled", 0))
-    wanted = int(one["spec"].get("replicas", 1))
-    return min(int(status.get(key, 0)) for key in ("updatedReplicas", "availableReplicas")) >= wanted
 
 
 OPERATIONS = (SystemPods,)

@@ -11,7 +11,7 @@ from typing import Any
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
-from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
+from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors, rolled_out
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
@@ -118,9 +118,7 @@ def proxy_runs(step: Step, context: Context) -> Probe:
         return Found({"said": "this cluster runs none"})
     if _image(found) != retagged(_image(found), wanted):
         return Absent(f"the DaemonSet has {_image(found)}")
-    status = found.get("status") or {}
-    late = int(status.get("desiredNumberScheduled", 0)) - int(status.get("updatedNumberScheduled", 0))
-    return Absent(f"{late} nodes still run the former one") if late > 0 else Found({"version": wanted})
+    return Found({"version": wanted}) if rolled_out(found) else Absent("not every node runs it yet")
 
 
 def own_containers(client: Any) -> dict[str, Mapping[str, Any]]:

@@ -1,0 +1,123 @@
+"""What Talos puts into kube-system: proxy, network and names for every node, and each control plane's own pods.
+
+Their containers run nothing here. They are there to be counted, placed, drained and rolled out as the real ones are.
+Source: siderolabs/talos v1.13.9, ``controllers/k8s/internal/k8stemplates``, ``control_plane_static_pod.go`` and
+``manifest_apply.go``.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+
+from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
+from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.live.talos.config_view import ConfigView
+
+NAMESPACE = "kube-system"
+CONTROL_PLANE_PODS = {
+    "kube-apiserver": "cluster.apiServer.image",
+    "kube-controller-manager": "cluster.controllerManager.image",
+    "kube-scheduler": "cluster.scheduler.image",
+}
+"""The pods that a control plane runs by itself, and where its configuration names their images."""
+
+_REQUESTS = {
+    "kube-apiserver": {"cpu": "200m", "memory": "512Mi"},
+    "kube-controller-manager": {"cpu": "50m", "memory": "256Mi"},
+    "kube-scheduler": {"cpu": "10m", "memory": "64Mi"},
+    "kube-flannel": {"cpu": "100m", "memory": "50Mi"},
+    "coredns": {"cpu": "100m", "memory": "70Mi"},
+}
+_FLANNEL = "ghcr.io/siderolabs/flannel:0.28.8"
+_COREDNS = "registry.k8s.io/coredns/coredns:v1.14.6"
+_ON_EVERY_NODE = {
+    "hostNetwork": True,
+    "tolerations": [{"operator": "Exists", "effect": effect} for effect in ("NoSchedule", "NoExecute")],
+}
+_AGAIN_S = 1.0
+
+
+def cni_of(config: ConfigView) -> str:
+    """Gives which pod network a configuration names: ``flannel``, ``custom`` or ``none``."""
+    return str(config.at("cluster.network.cni.name") or "flannel")
+
+
+def static_pods(config: ConfigView) -> list[Object]:
+    """Gives the pods that a control plane has its kubelet run, without an API."""
+    return [
+        {
+            "metadata": {
+                "name": name,
+                "namespace": NAMESPACE,
+                "labels": {"tier": "control-plane", "k8s-app": name, "component": name},
+            },
+            "spec": _pod(name, _image(config, place, name), hostNetwork=True),
+        }
+        for name, place in CONTROL_PLANE_PODS.items()
+    ]
+
+
+def manifests(config: ConfigView) -> list[Object]:
+    """Gives the objects that a control plane makes as it starts, where they are missing."""
+    found: list[Object] = []
+    if not config.at("cluster.proxy.disabled"):
+        pod = _pod("kube-proxy", _image(config, "cluster.proxy.image", "kube-proxy"), **_ON_EVERY_NODE)
+        found += _workload("DaemonSet", "kube-proxy", pod)
+    if cni_of(config) == "flannel":
+        pod = _pod("kube-flannel", _FLANNEL, **_ON_EVERY_NODE, priorityClassName="system-node-critical")
+        found += _workload("DaemonSet", "flannel", pod)
+    if not config.at("cluster.coreDNS.disabled"):
+        masters = {
+            "key": "node-role.kubernetes.io/control-plane",
+            "operator": "Exists",
+            "effect": "NoSchedule",
+        }
+        pod = _pod("coredns", str(config.at("cluster.coreDNS.image") or _COREDNS), tolerations=[masters])
+        found += _workload("Deployment", "kube-dns", pod, replicas=2)
+    return found
+
+
+async def make_missing(client: KubeClient, objects: Sequence[Object]) -> None:
+    """Makes objects as soon as the API takes them, and closes the client. What is there is left as it is."""
+    try:
+        for one in objects:
+            while not await _there(client, one):  # noqa: ASYNC110 (the API comes by itself)
+                await asyncio.sleep(_AGAIN_S)
+    finally:
+        await client.close()
+
+
+async def _there(client: KubeClient, one: Object) -> bool:
+    try:
+        await client.create(resource_named(f"{one['kind'].lower()}s"), one, timeout_s=10.0)
+    except KubeError as error:
+        return error.code == 409
+    return True
+
+
+def _image(config: ConfigView, place: str, name: str) -> str:
+    return str(config.at(place) or f"registry.k8s.io/{name}:{config.kubernetes_version}")
+
+
+def _pod(name: str, image: str, **more: object) -> Object:
+    container: Object = {"name": name, "image": image}
+    if name in _REQUESTS:
+        container["resources"] = {"requests": _REQUESTS[name]}
+    return {"containers": [container], "priorityClassName": "system-cluster-critical", **more}
+
+
+def _workload(kind: str, app: str, pod: Object, **more: object) -> list[Object]:
+    name, labels = pod["containers"][0]["name"], {"k8s-app": app}
+    account = name.removeprefix("kube-") if app == "flannel" else name
+    template = {"metadata": {"labels": labels}, "spec": {**pod, "serviceAccountName": account}}
+    return [
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": account, "namespace": NAMESPACE}},
+        {
+            "apiVersion": "apps/v1",
+            "kind": kind,
+            "metadata": {"name": name, "namespace": NAMESPACE, "labels": labels},
+            "spec": {"selector": {"matchLabels": labels}, "template": template, **more},
+        },
+    ]
