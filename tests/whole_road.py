@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from meshlab.live.target import Target
@@ -11,7 +12,7 @@ from meshlab.model import Topology
 from meshlab.model.spec import data_file, load
 from meshlab.provision.cluster.approval import approve, phrase
 from meshlab.provision.cluster.journal import Journal
-from meshlab.provision.cluster.records import Kind
+from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached, start_or_attach
@@ -35,6 +36,32 @@ def start(plan: Plan, topology: Topology, target: Target) -> Attached:
     with Journal(Workspace.of(target, plan.cluster).journal) as journal:
         approval = approve(plan, phrase(plan), journal) if plan.changes else None
     return start_or_attach(plan, topology, target, approval)
+
+
+def carried_through_kills(
+    ask: Callable[[], Plan], topology: Topology, target: Target, runner: Sequence[str], marks: Path
+) -> Attached:
+    """Gives the same command again for as long as its runner dies, and each death is one that was asked for.
+
+    Parameters
+    ----------
+    ask
+        Gives the plan, as the command would each time.
+    marks
+        Where a runner leaves a file before it kills itself.
+    """
+    plan = ask()
+    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
+        approval = approve(plan, phrase(plan), journal) if plan.changes else None
+    while True:
+        before = len(list(marks.iterdir()))
+        run = start_or_attach(plan, topology, target, approval, runner=runner)
+        run.wait()
+        if run.outcome is not Outcome.RUNNING:
+            assert run.outcome is Outcome.DONE, run.text
+            return run
+        assert len(list(marks.iterdir())) > before, run.text
+        assert ask().hash == plan.hash
 
 
 def kill_runner_at(run: Attached, step: str) -> None:

@@ -163,12 +163,19 @@ class Discovery(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Orchestrator(Component):
-    """Omni: manages the machines' life cycle, and carries kubectl and talosctl of its users."""
+    """Omni: manages the machines' life cycle, and carries kubectl and talosctl of its users.
+
+    `backup_every` is the seconds between its backups of etcd, 0 for none; `extensions` are Talos' system extensions on
+    all machines; `workers_at_once` is how many of them it may upgrade or configure side by side.
+    """
 
     kind: ClassVar[str] = "orchestrator"
     endpoint: str = ""
     hosted: Literal["saas", "self"] = "saas"
     disk_encryption: bool = False
+    backup_every: float = 0.0
+    extensions: tuple[str, ...] = ()
+    workers_at_once: int = 1
     monthly_cost: float = 0.0
 
 

@@ -126,6 +126,15 @@ def _finite(value: float, text: object) -> float:
     return value
 
 
+def go_duration(text: str) -> float | None:
+    """Gives the seconds of a duration as Go writes it (``1h30m0s``): 0 for no text, None for another one."""
+    found = re.fullmatch(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?", text)
+    if found is None:
+        return None
+    hours, minutes, seconds = (int(part or 0) for part in found.groups())
+    return hours * 3600.0 + minutes * 60 + seconds
+
+
 def duration(seconds: float) -> str:
     """Gives seconds as a person reads them: ``1.3 s``, ``4 min 10 s``, ``2.5 h``, ``3.1 d``."""
     magnitude = abs(seconds)

@@ -10,16 +10,15 @@ from meshlab.model.meeting import stranded
 from meshlab.model.review.interface import names, stated
 from meshlab.provision.adopt import adopted, insist_on_our_own, look_after
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
-from meshlab.provision.plan.plan import CHANGING, Plan
+from meshlab.provision.plan.plan import CHANGING, Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import planned
-from meshlab.provision.situation import Situation
+from meshlab.provision.situation import Situation, situation_of
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.authors import last_change
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
 from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
-from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.table import SYSTEMS
 
 
@@ -49,6 +48,7 @@ class Drift:
 
 
 _STRANGER = "it is no machine of the spec: `apply --retire` takes it out, with a spec that still has it"
+_MEMBER = "it is no master of the spec: `apply --mend-members` takes it out"
 
 
 def plan_bringup(
@@ -159,9 +159,11 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
         return Difference(step.id, step.title, str(plan.actions[step.id]), text)
 
     differs = [step for step in plan if plan.actions[step.id] in CHANGING]
-    with opened(target, topology.name) as context:
+    with situation_of(topology, target) as situation:
+        context = situation.context
         by = {step.id: last_change(context, step.id) for step in differs if step.system == "aws"}
         extra = strangers(context, [machine.name for machine in topology.machines])
+        roll = situation.etcd if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
     hidden = [
         of(s, f"not looked at: it needs {plan.below[s.id]}, which is not there")
         for s in differs
@@ -175,6 +177,10 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
                 if s.id not in plan.below
             ),
             *(Difference("kubernetes/nodes", f"The node {name}", "extra", _STRANGER) for name in extra),
+            *(
+                Difference("talos/etcd-voters", f"The member {one.name} of etcd", "extra", _MEMBER)
+                for one in (roll.strangers if roll else ())
+            ),
         ),
         tuple(of(s, plan.reasons[s.id]) for s in plan.unseen),
         tuple(hidden),

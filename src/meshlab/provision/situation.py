@@ -7,17 +7,19 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import cached_property
-from typing import Literal, TypeVar
+from typing import Any, Literal, TypeVar
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.manifests.vault import NAMESPACE
 from meshlab.provision.plan.draft import CannotPlan, Mode
 from meshlab.provision.run.standing import standing
 from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.calls import etcd_members, peer_hosts
+from meshlab.provision.systems.talos.calls import Roll, roll
 from meshlab.provision.systems.vault.operations import health
 
 TRIES = 3
@@ -26,14 +28,6 @@ TRIES = 3
 Part = TypeVar("Part")
 Answer = TypeVar("Answer")
 VaultPod = Literal["leads", "has data", "empty", "silent"]
-
-
-@dataclass(frozen=True)
-class Etcd:
-    """etcd with its quorum: the address of a master that serves, and those of the masters that are members."""
-
-    serving: str
-    members: tuple[str, ...]
 
 
 @dataclass(frozen=True)
@@ -82,14 +76,27 @@ class Situation:
         return frozenset(self.context.connections.machines_down(self.topology))
 
     @cached_property
-    def etcd(self) -> Etcd | None:
+    def etcd(self) -> Roll | None:
         """Who is in etcd: the spec may have a master that left, or is still to come. None where it has no quorum."""
-        masters = [machine.address for machine in self.topology.control_plane]
-        for address in masters:
-            if members := etcd_members(self.context, address):
-                there = frozenset[str]().union(*map(peer_hosts, members))
-                return Etcd(address, tuple(one for one in masters if one in there))
-        return None
+        return roll(self.context, {master.name: master.address for master in self.topology.control_plane})
+
+    def vault_pod(self, name: str) -> tuple[str, str]:
+        """Gives the machine and the image of a pod of Vault.
+
+        Raises
+        ------
+        CannotPlan
+            It is on no machine.
+        """
+
+        def ask() -> dict[str, Any] | None:
+            with kubernetes_errors(f"looking at {name}"):
+                return self.context.connections.kubernetes.find("v1", "Pod", name, NAMESPACE)
+
+        there = insisted(ask)
+        if there is None or not there["spec"].get("nodeName"):
+            raise CannotPlan(f"{name} is on no machine now: bring its master back first")
+        return there["spec"]["nodeName"], there["spec"]["containers"][0]["image"]
 
     def vault(self, pods: Sequence[str]) -> dict[str, VaultPod]:
         """Gives how each pod of Vault is."""

@@ -26,7 +26,7 @@ from meshlab.provision.cluster.connections import KUBECONFIG
 from meshlab.provision.cluster.lease import Busy
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.export.policies import rbac
-from meshlab.provision.run import turn
+from meshlab.provision.run import keepers, turn
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found, StepFailed
 from meshlab.provision.systems.rights import Right, into_pods
@@ -126,13 +126,15 @@ def test_who_may_not_take_the_turn_does_not_work_without_it(office: Office, tmp_
         office.admin.delete("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
         with opened(office.allow(rights), "hybrid") as context:
             for _ in range(2):  # made, and written anew
-                with turn.Turn(lambda: context.connections.kubernetes, Workspace(tmp_path), "Reboot"):
+                with turn.Turn(
+                    keepers.InCluster(lambda: context.connections.kubernetes), Workspace(tmp_path), str
+                ):
                     pass
 
-    taken(set(turn.RIGHTS))
-    for one in turn.RIGHTS:
+    taken(set(keepers.RIGHTS))
+    for one in keepers.RIGHTS:
         with pytest.raises(Busy, match=f"nobody can tell .* cannot {one.verb} resource"):
-            taken(set(turn.RIGHTS - {one}))
+            taken(set(keepers.RIGHTS - {one}))
 
 
 def test_a_kubeconfig_that_is_not_there_is_named_and_the_administrators_is_not_taken_instead(

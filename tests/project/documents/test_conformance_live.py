@@ -32,7 +32,7 @@ def test_each_call_to_talos_has_a_row() -> None:
 
 def test_each_call_to_aws_has_a_row() -> None:
     sources = "".join(file.read_text() for file in (ROOT / "src/meshlab/live/aws").glob("*.py"))
-    services = "ec2|iam|kms|sts|service-quotas|resourcegroupstaggingapi|cloudtrail|autoscaling"
+    services = "ec2|iam|kms|sts|service-quotas|resourcegroupstaggingapi|cloudtrail|autoscaling|ssm"
     calls = set(re.findall(rf'"(?:{services})",\s*"([a-z_]+)"', sources))
     shown = set(re.findall(r"`([a-z]+_[a-z_]+)`", PAGE))
     assert len(calls) > 40 and not calls - shown

@@ -12,7 +12,6 @@ import pytest
 from meshlab.commands.bringup.asked import Asked
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision import situation
 from meshlab.provision.cluster.approval import phrase
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.recovery import etcd as recover
@@ -20,6 +19,7 @@ from meshlab.provision.maintenance.recovery.etcd import Master, plan_recovery
 from meshlab.provision.maintenance.saving import plan_save
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos import calls
 from meshlab.provision.systems.talos.recovering import copies
 
 
@@ -120,11 +120,11 @@ def test_what_etcd_holds_is_saved_from_a_master_that_has_a_quorum(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     second = cluster.control_plane[1].address
-    member = SimpleNamespace(peer_urls=[f"https://{second}:2380"])
-    monkeypatch.setattr(situation, "etcd_members", lambda _, address: [member] if address == second else [])
+    member = SimpleNamespace(hostname="", is_learner=False, peer_urls=[f"https://{second}:2380"])
+    monkeypatch.setattr(calls, "etcd_members", lambda _, address: [member] if address == second else [])
     plan = plan_save(cluster, target, "etcd")
     assert [step.settings for step in plan] == [{"address": second}]
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --save etcd"
-    monkeypatch.setattr(situation, "etcd_members", lambda *_: [])
+    monkeypatch.setattr(calls, "etcd_members", lambda *_: [])
     with pytest.raises(CannotPlan, match="--recover etcd"):
         plan_save(replace(cluster, name="other"), target, "etcd")

@@ -15,6 +15,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance import rotate_authority
 from meshlab.provision.maintenance.rotate_authority import plan_rotation
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.situation import Situation
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from talos_site import shared_bundle
@@ -24,6 +25,7 @@ def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_go
     monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
 ) -> None:
     monkeypatch.setattr(rotate_authority, "_insist", lambda *_: None)
+    monkeypatch.setattr(Situation, "vault_pod", lambda _, pod: (f"master-{int(pod[-1]) + 1}", ""))
     with opened(target, cluster.name) as context:
         keys = {TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: Secret("{}", name="keys")}
         context.strongbox.change(keys)
@@ -32,7 +34,11 @@ def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_go
     told = {"kubernetes/system-pods", *(f"vault/voters-after-vault-{number}" for number in range(3))}
     assert told <= plan.ancestors("strongbox/kubernetes-alone")
     assert "vault/restart-vault-1" in plan.descendants("vault/voters-after-vault-0")
-    assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched"}
+    assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched", "safe"}
+    refused = Guard(cluster, lambda: ["master-3"]).refusals(plan)
+    assert [(one.step, one.group) for one in refused] == [
+        (f"vault/restart-vault-{n}", "vault") for n in (0, 1)
+    ]
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --rotate-ca kubernetes"
 
 

@@ -34,7 +34,8 @@ NO_PART_OF_A_PLAN = {
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
-    "orchestrator": "endpoint hosted disk_encryption monthly_cost",  # in a plan through Omni
+    # in a plan through Omni
+    "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
     "raft-group": "engine",
     "service": "role members needs",
     "workload": "group",

@@ -17,14 +17,10 @@ from meshlab.emulate import lifecycle
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.approval import approve, phrase
-from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import Attached, start_or_attach
 from meshlab.provision.systems.aws.calls import ours
 from meshlab.provision.systems.session import opened
 from own_time import until
-from whole_road import moved_reference
+from whole_road import carried_through_kills, moved_reference
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
 AFTERWARDS = ("after-effect", "before-result", "after-result")
@@ -45,21 +41,6 @@ def road(tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
     lifecycle.down(tmp_path / "state")
 
 
-def carried(plan: Plan, moved: Topology, embedded: Target, runner: tuple[str, str], marks: Path) -> Attached:
-    """Gives the same command again for as long as its runner dies, and each death is one that was asked for."""
-    with opened(embedded, moved.name) as context:
-        assert context.journal is not None
-        approval = approve(plan, phrase(plan), context.journal)
-    while True:
-        before = len(list(marks.iterdir()))
-        run = start_or_attach(plan, moved, embedded, approval, runner=runner)
-        run.wait()
-        if run.outcome is not Outcome.RUNNING:
-            assert run.outcome is Outcome.DONE, run.text
-            return run
-        assert len(list(marks.iterdir())) > before, run.text
-
-
 @pytest.mark.timeout(3600)
 @pytest.mark.parametrize("last", AFTERWARDS if os.environ.get("MESHLAB_CRASHES") == "all" else AFTERWARDS[:1])
 def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_nothing(
@@ -75,7 +56,7 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
     plan = plan_bringup(moved, embedded)
 
-    run = carried(plan, moved, embedded, fake_runner, marks)
+    run = carried_through_kills(lambda: plan, moved, embedded, fake_runner, marks)
 
     claims = run.results()["verify/claims"]["claims"]
     assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
@@ -83,7 +64,8 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
     with opened(embedded, moved.name) as context:
         assert {kind: len(ours(context, kind)) for kind in ONE_OF_EACH} == ONE_OF_EACH
 
-    gone = carried(destroy(moved, embedded), moved, embedded, fake_runner, marks)
+    end = destroy(moved, embedded)
+    gone = carried_through_kills(lambda: end, moved, embedded, fake_runner, marks)
 
     assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])
     kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())

@@ -102,8 +102,19 @@ def test_members_stand_still_one_after_the_other_and_none_while_it_leads(
         "kubernetes/writes",
     ]
     assert "2 GiB, of which 256 MiB are in use" in plan["etcd/defragment-master-1"].why
-    assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched"}
+    assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched", "safe"}
+    assert {one.group for one in Guard(cluster, lambda: ["master-3"]).refusals(plan)} == {"etcd"}
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --defragment"
+
+
+def test_an_alarm_that_has_outlived_its_cause_is_taken_back_and_nobody_stands_still(
+    monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
+) -> None:
+    etcd = next(group for group in cluster.raft_groups if group.engine == "etcd")
+    raised, full = cluster.with_component(replace(etcd, quota=4.0 * 2**30)), Room(2**31, 2**31 - 9, full=True)
+    plan = plan_for(monkeypatch, raised, target, full, full, full)
+    assert [step.id for step in plan] == ["etcd/disarm", "kubernetes/writes"]
+    assert Asked.of(plan, cluster).defragment
 
 
 @pytest.mark.parametrize(
@@ -111,7 +122,7 @@ def test_members_stand_still_one_after_the_other_and_none_while_it_leads(
     [
         ((None, Room(100, 10), Room(100, 10)), "master-1: etcd there gives no answer"),
         ((Room(100, 90), Room(100, 95), Room(100, 90)), "there is nothing to give back$"),
-        ((Room(100, 90, True), Room(100, 95, True), Room(100, 90, True)), "raise its `quota` in the spec"),
+        ((Room(2**31, 2**31 - 9, True),) * 3, "raise its `quota` in the spec"),
     ],
 )
 def test_where_it_would_not_help_the_plan_says_what_does(

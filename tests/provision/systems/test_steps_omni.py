@@ -17,11 +17,13 @@ from meshlab.commands.bringup.media import media
 from meshlab.live import yaml_text
 from meshlab.live.omni import clusters
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniError
 from meshlab.live.omni.template import read
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
-from meshlab.model import InputError, Topology
+from meshlab.model import InputError, Orchestrator, Topology
+from meshlab.model.exchange.table import stated_in
 from meshlab.model.spec import data_file
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.connections import TALOSCONFIG
@@ -317,3 +319,43 @@ def test_a_cluster_stays_with_who_configured_its_machines(cluster: Topology, tar
     assert mode_of(cluster, replace(target, mode="omni")) == "direct"
     with pytest.raises(CannotPlan, match="leave out --mode omni"):
         plan_bringup(cluster, target, mode="omni", looked=False)
+
+
+def test_backups_extensions_and_how_many_workers_go_at_once_reach_omni_and_come_back_in_an_import(
+    tmp_path: Path, cluster: Topology, target: Target
+) -> None:
+    wishes = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
+    wishing = cluster.with_component(replace(cluster["omni"], **wishes))
+    step = plan_bringup(wishing, target, mode="omni", looked=False)["omni/cluster"]
+    text = template(step.settings, {name: str(uuid4()) for name in step.settings["nodes"]})
+    wanted = {one.id: one.spec for one in read(text)}
+    assert wanted["hybrid"].backup_configuration.interval.seconds == 5400
+    assert list(wanted["schematic-hybrid"].extensions) == ["siderolabs/nvme-cli"]
+    assert wanted["hybrid-workers"].upgrade_strategy_config.rolling.max_parallelism == 2
+    assert not wanted["hybrid-control-planes"].HasField("upgrade_strategy_config")
+    (said,) = [part.said for part in stated_in(text, "t.yaml").parts if part.kind is Orchestrator]
+    assert said == {"disk_encryption": False, **wishes}
+
+
+def test_other_extensions_are_no_installation_by_the_way_and_unnamed_ones_stay(
+    tmp_path: Path, target: Target, plan: Plan
+) -> None:
+    def story(here: Joined, at: Target) -> None:
+        bare = NO_MACHINES.replace("kind: Workers", f"kind: Workers\nmachines: [{here.worker.hardware.uuid}]")
+        extended = bare.replace("talos:", "systemExtensions: [siderolabs/nvme-cli]\ntalos:")
+        with pytest.raises(OmniError, match="is not available"):
+            clusters.sync(
+                here.client, clusters.changes(here.client, extended.replace("nvme", "no")), patiently
+            )
+        clusters.sync(here.client, clusters.changes(here.client, extended), patiently)
+        assert clusters.changes(here.client, extended) == clusters.changes(here.client, bare) == []
+        with opened(at, "hybrid") as context:
+            same, other = (
+                operation_for(with_settings(plan["omni/cluster"], extensions=[f"siderolabs/{name}"])).unmet(
+                    context
+                )
+                for name in ("nvme-cli", "iscsi-tools")
+            )
+        assert same == () and "other extensions" in other[0]
+
+    told(tmp_path, SUBNET, target, story)

@@ -47,6 +47,8 @@ class Asked:
         What to save a copy of.
     defragment
         Whether to give back what etcd's databases do not use.
+    mend_members
+        Whether to make etcd's members the masters of the spec again.
     destroy, leave_out
         Whether to take everything away, and the dead machines that this does not wait for.
     """
@@ -62,6 +64,7 @@ class Asked:
     rotate_ca: Of | None = None
     save: Saved | None = None
     defragment: bool = False
+    mend_members: bool = False
     destroy: bool = False
     leave_out: tuple[str, ...] = ()
 
@@ -77,6 +80,7 @@ class Asked:
             "--rotate-ca": self.rotate_ca,
             "--save": self.save,
             "--defragment": self.defragment,
+            "--mend-members": self.mend_members,
         }
         given = [option for option, value in kinds.items() if value]
         if len(given) > 1:
@@ -97,6 +101,7 @@ class Asked:
         """Gives what a plan was made for, as its steps tell."""
         from meshlab.provision.bringup import left_out
         from meshlab.provision.maintenance.defragment import defragments
+        from meshlab.provision.maintenance.members import mends_members
         from meshlab.provision.maintenance.reboot import rebooted
         from meshlab.provision.maintenance.recovery.etcd import recovered
         from meshlab.provision.maintenance.recovery.vault_copy import restored
@@ -118,6 +123,8 @@ class Asked:
             return cls(reseal=True)
         if defragments(plan):
             return cls(defragment=True)
+        if mends_members(plan):
+            return cls(mend_members=True)
         if of := rotated(plan):
             return cls(rotate_ca=of)
         if what := saved(plan):
@@ -143,6 +150,7 @@ class Asked:
         """
         from meshlab.provision.bringup import destroy, plan_bringup
         from meshlab.provision.maintenance.defragment import plan_defragmentation
+        from meshlab.provision.maintenance.members import plan_members
         from meshlab.provision.maintenance.reboot import plan_reboot
         from meshlab.provision.maintenance.recovery.etcd import plan_recovery
         from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
@@ -170,6 +178,8 @@ class Asked:
             return plan_save(topology, target, self.save)
         if self.defragment:
             return plan_defragmentation(topology, target)
+        if self.mend_members:
+            return plan_members(topology, target)
         if self.recover == "vault" and self.snapshot:
             return plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":
@@ -195,5 +205,6 @@ class Asked:
         words += ["--rotate-ca", self.rotate_ca] if self.rotate_ca else []
         words += ["--save", self.save] if self.save else []
         words += ["--defragment"] if self.defragment else []
+        words += ["--mend-members"] if self.mend_members else []
         words += [word for name in self.leave_out for word in ("--leave-out", name)]
         return shlex.join(words)

@@ -41,7 +41,9 @@ def media(
                     f"a run makes one and waits for the machines: meshlab apply {spec} --mode omni",
                 )
             arguments = omni.join_arguments(Secret(kept.reveal_text(), name=JOIN_TOKEN)).reveal()
-    schematic = {"customization": {"extraKernelArgs": arguments.split()}}
+    extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
+    more = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
+    schematic = {"customization": {"extraKernelArgs": arguments.split(), **more}}
     output.mkdir(mode=0o700, parents=True, exist_ok=True)
     files = {"kernel-arguments": arguments + "\n", "schematic.yaml": yaml_text.dump(schematic)}
     for name, text in files.items():

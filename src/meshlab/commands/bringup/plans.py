@@ -109,6 +109,13 @@ Defragment = Annotated[
         help="instead of bring-up: give back what etcd's databases do not use, and let a full etcd write again",
     ),
 ]
+MendMembers = Annotated[
+    bool,
+    typer.Option(
+        "--mend-members",
+        help="instead of bring-up: take stale members out of etcd, and let masters without a vote join anew",
+    ),
+]
 By = Annotated[
     Literal["direct", "omni"] | None,
     typer.Option(
@@ -137,6 +144,7 @@ def plan(
     rotate_ca: RotateCa = None,
     save: Save = None,
     defragment: Defragment = False,
+    mend_members: MendMembers = False,
     destroy: Annotated[
         bool, typer.Option("--destroy", help="instead of bring-up: what `meshlab destroy` would do")
     ] = False,
@@ -184,6 +192,7 @@ def plan(
         rotate_ca=rotate_ca,
         save=save,
         defragment=defragment,
+        mend_members=mend_members,
         destroy=destroy,
         leave_out=tuple(leave_out or ()),
     )
@@ -244,6 +253,7 @@ def apply(
     rotate_ca: RotateCa = None,
     save: Save = None,
     defragment: Defragment = False,
+    mend_members: MendMembers = False,
     mode: By = None,
     approve: Approve = None,
     override: Override = None,
@@ -268,6 +278,7 @@ def apply(
         rotate_ca=rotate_ca,
         save=save,
         defragment=defragment,
+        mend_members=mend_members,
     )
     topology = topology_of(spec)
     where = target_of(target, topology)

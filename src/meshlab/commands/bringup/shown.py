@@ -116,6 +116,8 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
     manager = topology.orchestrator
     if manager is not None and plan.mode == "direct":
         plain = ", and disks that are not encrypted" if manager.disk_encryption else ""
+        plain += ", and no backups of etcd" if manager.backup_every else ""
+        plain += ", and no extensions" if manager.extensions else ""
         lines.append(
             f"{manager.name} is not asked, and machines get their configuration directly{plain}; --mode omni goes"
             " through it"

@@ -11,6 +11,7 @@ from meshlab.commands.bringup.asked import Asked
 from meshlab.commands.bringup.clocks import ahead, told
 from meshlab.commands.bringup.ends import access, authorities, vault_certificate
 from meshlab.commands.output import Json, Spec, TargetName, answer, table, target_of, topology_of, working
+from meshlab.model import MeshlabError
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
@@ -32,7 +33,7 @@ def status(spec: Spec, target: TargetName = "embedded", as_json: Json = False) -
     now = standing(where, topology.name)
     with working(f"asking the machines of {topology.name}"):
         up, alarms = _up(topology, where)
-        chains, other = _chains(topology, where)
+        chains, other = _chains(topology, where), _other(topology, where)
         clocks = ahead(topology, where) if up else {}
     rooted = authorities(topology, where)
     certificate, ours = vault_certificate(topology, where), access(topology, where)
@@ -109,15 +110,27 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
     ]
 
 
-def _chains(topology: Topology, where: Target) -> tuple[dict[str, Following], str]:
-    """Gives how far each chain node is behind its network, by its pod, and who works on the cluster from elsewhere.
+def _other(topology: Topology, where: Target) -> str:
+    """Says who works on the cluster from elsewhere, as the cluster knows it or else its account; nothing if neither."""
+    from meshlab.provision.cluster.workspace import Workspace
+    from meshlab.provision.run.keepers import InAccount, InCluster, Keeper, in_a_cloud
+    from meshlab.provision.run.turn import other_at_work
+    from meshlab.provision.systems.session import opened
 
-    Nothing without credentials or an API.
-    """
+    with opened(where, topology.name) as context:
+        keepers: list[Keeper] = [InCluster(lambda: context.connections.kubernetes)]
+        if in_a_cloud(topology):
+            keepers.append(InAccount(lambda: context.connections.aws, topology.name))
+        for keeper in keepers:
+            with suppress(MeshlabError):
+                return other_at_work(keeper, Workspace.of(where, topology.name))
+    return ""
+
+
+def _chains(topology: Topology, where: Target) -> dict[str, Following]:
+    """Gives how far each chain node is behind its network, by its pod; nothing without credentials or an API."""
     from meshlab.live.kubernetes import KubernetesError
     from meshlab.provision.cluster.strongbox import StrongboxError
-    from meshlab.provision.cluster.workspace import Workspace
-    from meshlab.provision.run.turn import other_at_work
     from meshlab.provision.systems.chains.following import following
     from meshlab.provision.systems.chains.pods import pods_of
     from meshlab.provision.systems.session import opened
@@ -128,12 +141,9 @@ def _chains(topology: Topology, where: Target) -> tuple[dict[str, Following], st
     with opened(where, topology.name) as context:
         try:
             kubernetes = context.connections.kubernetes
-            if not kubernetes.ready():
-                return {}, ""
-            other = other_at_work(kubernetes, Workspace.of(where, topology.name))
-            return following(kubernetes, nodes) if nodes else {}, other
+            return following(kubernetes, nodes) if nodes and kubernetes.ready() else {}
         except (StrongboxError, KubernetesError):
-            return {}, ""
+            return {}
 
 
 def _up(topology: Topology, where: Target) -> tuple[dict[str, dict[str, str]] | None, dict[str, list[str]]]:

@@ -17,6 +17,8 @@ class LostReply(Exception):
 _IN_POLICIES = {"service-quotas": "servicequotas", "resourcegroupstaggingapi": "tag"}
 """Services that policies call differently."""
 
+_DENIED = {"ec2": "UnauthorizedOperation", "kms": "AccessDeniedException", "ssm": "AccessDeniedException"}
+
 
 def action(call: Call | Entry) -> str:
     """Gives the name that policies have for a call."""
@@ -25,7 +27,7 @@ def action(call: Call | Entry) -> str:
 
 def refusal(call: Call, what: str) -> AwsFault:
     """Gives what a service answers to who may not do something."""
-    code = {"ec2": "UnauthorizedOperation", "kms": "AccessDeniedException"}.get(call.service, "AccessDenied")
+    code = _DENIED.get(call.service, "AccessDenied")
     return AwsFault(code, f"You are not authorized to perform this operation: {what}.", 403)
 
 

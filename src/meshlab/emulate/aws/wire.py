@@ -27,6 +27,7 @@ _BY_SIGNING_NAME = {
     "tagging": "resourcegroupstaggingapi",
     "autoscaling": "autoscaling",
     "route53": "route53",
+    "ssm": "ssm",
 }
 _SIGNING_NAME = {service: name for name, service in _BY_SIGNING_NAME.items()}
 _READS = ("Describe", "Get", "List", "Lookup", "Search", "Head", "Simulate")

@@ -7,7 +7,6 @@ from meshlab.live.talos.resources import ResourceType
 
 _NEVER_ANY = (
     "ControlPlaneStatuses",
-    "ExtensionsConfigurations",
     "KernelArgs",
     "KubernetesHealthChecks",
     "KubernetesManifestGroups",

@@ -30,6 +30,8 @@ FORBIDDEN = (
     "machine.acceptedCAs",
 )
 """What Omni alone sets in a machine's configuration."""
+EXTENSIONS = ("amd-ucode", "intel-ucode", "iscsi-tools", "nvme-cli", "util-linux-tools")
+"""Those of the catalog that are offered here."""
 
 
 def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
@@ -56,6 +58,11 @@ def _cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
             f'invalid kubernetes version "{spec.kubernetes_version}": is not compatible with talos version '
             f'"{spec.talos_version}"'
         )
+    if (
+        spec.HasField("backup_configuration")
+        and not 3600 <= spec.backup_configuration.interval.seconds <= 86400
+    ):
+        yield "backup interval must be greater than 1h0m0s and less than 24h0m0s"
     there = store.spec(types.CLUSTER, metadata.id)
     if there is None:
         return
@@ -118,6 +125,12 @@ def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
                 yield f'overriding "{field}" is not allowed in the config patch'
 
 
+def _extensions(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+    for number, name in enumerate(spec.extensions):
+        if name.removeprefix("siderolabs/") not in EXTENSIONS:
+            yield f'extension "{name}" (entry {number}) is not available'
+
+
 def _at(document: Any, path: str) -> Any:
     for part in path.split("."):
         document = document.get(part) if isinstance(document, Mapping) else None
@@ -129,4 +142,5 @@ _CHECKS = {
     types.MACHINE_SET.name: _machine_set,
     types.MACHINE_SET_NODE.name: _machine_set_node,
     types.CONFIG_PATCH.name: _config_patch,
+    types.EXTENSIONS.name: _extensions,
 }

@@ -18,7 +18,8 @@ from meshlab.live.omni import resources as types
 cosi: Any = cosi_resource_pb2
 
 MADE = frozenset(
-    k.name for k in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE, types.CONFIG_PATCH)
+    k.name
+    for k in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE, types.CONFIG_PATCH, types.EXTENSIONS)
 )
 CHANGED = MADE | {types.JOIN_TOKEN.name}
 ENDED = CHANGED | {types.LINK.name}

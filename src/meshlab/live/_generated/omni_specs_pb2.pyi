@@ -146,6 +146,12 @@ class ConfigPatchSpec(_message.Message):
     compressed_data: bytes
     def __init__(self, data: _Optional[str] = ..., compressed_data: _Optional[bytes] = ...) -> None: ...
 
+class ExtensionsConfigurationSpec(_message.Message):
+    __slots__ = ("extensions",)
+    EXTENSIONS_FIELD_NUMBER: _ClassVar[int]
+    extensions: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, extensions: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class MachineSpec(_message.Message):
     __slots__ = ("management_address", "connected", "use_grpc_tunnel")
     MANAGEMENT_ADDRESS_FIELD_NUMBER: _ClassVar[int]

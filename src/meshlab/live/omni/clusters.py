@@ -17,7 +17,7 @@ from meshlab.live.talos.resources import Resource, ResourceType
 
 PARTS = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
 """What belongs to a cluster beside itself, in the order in which it goes: its machines are let go first."""
-ORDER = (types.CLUSTER, types.CONFIG_PATCH, types.MACHINE_SET, types.MACHINE_SET_NODE)
+ORDER = (types.CLUSTER, types.CONFIG_PATCH, types.EXTENSIONS, types.MACHINE_SET, types.MACHINE_SET_NODE)
 """In which parts are made: a machine that is named before its patches would be configured without them."""
 Wait = Callable[[Callable[[], list[str]]], None]
 """Asks again and again, until nothing is left, for what is still there."""
@@ -52,7 +52,9 @@ def changes(client: OmniClient, text: str) -> list[Change]:
     there = {(item.type, item.id): item for item in of_cluster(client, wanted[0].id)}
     found = []
     for item in wanted:
-        present = there.pop((item.kind.name, item.id), None)
+        # Extensions of which a template says nothing stay: without them Omni would install every machine anew.
+        present = client.find(item.kind, item.id) if item.kind is types.EXTENSIONS else None
+        present = there.pop((item.kind.name, item.id), present)
         if present is None or not _same(item, present):
             found.append(Change(item.kind, item.id, item, present))
     found.sort(key=lambda change: (change.verb == "update", ORDER.index(change.kind)))

@@ -34,6 +34,7 @@ CLUSTER = _kind(
 MACHINE_SET = _kind("MachineSets", "MachineSetSpec")
 MACHINE_SET_NODE = _kind("MachineSetNodes", "MachineSetNodeSpec")
 CONFIG_PATCH = _kind("ConfigPatches", "ConfigPatchSpec")
+EXTENSIONS = _kind("ExtensionsConfigurations", "ExtensionsConfigurationSpec")
 MACHINE = _kind("Machines", "MachineSpec")
 MACHINE_STATUS = _kind("MachineStatuses", "MachineStatusSpec")
 MACHINE_SET_STATUS = _kind("MachineSetStatuses", "MachineSetStatusSpec")
@@ -58,6 +59,7 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         MACHINE_SET,
         MACHINE_SET_NODE,
         CONFIG_PATCH,
+        EXTENSIONS,
         MACHINE,
         MACHINE_STATUS,
         MACHINE_SET_STATUS,

@@ -5,7 +5,6 @@ Held against omnictl itself where there is one: it finds no difference to what w
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -14,9 +13,10 @@ from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.resources import ResourceType
 from meshlab.model.errors import MeshlabError
+from meshlab.model.units import go_duration
 
 ALLOWED = {
-    "Cluster": "kind name kubernetes talos features patches",
+    "Cluster": "kind name kubernetes talos features systemExtensions patches",
     "ControlPlane": "kind machines patches",
     "Workers": "kind name machines updateStrategy deleteStrategy upgradeStrategy patches",
     "Machine": "kind name locked install patches",
@@ -24,7 +24,6 @@ ALLOWED = {
 """What is read here, by kind of document; what omnictl knows beyond that is refused, not passed over."""
 INSTALL_WEIGHT, CLUSTER_WEIGHT, SET_WEIGHT, MACHINE_WEIGHT = 0, 200, 400, 400
 _ROLLING = 1
-_DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)s)?")
 
 
 class TemplateError(MeshlabError, ValueError):
@@ -117,6 +116,9 @@ def _resources(documents: list[Any]) -> Iterator[Wanted]:
     name = str(cluster["name"])
     yield Wanted(types.CLUSTER, name, _cluster(pb, cluster), annotations={types.BY_TEMPLATE: ""})
     yield from _patches(pb, cluster, CLUSTER_WEIGHT, f"cluster-{name}", {types.LABEL_CLUSTER: name})
+    if "systemExtensions" in cluster:
+        extensions = pb.ExtensionsConfigurationSpec(extensions=cluster["systemExtensions"] or [])
+        yield Wanted(types.EXTENSIONS, f"schematic-{name}", extensions, {types.LABEL_CLUSTER: name})
     locked = {str(d["name"]) for d in documents if d["kind"] == "Machine" and d.get("locked")}
     for document in documents:
         if document["kind"] not in ("ControlPlane", "Workers"):
@@ -160,13 +162,12 @@ def _cluster(pb: Any, document: Mapping[str, Any]) -> Any:
 
 def _seconds(duration: object) -> int:
     """Read a duration as Go writes it (``1h30m``); 0 where there is none."""
-    found = _DURATION.fullmatch(str(duration or ""))
+    found = go_duration(str(duration or ""))
     if found is None:
         raise TemplateError(
             [f"Cluster: the backup's interval {str(duration)[:40]!r} is no duration as 1h or 90m"]
         )
-    hours, minutes, seconds = (int(part or 0) for part in found.groups())
-    return hours * 3600 + minutes * 60 + seconds
+    return int(found)
 
 
 def _machine_set(pb: Any, document: Mapping[str, Any]) -> Any:

@@ -178,6 +178,21 @@ def vault_alone_keeps_logs_and_snapshots(spec: Spec) -> Iterator[Found]:
             yield Found(path, f"{pods.name} cannot save snapshots so", hint)
 
 
+def omni_takes_its_settings(spec: Spec) -> Iterator[Found]:
+    """Omni as a service backs etcd up hourly at most and daily at least; nobody takes an extension twice."""
+    omni = spec.orchestrator
+    if omni is None:
+        return
+    if omni.hosted == "saas" and omni.backup_every and not 3600 <= omni.backup_every <= 86400:
+        yield Found(
+            ("orchestrator", "backup-every"), "Omni makes no backups so often, or so seldom", "say 1h to 24h"
+        )
+    for i, name in enumerate(omni.extensions):
+        if name in omni.extensions[:i] or not re.fullmatch(r"[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", name):
+            hint = "name each once, as the Image Factory does: siderolabs/iscsi-tools"
+            yield Found(("orchestrator", "extensions", i), f"{name} is no further extension", hint)
+
+
 def endpoints_are_addresses(spec: Spec) -> Iterator[Found]:
     """What clients connect to is a URL with a host."""
     given: list[tuple[Path, str]] = [(("networks", "endpoint"), spec.networks.endpoint)]
@@ -258,6 +273,7 @@ RULES: tuple[Callable[[Spec], Iterator[Found]], ...] = (
     regions_are_regions,
     elastic_addresses_are_public,
     vault_alone_keeps_logs_and_snapshots,
+    omni_takes_its_settings,
     endpoints_are_addresses,
     versions_are_versions,
     what_is_there_is_more_than_nothing,

@@ -38,6 +38,7 @@ _DURATIONS = {
     "dead_server_after",
     "grace_period",
     "snapshot_every",
+    "backup_every",
 }
 
 

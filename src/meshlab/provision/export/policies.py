@@ -10,7 +10,8 @@ from meshlab.live import yaml_text
 from meshlab.model import Topology
 from meshlab.provision.guard import observed
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run import turn
+from meshlab.provision.run import keepers
+from meshlab.provision.systems.aws.access.policy import Statement
 from meshlab.provision.systems.aws.planned import policy as iam
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.rights import Right, on_kubernetes
@@ -26,6 +27,9 @@ _PLANNING = on_kubernetes("list", "nodes")
 def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     """Gives the policies' texts by the names of their files; none for a system of which the plan asks nothing."""
     needed, document = rights(plan, topology), iam(plan, region)
+    if keepers.asks_the_account(plan, topology):
+        lease = f"arn:aws:ssm:{region}:*:parameter{keepers.parameter_of(plan.cluster)}"
+        document["Statement"].append(Statement("TakeTheTurn", keepers.ACTIONS, (lease,)).to_dict())
     objects = rbac(needed)
     # No Namespace is among the objects: `kubectl delete -f` of this file would take all that is in it.
     spaces = sorted({one["metadata"].get("namespace", "kube-system") for one in objects} - {"kube-system"})
@@ -41,7 +45,7 @@ def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
 def rights(plan: Plan, topology: Topology) -> set[Right]:
     """Gives all that making and running a plan takes: its steps, the guard's look at the voters, the turn."""
     of_steps = {right for step in plan for right in operation_for(step).rights()}
-    return of_steps | observed.rights(plan, topology) | turn.RIGHTS | _PLANNING
+    return of_steps | observed.rights(plan, topology) | keepers.RIGHTS | _PLANNING
 
 
 def rbac(needed: Collection[Right]) -> list[dict[str, Any]]:

@@ -64,8 +64,8 @@ class Membership:
         taken = disturbed(step)
         if not taken:
             return ()
-        only_vault = taken == resealed(step)
-        groups = (g for g in self.topology.raft_groups if g.engine == "hashicorp" or not only_vault)
+        only = step.only or ("hashicorp" if taken == resealed(step) else "")
+        groups = (g for g in self.topology.raft_groups if only in ("", g.engine))
         return tuple(g for g in groups if self.up(g.voters, taken) != set(g.voters))
 
     def up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:

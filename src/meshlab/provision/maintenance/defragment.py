@@ -5,16 +5,18 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from meshlab.live.target import Target
-from meshlab.model import Machine, Topology
+from meshlab.model import Machine, State, Topology
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.talos.planned import VOTERS
-from meshlab.provision.systems.talos.space import Room, room
+from meshlab.provision.systems.talos.space import FULL, Room, room
 
+DEFAULT_QUOTA = 2.0 * 2**30
 CALL = Takes(3.0, 0.6, 0.3)
 STANDS = Takes(10.0, 0.8, 0.5)
 
@@ -29,9 +31,12 @@ def plan_defragmentation(topology: Topology, target: Target) -> Plan:
     CannotPlan
         A master is away, or there is nothing to give back; says what to do.
     """
+    quota = (
+        next((group.quota for group in topology.raft_groups if group.engine == "etcd"), 0.0) or DEFAULT_QUOTA
+    )
 
     def write(draft: Draft, situation: Situation) -> None:
-        _steps(draft, _worth_it(_asked(situation.context, topology.control_plane)))
+        _steps(draft, _worth_it(_asked(situation.context, topology.control_plane), quota))
 
     name = f"Give back what etcd of {topology.name} does not use"
     return planned(topology, target, name, write, same=defragments)
@@ -39,7 +44,7 @@ def plan_defragmentation(topology: Topology, target: Target) -> Plan:
 
 def defragments(plan: Plan) -> bool:
     """Says whether this is what a plan is for."""
-    return any(step.operation == "talos.defragment" for step in plan)
+    return any(step.operation in ("talos.defragment", "talos.disarm") for step in plan)
 
 
 def _asked(context: Context, masters: tuple[Machine, ...]) -> dict[str, Room | None]:
@@ -47,8 +52,8 @@ def _asked(context: Context, masters: tuple[Machine, ...]) -> dict[str, Room | N
     return dict(zip((machine.name for machine in masters), rooms, strict=True))
 
 
-def _worth_it(rooms: Mapping[str, Room | None]) -> dict[str, Room]:
-    """Gives the room of all members, where there is any to give back."""
+def _worth_it(rooms: Mapping[str, Room | None], quota: float) -> dict[str, Room]:
+    """Gives the room of all members, where there is any to give back, or an alarm that has outlived its cause."""
     silent = [name for name, found in rooms.items() if found is None]
     if silent:
         raise CannotPlan(
@@ -60,6 +65,8 @@ def _worth_it(rooms: Mapping[str, Room | None]) -> dict[str, Room]:
         return there
     largest = max(there.values(), key=lambda found: found.file)
     if any(found.full for found in there.values()):
+        if largest.file < FULL * quota:  # it was raised, or somebody has defragmented by hand
+            return there
         raise CannotPlan(
             f"etcd is full of what is in use ({largest}), by its own count. Delete what fills it"
             " (`kubectl get --raw /metrics | grep '^apiserver_.*_objects'` counts it), or raise its `quota` in the"
@@ -71,7 +78,7 @@ def _worth_it(rooms: Mapping[str, Room | None]) -> dict[str, Room]:
 
 def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
     last: list[str] = []
-    for name, found in rooms.items():
+    for name, found in rooms.items() if any(one.worth_it for one in rooms.values()) else ():
         address = draft.topology.machine(name).address
         if len(rooms) > 1:
             last = [
@@ -94,6 +101,10 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
             *last,
             system="talos",
             settings={"address": address},
+            effects=(Effect(name, during=State.UNREACHABLE),)
+            if len(rooms) > 2
+            else (),  # fewer stand still anyway
+            only="etcd",
         )
         last = [
             draft.add(

@@ -20,8 +20,6 @@ from meshlab.provision.planner import planned
 from meshlab.provision.run.attach import attach
 from meshlab.provision.situation import Situation, insisted
 from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
-from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.kubernetes.planned import APPLY
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.vault import keys
@@ -83,7 +81,7 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
             )
         if keys.TO_COME in box:
             raise CannotPlan("Vault's shares are being changed: let `meshlab apply --rekey` end first")
-        pods = [_looked_at(situation.context, name) for name in names]
+        pods = [_looked_at(situation, name) for name in names]
         steps(draft, workload, pods, half_way=keys.SEAL_TO_COME in box)
 
     return planned(topology, target, f"The seal {wanted} for Vault of {topology.name}", write, same=same)
@@ -94,12 +92,8 @@ def reseals(plan: Plan) -> str:
     return next((str(step.settings["seal"]) for step in plan if step.operation == "vault.shares"), "")
 
 
-def _looked_at(context: Context, name: str) -> Pod:
-    with kubernetes_errors(f"looking at {name}"):
-        there = context.connections.kubernetes.find("v1", "Pod", name, vault.NAMESPACE)
-    if there is None or not there["spec"].get("nodeName"):
-        raise CannotPlan(f"{name} is on no machine now: bring its master back first")
-    pod = Pod(name, there["spec"]["nodeName"], there["spec"]["containers"][0]["image"], None, answers=False)
+def _looked_at(situation: Situation, name: str) -> Pod:
+    context, pod = situation.context, Pod(name, *situation.vault_pod(name), None, answers=False)
     try:
         return insisted(
             lambda: replace(

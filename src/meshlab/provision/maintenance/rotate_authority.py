@@ -12,12 +12,13 @@ from meshlab.live.secret import Secret
 from meshlab.live.talos.pki import prints
 from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle
 from meshlab.live.target import Target
-from meshlab.model import Machine, Topology
+from meshlab.model import Machine, State, Topology
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
@@ -89,13 +90,15 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
     bundle = context.connections.talos_secrets
     _insist(context, topology.machines, bundle, OF[of])
     ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
+    workload = draft.vault() if ours and of == "kubernetes" else None
+    pods = {pod: situation.vault_pod(pod)[0] for pod in vault.pods(workload.replicas)} if workload else {}
     present = turn_of(bundle, OF[of])
     turns = TURNS if present == "alone" else TURNS[TURNS.index(present) :]
     last: Sequence[str] = ()
     for turn in turns:
         last = _turned(draft, of, turn, last)
         if of == "kubernetes":
-            last = _told(draft, turn, last, ours=ours)
+            last = _told(draft, turn, last, pods)
 
 
 def rotated(plan: Plan) -> Of | None:
@@ -182,11 +185,12 @@ def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str
     return [last]
 
 
-def _told(draft: Draft, turn: Turn, last: Sequence[str], *, ours: bool) -> list[str]:
-    """Adds what pods need that speak with the API: they know its authority from when they started."""
-    ends = list(last)
-    workload = draft.vault()
-    pods = vault.pods(workload.replicas) if workload and ours else []
+def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, str]) -> list[str]:
+    """Adds what pods need that speak with the API: they know its authority from when they started.
+
+    `machines` has those of Vault's pods, where that is ours.
+    """
+    ends, pods = list(last), list(machines)
     if pods and turn != "issuing":  # the same two count before and after that turn
         ends = [
             draft.add(
@@ -223,6 +227,10 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], *, ours: bool) -> list[
             PODS,
             *ends,
             settings={"pods": [pod]},
+            effects=(Effect(machines[pod], during=State.SEALED),)
+            if len(pods) > 2
+            else (),  # fewer pause anyway
+            only="hashicorp",
         )
         opened_again = unseal_again(draft, [pod], "It comes back sealed.", restarted)
         ends = [_voters(draft, pods, f"after-{pod}", opened_again)]

@@ -64,13 +64,14 @@ def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+")
 def effects(step: Step) -> list[str]:
     """Gives a step's effects on the model, in words."""
     said = ["one after the other, in an order that is not ours:"] if step.until else []
+    who = {"": "", "etcd": "etcd on ", "hashicorp": "Vault on "}[step.only]
     for effect in step.effects:
         if effect.during and effect.after:
-            said.append(f"{effect.component} is {effect.during} meanwhile, then {effect.after}")
+            said.append(f"{who}{effect.component} is {effect.during} meanwhile, then {effect.after}")
         elif effect.during:
-            said.append(f"{effect.component} is {effect.during} meanwhile, then as before")
+            said.append(f"{who}{effect.component} is {effect.during} meanwhile, then as before")
         elif effect.after:
-            said.append(f"{effect.component} is {effect.after} afterwards")
+            said.append(f"{who}{effect.component} is {effect.after} afterwards")
     return said
 
 

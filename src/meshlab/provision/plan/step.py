@@ -74,6 +74,8 @@ class Step:
     until
         A later step: this one sets going what somebody else then does to one component after the other, in an order of
         his own, until that one is done.
+    only
+        The engine of the raft group whose member alone the effects take from a machine; all else on it goes on.
     caution
         What can still go wrong meanwhile, and for how long; said before anybody approves it.
     """
@@ -95,6 +97,7 @@ class Step:
     irreversible: bool = False
     until: str = ""
     caution: str = ""
+    only: Literal["", "etcd", "hashicorp"] = ""
 
     @property
     def turns(self) -> tuple[Step, ...]:
@@ -125,7 +128,7 @@ class Step:
             # Only where there is one: the hash of a plan whose prices are known is as it was.
             "cost": {key: value for key, value in asdict(self.cost).items() if value or key != "missing"},
             "irreversible": self.irreversible,
-            **{key: value for key in ("until", "caution") if (value := getattr(self, key))},
+            **{key: value for key in ("until", "caution", "only") if (value := getattr(self, key))},
         }
 
     @classmethod

@@ -107,7 +107,7 @@ def _lanes(plan: Plan, topology: Topology, spans: list[Span], horizon: float) ->
     changes: dict[str, list[tuple[float, State | None, str]]] = {}
     for step, start, end in spans:
         for effect in step.effects:
-            if effect.component not in topology:
+            if step.only or effect.component not in topology:
                 continue
             told = changes.setdefault(effect.component, [])
             if effect.during is not None:

@@ -9,7 +9,7 @@ import os
 import signal
 import sys
 import threading
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from types import FrameType
 
@@ -17,16 +17,18 @@ from meshlab.garbage import look_seldom
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, MeshlabError, Topology
 from meshlab.provision.cluster.connections import Connections
-from meshlab.provision.cluster.journal import Fenced, JournalDamaged
+from meshlab.provision.cluster.journal import Fenced, Journal, JournalDamaged
 from meshlab.provision.cluster.lease import Busy, Lease
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.seal import seal
 from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
-from meshlab.provision.cluster.workspace import RunDirectory
+from meshlab.provision.cluster.workspace import RunDirectory, Workspace
 from meshlab.provision.guard.observed import guard_of
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import Boundary
 from meshlab.provision.run.executor import Executor, nowhere
+from meshlab.provision.run.keepers import InAccount, InCluster, Keeper, asks_the_account, works_on_aws
+from meshlab.provision.run.standing import SETTLED_WORDS, stands
 from meshlab.provision.run.turn import Turn
 from meshlab.provision.systems.context import Context
 
@@ -81,11 +83,12 @@ def carry(
         strongbox = Strongbox.of(workspace)
         with Connections(target, plan.cluster, strongbox) as connections:
             context = Context(target, plan.cluster, strongbox, connections, journal, stop=stop)
-            turn = Turn(lambda: connections.kubernetes, workspace, plan.name)
+            turns = _turns(plan, topology, connections, workspace, journal)
 
             def permit() -> None:
                 lease.insist()
-                turn.insist()
+                for turn in turns:
+                    turn.insist()
 
             executor = Executor(
                 plan,
@@ -98,7 +101,9 @@ def carry(
                 permit=permit,
             )
             try:
-                with turn:
+                with ExitStack() as held:
+                    for turn in turns:
+                        held.enter_context(turn)
                     outcome = executor.run()
                 # The run has ended as the journal says. The older seal stays, and the next approval is held against it.
                 with suppress(StrongboxError, JournalDamaged):
@@ -112,6 +117,19 @@ def carry(
                 if not lease.lost.is_set():
                     journal.set_outcome(plan.run, Outcome.FAILED, "the runner stopped; resume the run")
                 raise
+
+
+def _turns(
+    plan: Plan, topology: Topology, connections: Connections, workspace: Workspace, journal: Journal
+) -> list[Turn]:
+    def doing() -> str:
+        words = stands(plan, journal.records(plan.run)).values()
+        return f"{plan.name} ({sum(word in SETTLED_WORDS for word in words)} of {len(plan)} steps)"
+
+    keepers: list[Keeper] = [InCluster(lambda: connections.kubernetes)]
+    if asks_the_account(plan, topology):
+        keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed=works_on_aws(plan)))
+    return [Turn(keeper, workspace, doing) for keeper in keepers]
 
 
 def _topology(directory: RunDirectory) -> Topology:

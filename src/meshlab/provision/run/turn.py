@@ -1,9 +1,9 @@
-"""Whose turn it is: one computer at a time works on a cluster, by a Lease that the cluster itself keeps.
+"""Whose turn it is: one computer at a time works on a cluster, by a Lease that others keep (`keepers`).
 
 The lock of a workspace keeps its own runners apart; this keeps two people with a computer each apart. It is the rule of
 Kubernetes' leader election (client-go v0.36, tools/leaderelection): who has the Lease writes it again and again, and
-who sees it unchanged for as long as it says takes it over, so no clocks are compared. While no API server answers, as
-before there is a cluster or without a quorum, nobody can be asked, and the work goes on.
+who sees it unchanged for as long as it says takes it over, so no clocks are compared. Where its keeper gives no
+answer nobody can be asked, and the work goes on.
 """
 
 from __future__ import annotations
@@ -15,26 +15,17 @@ import threading
 import time
 from collections.abc import Callable
 from datetime import UTC, datetime
-from typing import TYPE_CHECKING, Any, Literal
+from typing import Any, Literal
 
+from meshlab.model import MeshlabError
 from meshlab.provision.cluster.journal import Fenced
 from meshlab.provision.cluster.lease import Busy
 from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.systems.rights import on_kubernetes
-
-if TYPE_CHECKING:
-    from meshlab.live.kubernetes import KubernetesApi
+from meshlab.provision.run.keepers import Forbidden, Keeper
 
 LEASE_S = 15.0
 PLAN = "meshlab/plan"
 """Annotation of the Lease: what is done."""
-_WHERE = ("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
-_LEASES = "leases.coordination.k8s.io"
-RIGHTS = frozenset(
-    on_kubernetes("get update", _LEASES, "kube-system", "meshlab")
-    | on_kubernetes("create", _LEASES, "kube-system")
-)
-"""What taking the turn takes; RBAC knows no name of what is still to be created."""
 Found = Literal["ours", "another's", "unknown"]
 
 
@@ -46,10 +37,10 @@ def told(lease: dict[str, Any]) -> str:
     return f"{who} works on this cluster: {plan}; last heard of at {lease['spec']['renewTime'][:19]}Z"
 
 
-def other_at_work(api: KubernetesApi, workspace: Workspace) -> str:
+def other_at_work(keeper: Keeper, workspace: Workspace) -> str:
     """Says who works on a cluster from elsewhere; nothing where nobody does, or it is this workspace."""
-    lease = api.find(*_WHERE)
-    return "" if lease is None or _holder(lease) == _identity(workspace) else told(lease)
+    lease = keeper.read()
+    return "" if _holder(lease) == _identity(workspace) else told(lease)
 
 
 def _holder(lease: dict[str, Any]) -> str:
@@ -67,22 +58,20 @@ class Turn:
 
     Parameters
     ----------
-    api
-        Gives the cluster's API; raises a MeshlabError where there is none yet.
-    plan
-        What is done, for people who find the cluster busy.
+    doing
+        Says what is done and how far that is, for people who find the cluster busy.
     """
 
     def __init__(
         self,
-        api: Callable[[], KubernetesApi],
+        keeper: Keeper,
         workspace: Workspace,
-        plan: str,
+        doing: Callable[[], str],
         *,
         lease_s: float = LEASE_S,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._api, self._plan, self._lease_s, self._clock = api, plan, lease_s, clock
+        self._keeper, self._doing, self._lease_s, self._clock = keeper, doing, lease_s, clock
         self._identity = _identity(workspace)
         self._seen: tuple[Any, float] = (None, 0.0)
         self._held = False
@@ -149,24 +138,14 @@ class Turn:
 
     def _there(self) -> dict[str, Any] | None:
         """Gives the Lease, a new one where there is none; None where nobody can be asked."""
-        from meshlab.model import MeshlabError
-
-        version, kind, name, namespace = _WHERE
         try:
-            found = self._api().find(*_WHERE)
+            return self._keeper.read()
         except MeshlabError as error:
             self._heard(error)
             return None
-        return found or {
-            "apiVersion": version,
-            "kind": kind,
-            "metadata": {"name": name, "namespace": namespace},
-        }
 
     def _write(self, lease: dict[str, Any], holder: str) -> Found:
         """Writes the Lease where nobody else has since it was read."""
-        from meshlab.live.kubernetes import KubernetesError
-
         now = datetime.now(UTC).strftime("%Y-%m-%dT%H:%M:%S.%fZ")
         before = lease.get("spec") or {}
         new = before.get("holderIdentity") != holder
@@ -177,19 +156,16 @@ class Turn:
             "renewTime": now,
             "leaseTransitions": int(before.get("leaseTransitions", 0)) + new,
         }
-        metadata = lease["metadata"] | {"annotations": {PLAN: self._plan}}
+        metadata = lease["metadata"] | {"annotations": {PLAN: self._doing()}}
         try:
-            self._api().replace({**lease, "metadata": metadata, "spec": spec})
-        except KubernetesError as error:
+            written = self._keeper.write({**lease, "metadata": metadata, "spec": spec})
+        except MeshlabError as error:
             self._heard(error)
-            return "another's" if error.status == 409 else "unknown"
-        return "ours"
+            return "unknown"
+        return "ours" if written else "another's"
 
     def _heard(self, error: Exception) -> None:
-        """Keeps a refusal in mind: unlike silence, it is no reason to work without the Lease."""
-        from meshlab.live.kubernetes import KubernetesError
-
-        if isinstance(error, KubernetesError) and error.status == 403:
+        if isinstance(error, Forbidden):
             self._forbidden = str(error)
 
     def _renew(self) -> None:

@@ -54,7 +54,7 @@ async def needs(call: Call, world: World, hidden: Hidden) -> list[Request]:
     elif call.service == "kms":
         found = await _of_kms(call, world)
     else:
-        found = {"iam": _of_iam, "route53": _of_route53}.get(call.service, _of_any)(call)
+        found = {"iam": _of_iam, "route53": _of_route53, "ssm": _of_ssm}.get(call.service, _of_any)(call)
     region = "us-east-1" if call.service in ("iam", "route53") else call.region
     return [replace(one, context={"aws:RequestedRegion": [region], **one.context}) for one in found]
 
@@ -63,6 +63,11 @@ def to_encrypt(key: str, region: str) -> list[Request]:
     """Gives what EC2 asks of KMS in the caller's name when an instance starts whose disk has this key."""
     through = {"kms:ViaService": [f"ec2.{region}.amazonaws.com"], "aws:RequestedRegion": [region]}
     return [Request(f"kms:{name}", key, through) for name in (*_OF_A_DISK, "DescribeKey")]
+
+
+def _of_ssm(call: Call) -> list[Request]:
+    name = str(call.params.get("Name", "")).partition(":")[0].lstrip("/")
+    return [Request(action(call), f"arn:aws:ssm:{call.region}:{ACCOUNT}:parameter/{name}")]
 
 
 def _of_any(call: Call) -> list[Request]:

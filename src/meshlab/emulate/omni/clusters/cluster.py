@@ -156,8 +156,9 @@ class OmniCluster:
             self._store.remove(types.MACHINE_SET_STATUS, id)
             self._finish(types.MACHINE_SET, id)
         if self._going and not self._of(types.MACHINE_SET):
-            for patch in self._of(types.CONFIG_PATCH):
-                self._store.remove(types.CONFIG_PATCH, patch.metadata.id)
+            for kind in (types.CONFIG_PATCH, types.EXTENSIONS):
+                for one in self._of(kind):
+                    self._store.remove(kind, one.metadata.id)
             self._finish(types.CLUSTER, self.name)
 
     def _end(self, resources: list[Any]) -> None:

@@ -19,9 +19,11 @@ from meshlab.model.exchange.files.talos.nodes import Node, stated
 from meshlab.model.exchange.files.talos.patches import Patches
 from meshlab.model.exchange.files.texts import name_of, version_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.units import go_duration
 
 _KIND = re.compile(r"^kind:\s*[\"']?(Cluster|ControlPlane|Workers|Machine)[\"']?\s*(?:#.*)?$", re.MULTILINE)
 _API = re.compile(r"^apiVersion:", re.MULTILINE)
+
 _PASSED_OVER = (r"\w+\.(kind|labels|annotations|name)",)
 _MOST = 10_000
 """Machines of one class that are written out."""
@@ -80,10 +82,27 @@ class _Template:
                 config.place(document, key, **{key: version})
         encrypted = bool(document.flag("features", "diskEncryption"))
         where = document.at("features") if document.has("features") else document.at("name")
-        self.parts.append(Part(Orchestrator, "omni", {"disk_encryption": encrypted}, where))
+        wishes = {
+            "backup_every": go_duration(document.text("features", "backupConfiguration", "interval")),
+            "extensions": document.texts("systemExtensions"),
+            "workers_at_once": self._workers_at_once(),
+        }
+        said = {"disk_encryption": encrypted} | {key: value for key, value in wishes.items() if value}
+        self.parts.append(Part(Orchestrator, "omni", said, where))
         if document.flag("features", "useEmbeddedDiscoveryService"):
             self.parts.append(Part(Discovery, "discovery", {"within": "omni"}, where))
         return self._patched(config, document)
+
+    def _workers_at_once(self) -> int:
+        """How many go side by side, where there is one set of workers and it says so; else 0."""
+        sets = [one for one in self.found if one.kind == "Workers"]
+        places = [(f"{word}Strategy", "rolling", "maxParallelism") for word in ("update", "upgrade")]
+        if len(sets) != 1 or not all(sets[0].has(*place) for place in places):
+            return 0
+        numbers = {sets[0].text(*place) for place in places}
+        for place in places:
+            sets[0].text(place[0], "type")
+        return min((int(number) for number in numbers if number.isdecimal()), default=0)
 
     def _patched(self, config: Config, document: Document) -> Config:
         for i in range(document.count("patches")):

@@ -23,6 +23,12 @@ TOKEN_LIFETIME, RENEWAL = timedelta(days=365), timedelta(days=30)
 ADMINISTRATORS = "system:masters"
 
 
+_OTHER_EXTENSIONS = (
+    "the spec names other extensions than Omni has, which would install machine after machine anew while nobody unseals"
+    " Vault. Change them in Omni, with `meshlab apply` after each master, or write into the spec what is there"
+)
+
+
 class Cluster(Operation):
     """The cluster is in Omni as its template says; Omni configures the machines and founds etcd on one of them."""
 
@@ -87,6 +93,13 @@ class Cluster(Operation):
             return ()
         with asking_omni(context, self.step.title) as omni:
             there = omni.find(types.CLUSTER, context.cluster)
+            has = omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if there else None
+            begun = bool(
+                there and omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
+            )
+        extensions = self.settings.get("extensions")
+        if begun and extensions and extensions != (list(has.spec.extensions) if has else []):
+            return (_OTHER_EXTENSIONS,)
         wanted = self.settings["cluster"]
         found = [
             (name, f"v{runs}", str(wanted[f"{name.lower()}_version"]))

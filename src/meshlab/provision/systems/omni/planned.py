@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.model import Machine, State
+from meshlab.model import Machine, Orchestrator, State
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
@@ -70,6 +70,7 @@ def omni_steps(draft: Draft) -> None:
             # Omni names the machines and its own door in the API server's certificate by itself.
             "cluster": cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
+            **_wishes(topology.orchestrator),
             "nodes": {machine.name: _node(draft, machine) for machine in topology.machines},
             "cloud": [machine.address for machine in draft.cloud],
         },
@@ -105,6 +106,19 @@ def omni_steps(draft: Draft) -> None:
         natural_key="strongbox",
     )
     _group(draft, ready, talosconfig)
+
+
+def _wishes(omni: Orchestrator | None) -> dict[str, Any]:
+    """Gives what a spec asks of Omni beyond its defaults."""
+    if omni is None:
+        return {}
+    at_once = omni.workers_at_once if omni.workers_at_once > 1 else 0
+    said = {
+        "backup_every": int(omni.backup_every),
+        "extensions": list(omni.extensions),
+        "workers_at_once": at_once,
+    }
+    return {key: value for key, value in said.items() if value}
 
 
 def _node(draft: Draft, machine: Machine) -> dict[str, Any]:

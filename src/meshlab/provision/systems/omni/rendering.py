@@ -23,7 +23,7 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
     ----------
     settings
         Of the step: `cluster` and, by name, `nodes`, as for configurations that we send ourselves; `disk_encryption`,
-        with keys that Omni keeps.
+        with keys that Omni keeps; and where they are said `backup_every` (seconds), `extensions`, `workers_at_once`.
     machines
         By name, the UUID by which Omni knows a machine.
     """
@@ -33,17 +33,26 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
     def ids(role: str) -> list[str]:
         return [machines[name] for name, node in nodes.items() if node.role == role]
 
+    features: Document = {"diskEncryption": True} if settings["disk_encryption"] else {}
+    if "backup_every" in settings:
+        features["backupConfiguration"] = {"interval": f"{settings['backup_every']}s"}
+    strategies = {
+        f"{word}Strategy": {"type": "Rolling", "rolling": {"maxParallelism": settings["workers_at_once"]}}
+        for word in ("update", "upgrade")
+        if "workers_at_once" in settings
+    }
     documents: list[Document] = [
         {
             "kind": "Cluster",
             "name": cluster.name,
             "kubernetes": {"version": cluster.kubernetes_version},
             "talos": {"version": cluster.talos_version},
-            **({"features": {"diskEncryption": True}} if settings["disk_encryption"] else {}),
+            **({"features": features} if features else {}),
+            **({"systemExtensions": list(settings["extensions"])} if "extensions" in settings else {}),
             **_patches(of_all(cluster)),
         },
         {"kind": "ControlPlane", "machines": ids("controlplane"), **_patches(of_masters(cluster))},
-        {"kind": "Workers", "machines": ids("worker")},
+        {"kind": "Workers", "machines": ids("worker"), **strategies},
     ]
     for name, node in nodes.items():
         # An image of a cloud is installed already: Omni finds its disk, whatever the spec calls it.

@@ -139,6 +139,50 @@ def peer_hosts(member: Any) -> frozenset[str]:
     return frozenset(urlsplit(str(url)).hostname or "" for url in member.peer_urls)
 
 
+@dataclass(frozen=True)
+class Stranger:
+    """A member of etcd that is no master of the spec; one that never started has its id for a name."""
+
+    name: str
+    address: str
+    learner: bool
+
+
+@dataclass(frozen=True)
+class Roll:
+    """Who is in an etcd with its quorum, as the master at `serving` lists them; masters by their addresses."""
+
+    serving: str
+    members: tuple[str, ...]
+    voters: tuple[str, ...]
+    strangers: tuple[Stranger, ...]
+
+
+def roll(context: Context, masters: Mapping[str, str]) -> Roll | None:
+    """Gives who is in etcd, by the names and addresses of the masters; None where none of them has a quorum.
+
+    A master is known by its address, and else by its name: it may meet its peers at another address.
+    """
+    for serving in masters.values():
+        if listed := etcd_members(context, serving):
+            break
+    else:
+        return None
+    own: dict[str, Any] = {}
+    for name, address in masters.items():
+        alike = [one for one in listed if address in peer_hosts(one)] or [
+            o for o in listed if o.hostname == name
+        ]
+        if alike:
+            own[address] = alike[0]
+    strangers = tuple(
+        Stranger(one.hostname or f"{one.id:016x}", min(peer_hosts(one), default=""), one.is_learner)
+        for one in listed
+        if one not in own.values()
+    )
+    return Roll(serving, tuple(own), tuple(at for at, one in own.items() if not one.is_learner), strangers)
+
+
 def peers_up(context: Context, address: str) -> tuple[int, float]:
     """Gives how many KubeSpan peers of a machine are up, and the Unix time of the newest handshake."""
     from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS

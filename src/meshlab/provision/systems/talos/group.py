@@ -19,6 +19,8 @@ from meshlab.provision.systems.talos.calls import (
     unconfigured,
 )
 
+_FOR_GOOD = " (where that stays so: `apply --mend-members`)"
+
 
 class ReadyToBootstrap(Waiting):
     """Every control plane has its configuration, and its etcd waits for somebody to found the cluster."""
@@ -119,9 +121,9 @@ class EtcdVoters(Waiting):
             if gone and any(gone in peer_hosts(member) for member in members):
                 return Absent(f"{gone} is still a member of etcd")
             if len(members) < wanted:
-                return Absent(f"{address} lists {len(members)} of {wanted} etcd members")
+                return Absent(f"{address} lists {len(members)} of {wanted} etcd members{_FOR_GOOD}")
             if learners:
-                return Absent(f"{', '.join(learners)} is still a learner")
+                return Absent(f"{', '.join(learners)} is still a learner{_FOR_GOOD}")
             seen[address] = frozenset(member.id for member in members)
         if len(set(seen.values())) > 1:
             return Absent("the control planes list different members")
@@ -180,6 +182,28 @@ class Member(Operation):
         with talos_errors(self.step.title, changing=True), context.connections.talos(knows) as client:
             client.etcd_remove_member(found.id)
         return {"member": f"{found.id:016x}"}
+
+
+class Rejoin(Member):
+    """A master without a vote forgets its etcd and joins anew. Settings: those of `Member`."""
+
+    name = "talos.rejoin"
+    repeatable = True
+
+    def probe(self, context: Context) -> Probe:
+        _, found = self._member(context)
+        if found is None or found.is_learner:
+            return Absent("it is no member" if found is None else "it is a learner")
+        return Found({"member": f"{found.id:016x}"})
+
+    def perform(self, context: Context) -> Result:
+        address = str(self.settings["address"])
+        if etcd_state(context, address) != "Preparing":  # else it is empty already, and on its way
+            super().undo(context)  # first: it must not be promoted between a look and the wipe
+            with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
+                client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
+        patience = context.target.patience.machine_running
+        return context.wait_until(lambda: patiently(lambda: self.probe(context)), patience, self.step.title)
 
 
 class Kubeconfig(Operation):
@@ -246,6 +270,7 @@ OPERATIONS = (
     Bootstrap,
     EtcdVoters,
     Member,
+    Rejoin,
     Kubeconfig,
     Mesh,
 )

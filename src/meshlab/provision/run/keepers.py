@@ -1,0 +1,157 @@
+"""Where the Lease is kept that says whose turn it is: in the cluster, and in its account on AWS.
+
+The cluster keeps it for all who work on it, with whatever credentials. The account keeps it also where there is no API:
+before there is a cluster, while it is destroyed, and when its quorum is lost.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Protocol
+
+from meshlab.model import LiveError, Topology
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.systems.rights import on_kubernetes
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.session import AwsSession
+    from meshlab.live.kubernetes import KubernetesApi
+
+Lease = dict[str, Any]
+_WHERE = ("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
+_LEASES = "leases.coordination.k8s.io"
+RIGHTS = frozenset(
+    on_kubernetes("get update", _LEASES, "kube-system", "meshlab")
+    | on_kubernetes("create", _LEASES, "kube-system")
+)
+"""What taking the turn takes; RBAC knows no name of what is still to be created."""
+ACTIONS = ("ssm:DeleteParameter", "ssm:GetParameter", "ssm:PutParameter")
+"""What it takes on AWS."""
+
+
+class Forbidden(LiveError):
+    """These credentials may not read or write the Lease: unlike silence, that is no reason to work without it."""
+
+
+class Keeper(Protocol):
+    """Keeps one Lease. Each call raises `Forbidden`, or another MeshlabError where nobody can be asked."""
+
+    def read(self) -> Lease:
+        """Gives the Lease; a new one where there is none."""
+
+    def write(self, lease: Lease) -> bool:
+        """Writes it where nobody else has since it was read; says whether."""
+
+
+@dataclass(frozen=True)
+class InCluster:
+    """The Lease ``kube-system/meshlab``; `api` raises a MeshlabError where there is no cluster yet."""
+
+    api: Callable[[], KubernetesApi]
+
+    def read(self) -> Lease:
+        version, kind, name, namespace = _WHERE
+        with self._refusals():
+            found = self.api().find(*_WHERE)
+        return found or {
+            "apiVersion": version,
+            "kind": kind,
+            "metadata": {"name": name, "namespace": namespace},
+        }
+
+    def write(self, lease: Lease) -> bool:
+        from meshlab.live.kubernetes import KubernetesError
+
+        try:
+            with self._refusals():
+                self.api().replace(lease)
+        except KubernetesError as error:
+            if error.status == 409:
+                return False
+            raise
+        return True
+
+    @contextmanager
+    def _refusals(self) -> Iterator[None]:
+        from meshlab.live.kubernetes import KubernetesError
+
+        try:
+            yield
+        except KubernetesError as error:
+            raise Forbidden(str(error)) if error.status == 403 else error from None
+
+
+@dataclass(frozen=True)
+class InAccount:
+    """The same Lease as a parameter, which is there only while somebody has it.
+
+    Parameters
+    ----------
+    needed
+        Whether who may not ask must not work: not so for a plan that does nothing on AWS.
+    """
+
+    aws: Callable[[], AwsSession]
+    cluster: str
+    needed: bool = True
+
+    def read(self) -> Lease:
+        from meshlab.live.aws import parameters
+
+        with self._refusals():
+            text, version = parameters.read(self.aws(), parameter_of(self.cluster))
+        try:
+            lease = json.loads(text)
+            return {
+                "spec": dict(lease["spec"]),
+                "metadata": {**lease["metadata"], "resourceVersion": version},
+            }
+        except (ValueError, LookupError, TypeError):  # there is none, or it is no Lease
+            return {"metadata": {"resourceVersion": version}}
+
+    def write(self, lease: Lease) -> bool:
+        from meshlab.live.aws import parameters
+
+        name = parameter_of(self.cluster)
+        with self._refusals():
+            if lease["spec"]["holderIdentity"]:
+                return parameters.write(
+                    self.aws(), name, json.dumps(lease), lease["metadata"]["resourceVersion"]
+                )
+            parameters.delete(self.aws(), name)
+        return True
+
+    @contextmanager
+    def _refusals(self) -> Iterator[None]:
+        from meshlab.live.aws.errors import AwsError
+
+        try:
+            yield
+        except AwsError as error:
+            # Who is not signed in is told so by the first step.
+            if self.needed and error.code.startswith("AccessDenied"):
+                raise Forbidden(f"{error} (`meshlab plan --policy` has all that a plan takes)") from None
+            raise
+
+
+def parameter_of(cluster: str) -> str:
+    """Gives the name of a cluster's Lease in its account."""
+    return f"/meshlab/{cluster}/turn"
+
+
+def works_on_aws(plan: Plan) -> bool:
+    """Says whether a plan cannot do without the account."""
+    return any(step.operation.startswith("aws.") for step in plan)
+
+
+def in_a_cloud(topology: Topology) -> bool:
+    """Says whether a cluster has an account."""
+    return any(site.place == "aws-region" for site in topology.sites)
+
+
+def asks_the_account(plan: Plan, topology: Topology) -> bool:
+    """Says whether a plan takes its turn in the account too."""
+    return works_on_aws(plan) or (plan.purpose == "recovery" and in_a_cloud(topology))

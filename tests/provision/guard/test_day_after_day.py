@@ -1,0 +1,180 @@
+"""Sequences of the real plans of day two, while machines and members are lost and come back by chance.
+
+What each operation takes away is said here anew, by its name, and not read from its step's effects: a step that hides
+from the guard what it does is found too. The judge is the brute force of `test_brute_force`.
+"""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import replace
+from random import Random
+
+import pytest
+from test_brute_force import STRANGER, allowed
+
+from meshlab.live.secret import Secret
+from meshlab.live.target import Target
+from meshlab.live.vault import Seal
+from meshlab.model import RaftGroup, Topology
+from meshlab.provision.cluster.connections import TALOS_SECRETS
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.membership import Members
+from meshlab.provision.maintenance import defragment, rotate_authority
+from meshlab.provision.maintenance.members import plan_members
+from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.maintenance.rekey_vault import plan_rekey
+from meshlab.provision.maintenance.reseal_vault import Pod, steps
+from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.maintenance.saving import plan_save
+from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.calls import Roll
+from meshlab.provision.systems.talos.space import Room
+from meshlab.provision.systems.vault.keys import INIT_REPLY
+from talos_site import shared_bundle
+
+SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 150
+"""For each number of masters; `make crash-matrix` has the ten thousand."""
+BOTH, ETCD, VAULT = ("etcd", "vault"), ("etcd",), ("vault",)
+TAKES = {
+    "talos.reboot": BOTH,
+    "talos.upgrade": BOTH,
+    "talos.rejoin": BOTH,
+    "kubernetes.drain": BOTH,  # it is the beginning of the machine's absence
+    "talos.defragment": ETCD,
+    "vault.restart": VAULT,
+    "vault.start-anew": VAULT,
+}
+"""The groups whose member an operation takes away for a while."""
+WIPES = ("talos.config", "aws.instance")
+"""Removed, these take the machine's data."""
+States = dict[str, dict[str, str]]
+
+
+def grown(cluster: Topology, masters: int) -> Topology:
+    """Vault stays on the first three."""
+    first, etcd = cluster.machine("master-1"), cluster["etcd"]
+    for number in range(4, masters + 1):
+        cluster = cluster.with_component(
+            replace(first, name=f"master-{number}", address=f"10.20.1.{number}0")
+        )
+    names = tuple(machine.name for machine in cluster.control_plane)
+    firewall = replace(cluster["control-plane-firewall"], machines=names)
+    return cluster.with_component(replace(etcd, voters=names)).with_component(firewall)
+
+
+def every_plan(cluster: Topology, target: Target, patched: pytest.MonkeyPatch) -> Iterator[Plan]:
+    names = [machine.name for machine in cluster.control_plane]
+    addresses = tuple(machine.address for machine in cluster.control_plane)
+    with opened(target, cluster.name) as context:
+        keys = Secret('{"keys": ["a"], "keys_base64": ["a"], "root_token": "a"}', name="keys")
+        context.strongbox.change({TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: keys})
+    patched.setattr(defragment, "_asked", lambda *_: dict.fromkeys(names, Room(100, 10, full=True)))
+    patched.setattr(rotate_authority, "_insist", lambda *_: None)
+    patched.setattr(Situation, "vault_pod", lambda _, pod: (machine_of(pod), ""))
+    patched.setattr(Situation, "silent", frozenset())
+    patched.setattr(Situation, "etcd", Roll(addresses[0], addresses, addresses, ()))
+    yield from (plan_reboot(cluster, target, [name]) for name in names)
+    yield plan_reboot(cluster, target, [*reversed(names), "worker-1"])
+    yield from (plan_upgrade(cluster, target, software, looked=False) for software in ("talos", "kubernetes"))
+    yield from (rotate_authority.plan_rotation(cluster, target, of) for of in ("talos", "kubernetes"))
+    yield from (plan_save(cluster, target, what) for what in ("etcd", "vault"))
+    yield from (plan_retirement(cluster, target, [name]) for name in names[3:])
+    yield defragment.plan_defragmentation(cluster, target)
+    yield plan_rekey(cluster, target, "3/5")
+    vault = replace(cluster["vault-server"], seal="awskms", image="hashicorp/vault:2.0.4")
+    pods = [
+        Pod(f"vault-{n}", names[n], vault.image, Seal("shamir", False, False), leads=n == 0) for n in range(3)
+    ]
+    yield planned(
+        cluster.with_component(vault),
+        target,
+        "Reseal",
+        lambda own, _: steps(own, vault, pods, half_way=False),
+    )
+    patched.setattr(Situation, "etcd", Roll(addresses[0], addresses, addresses[:-1], ()))
+    yield plan_members(cluster, target)
+
+
+def machine_of(pod: str) -> str:
+    return f"master-{int(pod[-1]) + 1}"
+
+
+def taken_by(step: Step, cluster: Topology) -> tuple[str, tuple[str, ...], bool]:
+    """Gives the machine that a step works on, the groups that lose it, and whether its data goes."""
+    wipes = step.intent == "remove" and step.operation in WIPES
+    groups, said = BOTH if wipes else TAKES.get(step.operation, ()), step.settings
+    if not groups:
+        return "", (), False
+    if step.system == "vault":
+        return machine_of(said.get("pod") or said["pods"][0]), groups, wipes
+    at = (one.name for one in cluster.machines if one.address == said.get("address"))
+    return str(said.get("node") or said.get("part") or next(at)), groups, wipes
+
+
+def by_chance(states: States, chance: Random) -> None:
+    """Now and then a machine goes dark, a member loses its part or its vote, or all of one machine is well again."""
+    if chance.random() > 0.08:
+        return
+    name, what = (
+        chance.choice(sorted(states["etcd"])),
+        chance.choice(("dark", "idle", "no-voter", *["serves"] * 5)),
+    )
+    for group in BOTH if what in ("dark", "serves") else [chance.choice(BOTH)]:
+        now = states[group].get(name)
+        if now and (what == "serves" or (now != "dark" and (what, now) != ("dark", "no-voter"))):
+            states[group][name] = what
+
+
+def voters_of(members: dict[str, str], stranger: bool) -> frozenset[str]:
+    return frozenset(name for name, state in members.items() if state != "no-voter") | (
+        {STRANGER} if stranger else set()
+    )
+
+
+def guard_of(cluster: Topology, states: States, stranger: bool) -> Guard:
+    def members(group: RaftGroup) -> Members:
+        own = states[group.name]
+        idle = frozenset(name for name, state in own.items() if state == "idle")
+        return Members(voters_of(own, False), idle, frozenset({STRANGER} if stranger else ()))
+
+    return Guard(
+        cluster,
+        lambda: {n for own in states.values() for n, state in own.items() if state == "dark"},
+        members,
+    )
+
+
+@pytest.mark.parametrize("masters", [3, 5])
+def test_the_guard_keeps_every_quorum_that_brute_force_keeps_and_refuses_nothing_else(
+    masters: int, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster = grown(cluster, masters)
+    plans = list(every_plan(cluster, target, monkeypatch))
+    chance, seen = Random(masters), Counter[tuple[str, bool]]()
+    for _ in range(SEQUENCES):
+        states = {group.name: dict.fromkeys(group.voters, "serves") for group in cluster.raft_groups}
+        stranger = chance.random() < 0.1
+        guard = guard_of(cluster, states, stranger)
+        for plan in chance.choices(plans, k=chance.randint(2, 5)):
+            for step in plan:
+                by_chance(states, chance)
+                name, groups, wipes = taken_by(step, cluster)
+                may = all(
+                    allowed(states[group], voters_of(states[group], stranger), frozenset({name}), wipes)
+                    for group in groups
+                    if name in states[group]
+                )
+                assert (guard.judge(step) is None) == may, (plan.name, step.id, states, stranger)
+                seen[step.operation, may] += 1
+                if not may:
+                    break
+    assert {(operation, may) for operation in TAKES for may in (True, False)} <= set(seen), seen
+    print(f"{seen.total()} steps, {sum(count for (_, may), count in seen.items() if not may)} refused")

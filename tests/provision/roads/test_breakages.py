@@ -1,0 +1,352 @@
+"""Every runbook on a cluster that was broken that way first, and every plan of day two, directly and through Omni.
+
+The runner of each plan is killed once for each step, between its effect and its record; `make crash-matrix` kills it
+before and after each intent too. After each story the cluster is as its spec says again, and nobody was asked.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from meshlab.commands.bringup.asked import Asked
+from meshlab.emulate import lifecycle
+from meshlab.emulate.control import Control
+from meshlab.live.target import Target
+from meshlab.model import LiveError, MeshlabError, Topology
+from meshlab.model.spec import load
+from meshlab.provision.bringup import drift
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.run.attach import Attached
+from meshlab.provision.situation import situation_of
+from meshlab.provision.systems.aws.calls import ours
+from meshlab.provision.systems.aws.instances import living
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.vault.operations import active, health
+from own_time import until
+from whole_road import carried_through_kills, moved_reference, start
+
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(3600)]
+KILLS = (
+    "before-intent after-intent after-effect"
+    if os.environ.get("MESHLAB_CRASHES") == "all"
+    else "after-effect"
+)
+PODS = ["vault-0", "vault-1", "vault-2"]
+APPLY = Asked()
+
+
+@dataclass
+class Day:
+    """A cluster that runs, and the spec that it is to follow now."""
+
+    spec: Topology
+    target: Target
+    runner: tuple[str, str] = ("", "")
+
+    @contextmanager
+    def by_hand(self) -> Iterator[Context]:
+        with opened(self.target, self.spec.name) as context:
+            yield context
+
+    def fault(self, fault: str, component: str) -> None:
+        Control.of(self.target.directory).call("/fault", {"fault": fault, "component": component})
+
+    def end_instance(self, name: str) -> None:
+        with self.by_hand() as context:
+            ec2, gone = (
+                context.connections.aws.client("ec2"),
+                living(context)[self.spec.machine(name).address],
+            )
+            ec2.modify_instance_attribute(InstanceId=gone, DisableApiTermination={"Value": False})
+            ec2.terminate_instances(InstanceIds=[gone])
+            ec2.get_waiter("instance_terminated").wait(InstanceIds=[gone], WaiterConfig={"Delay": 1})
+
+    def shows(self, step: str) -> None:
+        """Waits until `drift` names a step."""
+        until(
+            lambda: step in [one.step for one in drift(self.spec, self.target).differences],
+            f"a drift of {step}",
+        )
+
+    def do(self, asked: Asked = APPLY) -> Attached:
+        """Gives a command, as soon as there is a plan for it, and again after each death of its runner."""
+        refusals: list[MeshlabError] = []
+
+        def plannable() -> bool:
+            try:
+                return bool(asked.plan(self.spec, self.target))
+            except (CannotPlan, LiveError) as error:  # a group takes a moment to see what it has lost
+                refusals[:] = [error]
+                return False
+
+        try:
+            until(plannable, "a plan")
+        except AssertionError:
+            raise refusals[0] from None
+        marks = Path(tempfile.mkdtemp(dir=self.target.directory.parent))
+        with pytest.MonkeyPatch.context() as patched:
+            patched.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
+            patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
+            run = carried_through_kills(
+                lambda: asked.plan(self.spec, self.target), self.spec, self.target, self.runner, marks
+            )
+        print(f"{len(list(marks.iterdir()))} kills in {run.plan.name} ({self.target.mode or 'direct'})")
+        return run
+
+    def whole(self) -> None:
+        """Insists that nothing differs from the spec, and that there is one instance for each master."""
+        with suppress(AssertionError):
+            until(lambda: not drift(self.spec, self.target), "no drift")
+        assert not (found := drift(self.spec, self.target)), found
+        with self.by_hand() as context:
+            instances = [one for one in ours(context, "instance") if one.state != "terminated"]
+        assert len(instances) == len(self.spec.control_plane)
+
+    def with_masters(self, *names: str) -> Topology:
+        """Gives the spec with these masters beside the first three."""
+        first = self.spec.control_plane[:3]
+        gone = {master.name for master in self.spec.control_plane[3:]}
+        spec = replace(
+            self.spec, components=tuple(one for one in self.spec.components if one.name not in gone)
+        )
+        for name in names:
+            like = first[int(name[-1]) - 4]
+            spec = spec.with_component(replace(like, name=name, address=f"{like.address}1", elastic_ip=False))
+        voters = (*(master.name for master in first), *names)
+        for name, field in (("etcd", "voters"), ("control-plane-firewall", "machines")):
+            spec = spec.with_component(replace(spec[name], **{field: voters}))
+        return spec
+
+
+@pytest.fixture(scope="module", params=["direct", "omni"])
+def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Day]:
+    """With the Talos before the newest one, and a worker that holds nobody's data."""
+    folder = tmp_path_factory.mktemp(request.param)
+    path = Path(moved_reference(folder).origin)
+    text, last = path.read_text().replace("v1.13.9", "v1.13.8"), load(path).machine("worker-3").address
+    path.write_text(
+        text.replace("\nlinks:", f"  - {{<<: *worker, name: worker-4, address: {last}1}}\n\nlinks:", 1)
+    )
+    day = Day(load(path), lifecycle.up(path, state=folder / "state", mode=request.param))
+    try:
+        run = start(APPLY.plan(day.spec, day.target), day.spec, day.target)
+        assert run.wait() is Outcome.DONE, run.text
+        yield day
+    finally:
+        lifecycle.down(folder / "state")
+
+
+@pytest.fixture
+def day(running: Day, fake_runner: tuple[str, str]) -> Day:
+    running.runner = fake_runner
+    return running
+
+
+def directly(day: Day) -> None:
+    if day.target.mode == "omni":
+        pytest.skip("through Omni nobody may do that to a machine")
+
+
+def sealed(day: Day, pod: str) -> bool:
+    with day.by_hand() as context, suppress(LiveError):
+        return health(context, pod).sealed
+    return False
+
+
+def test_a_master_that_lost_its_power_comes_back_sealed(day: Day) -> None:
+    day.fault("fail", "master-2")
+    day.fault("heal", "master-2")
+    until(lambda: any(sealed(day, pod) for pod in PODS), "a sealed pod")
+    day.do()
+    day.whole()
+
+
+def test_all_pods_of_vault_are_sealed_at_once(day: Day) -> None:
+    with day.by_hand() as context:
+        for pod in PODS:
+            context.connections.kubernetes.delete("v1", "Pod", pod, "vault")
+    until(lambda: all(sealed(day, pod) for pod in PODS), "all to be sealed")
+    day.do()
+    day.whole()
+
+
+def test_a_peer_of_vault_loses_its_disk(day: Day) -> None:
+    day.fault("lose-disk", "master-3")
+    until(lambda: any(sealed(day, pod) for pod in PODS), "an empty pod")
+    day.do()
+    day.whole()
+
+
+def test_a_chain_node_loses_its_disk(day: Day) -> None:
+    day.fault("lose-disk", "worker-2")
+    day.do()
+    day.whole()
+
+
+def test_a_master_is_stopped_at_the_console(day: Day) -> None:
+    with day.by_hand() as context:
+        ec2, own = (
+            context.connections.aws.client("ec2"),
+            [living(context)[day.spec.machine("master-1").address]],
+        )
+        ec2.stop_instances(InstanceIds=own)
+        ec2.get_waiter("instance_stopped").wait(InstanceIds=own, WaiterConfig={"Delay": 1})
+    day.do()
+    day.whole()
+
+
+def test_a_masters_instance_is_gone(day: Day) -> None:
+    day.end_instance("master-3")
+    day.do()
+    day.whole()
+
+
+def test_a_rule_of_the_firewall_is_taken_away(day: Day) -> None:
+    with day.by_hand() as context:
+        ec2, (group,) = context.connections.aws.client("ec2"), ours(context, "security-group")
+        rules = ec2.describe_security_groups(GroupIds=[group.id])["SecurityGroups"][0]["IpPermissions"]
+        overlay = [rule for rule in rules if rule.get("FromPort") == 4789]
+        ec2.revoke_security_group_ingress(GroupId=group.id, IpPermissions=overlay)
+    day.shows("aws/security-group")
+    day.do()
+    day.whole()
+
+
+def test_a_chains_statefulset_is_deleted(day: Day) -> None:
+    with day.by_hand() as context:
+        context.connections.kubernetes.delete("apps/v1", "StatefulSet", "tron", "chains")
+    day.shows("kubernetes/tron-statefulset")
+    day.do()
+    day.whole()
+
+
+def test_a_node_is_deleted(day: Day) -> None:
+    with day.by_hand() as context:
+        context.connections.kubernetes.delete("v1", "Node", "worker-4")
+    day.do(Asked(reboot=("worker-4",)))
+    day.whole()
+
+
+def test_etcd_is_full(day: Day) -> None:
+    day.fault("fill", "etcd")
+    day.do(Asked(defragment=True))
+    day.whole()
+
+
+def test_what_vault_held_is_deleted(day: Day) -> None:
+    def policies(change: Callable[[Any], object] = lambda _: None) -> Any:
+        with day.by_hand() as context, active(context, PODS) as client:
+            change(client)
+            return client.policies()
+
+    policies(lambda client: client.write_policy("kept", 'path "a" { capabilities = ["read"] }'))
+    copy = day.do(Asked(save="vault")).results()["vault/save"]["copy"]
+    assert "kept" not in policies(lambda client: client.answer("DELETE", "sys/policies/acl/kept"))
+    day.do(Asked(recover="vault", snapshot=Path(str(copy))))
+    assert "kept" in policies()
+    day.whole()
+
+
+def test_a_share_of_vault_was_seen(day: Day) -> None:
+    day.do(Asked(rekey="2/4"))
+    day.do(Asked(reboot=("master-1",)))  # the new shares open it
+    day.whole()
+
+
+def test_a_worker_is_another_machine_now(day: Day) -> None:
+    directly(day)
+    with day.by_hand() as context, context.connections.talos(day.spec.machine("worker-3").address) as client:
+        client.reset(graceful=False, reboot=True)
+    day.shows("talos/worker-3-config")
+    day.do()
+    day.whole()
+
+
+def test_a_master_is_removed_from_etcd_while_it_runs(day: Day) -> None:
+    directly(day)
+    with day.by_hand() as context, context.connections.talos(day.spec.machine("master-1").address) as client:
+        (member,) = [one for one in client.etcd_member_list(query_local=True) if one.hostname == "master-2"]
+        client.etcd_remove_member(member.id)
+    day.shows("talos/etcd-voters")
+    day.do(Asked(mend_members=True))
+    day.whole()
+
+
+def test_three_masters_become_five_and_three_again_although_one_is_lost(day: Day) -> None:
+    day.spec = day.with_masters("master-4", "master-5")
+    day.do()
+    day.whole()
+    day.do(Asked(retire=("master-5",)))
+    day.spec = day.with_masters("master-4")
+    day.end_instance("master-4")
+    day.do(Asked(retire=("master-4",), lost=("master-4",)))
+    day.spec = day.with_masters()
+    day.do()
+    day.whole()
+    with situation_of(day.spec, day.target) as now:
+        assert now.etcd is not None and (len(now.etcd.voters), now.etcd.strangers) == (3, ())
+
+
+def test_a_worker_leaves(day: Day) -> None:
+    day.do(Asked(retire=("worker-4",)))
+    day.spec = replace(
+        day.spec, components=tuple(one for one in day.spec.components if one.name != "worker-4")
+    )
+    day.do()
+    day.whole()
+
+
+@pytest.mark.parametrize("of", ["talos", "kubernetes"])
+def test_credentials_got_into_wrong_hands(day: Day, of: Any) -> None:
+    if day.target.mode == "omni":
+        with pytest.raises(CannotPlan, match="omnictl cluster secret rotate"):
+            Asked(rotate_ca=of).plan(day.spec, day.target)
+        return
+    day.do(Asked(rotate_ca=of))
+    day.whole()
+
+
+@pytest.mark.parametrize(("software", "version"), [("talos", "v1.13.9"), ("kubernetes", "v1.36.4")])
+def test_an_upgrade(day: Day, software: Any, version: str) -> None:
+    day.spec = replace(day.spec, versions=replace(day.spec.versions, **{software: version}))
+    day.do(Asked(upgrade=software))
+    assert Asked(upgrade=software).plan(day.spec, day.target).empty
+    day.do()
+    day.whole()
+
+
+def test_two_masters_are_gone_for_good(day: Day) -> None:
+    lost = Asked(recover="etcd", lost=("master-2", "master-3"))
+    if day.target.mode == "omni":
+        with pytest.raises(CannotPlan, match="make the cluster anew from one"):
+            lost.plan(day.spec, day.target)
+        return
+    for name in lost.lost:
+        day.end_instance(name)
+    day.do(lost)
+    waiting = start(APPLY.plan(day.spec, day.target), day.spec, day.target)
+
+    def two_empty_pods() -> bool:
+        with situation_of(day.spec, day.target) as now:
+            return sorted(now.vault(PODS).values()) == ["empty", "empty", "has data"]
+
+    until(two_empty_pods, "new masters")
+    waiting.end()
+    day.do(Asked(recover="vault"))
+    day.do()
+    day.whole()
+
+
+def test_destroy_leaves_nothing(day: Day) -> None:
+    gone = day.do(Asked(destroy=True))
+    assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])

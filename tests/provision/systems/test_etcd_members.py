@@ -1,0 +1,155 @@
+"""Stale members, stuck learners and removed masters: on a real etcd, and what the plan makes of each."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+import own_time
+import talos_site
+from meshlab.commands.bringup.asked import Asked
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.cluster.connections import TALOSCONFIG, Connections
+from meshlab.provision.maintenance import members
+from meshlab.provision.maintenance.members import plan_members
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Absent, Found, StepFailed
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos import calls
+from meshlab.provision.systems.talos.calls import Stranger, roll
+from own_time import PATIENCE_S
+from talos_site import call, shared_bundle, until
+
+SUBNET = 97
+MASTERS = [
+    ("master-1", "10.20.1.11", False),
+    ("master-2", "10.20.2.11", False),
+    ("master-3", "10.20.3.11", False),
+]
+
+
+def listed(
+    monkeypatch: pytest.MonkeyPatch,
+    there: list[tuple[str, str, bool]],
+    *,
+    silent: str = "",
+    lives: bool = False,
+) -> None:
+    """Lets etcd list members: name, address, whether it is a learner."""
+    told = [
+        SimpleNamespace(id=number, hostname=name, peer_urls=[f"https://{address}:2380"], is_learner=learner)
+        for number, (name, address, learner) in enumerate(there, 1)
+    ]
+    monkeypatch.setattr(calls, "etcd_members", lambda *_: told)
+    monkeypatch.setattr(Connections, "machines_down", lambda *_: [silent] if silent else [])
+    monkeypatch.setattr(members, "answers", lambda *_, **__: lives)
+
+
+def test_who_is_no_master_leaves_before_a_master_without_a_vote_joins(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed(monkeypatch, [*MASTERS[:2], ("", "10.20.9.9", True)])
+    plan = plan_members(cluster, target)
+    assert [step.id for step in plan][:3] == ["etcd/save", "etcd/stranger-10.20.9.9", "etcd/rejoin-master-3"]
+    assert "vault/voters-after-master-3" in plan.descendants("etcd/rejoin-master-3")
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --mend-members"
+
+
+def test_the_former_self_of_a_master_is_a_stranger_and_one_at_another_address_is_not(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed(monkeypatch, [("master-1", "10.20.1.99", False), *MASTERS[:2], ("master-3", "10.77.0.3", False)])
+    plan = plan_members(cluster, target)
+    assert [step.id for step in plan] == ["etcd/save", "etcd/stranger-10.20.1.99", "talos/etcd-voters"]
+
+
+@pytest.mark.parametrize(
+    ("there", "how", "why"),
+    [
+        (MASTERS, {}, "all vote"),
+        ([], {}, "--recover etcd"),
+        (MASTERS[:2], {"silent": "master-3"}, "master-3: no answer"),
+        (
+            [*MASTERS, ("master-4", "10.20.1.12", False)],
+            {"lives": True},
+            "master-4 at 10.20.1.12 votes, answers",
+        ),
+    ],
+)
+def test_where_it_would_not_help_the_plan_says_what_does(
+    there: list[tuple[str, str, bool]],
+    how: dict[str, object],
+    why: str,
+    cluster: Topology,
+    target: Target,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    listed(monkeypatch, there, **how)  # type: ignore[arg-type]
+    with pytest.raises(CannotPlan, match=why):
+        plan_members(cluster, target)
+
+
+def test_omni_keeps_the_members_itself(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed(monkeypatch, MASTERS[:2])
+    with pytest.raises(CannotPlan, match="Omni keeps etcd's members"):
+        plan_members(cluster, replace(target, mode="omni"))
+
+
+@pytest.mark.long
+def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_its_way(
+    tmp_path: Path, target: Target
+) -> None:
+    async def story() -> None:
+        async with talos_site.cluster(tmp_path / "site", shared_bundle(), SUBNET) as site:
+            masters = await site.control_planes(3)
+            await until(
+                lambda: (s := masters[0].services.get("etcd")) and s.state == "Preparing", "etcd waits"
+            )
+            await call(site.client(11).bootstrap)
+            for machine in masters:
+                await machine.wait_for("running", PATIENCE_S)
+            named = {machine.name: machine.hardware.address for machine in masters}
+            *others, last = named.values()
+
+            def of(name: str, address: str) -> Step:
+                settings = {"address": address, "control_plane": others}
+                return Step(id="a", system="talos", title="This", why="", operation=name, settings=settings)
+
+            def taken_out(address: str) -> bool:
+                with suppress(StepFailed):  # etcd changes no member within five seconds of a peer's coming
+                    return not operation_for(of("talos.member", address)).undo(context)
+                return False
+
+            with opened(target, "hybrid") as context:
+                context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
+                await call(own_time.until, lambda: taken_out(last), "it to be out", pause_s=0.2)
+                assert masters[0].etcd is not None
+                nobody = (
+                    await masters[0]
+                    .etcd.client()
+                    .member_add([f"https://{site.address(99)}:2380"], learner=True)
+                )
+                broken = await call(roll, context, named)
+                assert broken is not None and broken.voters == tuple(others)
+                assert broken.strangers == (Stranger(f"{nobody.id:016x}", site.address(99), learner=True),)
+                rejoin = operation_for(of("talos.rejoin", last))
+                assert await call(rejoin.probe, context) == Absent("it is no member")
+
+                await call(own_time.until, lambda: taken_out(site.address(99)), "it to be out", pause_s=0.2)
+                await call(rejoin.perform, context)
+
+                assert isinstance(await call(rejoin.probe, context), Found)
+                whole = await call(roll, context, named)
+                assert whole is not None and (whole.voters, whole.strangers) == ((*others, last), ())
+
+    asyncio.run(story())
