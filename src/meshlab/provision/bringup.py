@@ -20,6 +20,7 @@ from meshlab.provision.systems.aws.reaching import insist_on_a_way
 from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
 from meshlab.provision.systems.table import SYSTEMS
+from meshlab.provision.systems.talos.recovering import copies
 
 
 @dataclass(frozen=True)
@@ -134,8 +135,9 @@ def destroy(
     """
     insist_on_our_own(topology, target)
 
-    def write(draft: Draft, _: Situation) -> None:
+    def write(draft: Draft, situation: Situation) -> None:
         draft.left_out = leave_out
+        draft.copies = tuple(name for name in copies(situation.context).names() if name.startswith("vault-"))
         for system in reversed(SYSTEMS):
             system.removal(draft)
         for system in reversed(SYSTEMS):

@@ -31,6 +31,8 @@ class Draft:
     """Whether Vault's root token is revoked at the end."""
     left_out: tuple[str, ...] = ()
     """Machines that a destroy leaves as they are, because they do not answer any more."""
+    copies: tuple[str, ...] = ()
+    """The copies of Vault that are kept here: a destroy does not give up a key that they open with."""
     mode: Mode = "direct"
     edits: dict[str, tuple[Edit, ...]] = field(default_factory=dict)
     """What steps of work on a running cluster will change, where that is known before."""

@@ -44,7 +44,8 @@ def brief(plan: Plan, verdicts: Mapping[str, Verdict] | None = None) -> str:
 
 def cautions(plan: Plan) -> list[str]:
     """Gives what can still go wrong while the plan runs, and for how long, where its steps know."""
-    return [f"careful: {step.caution}" for step in plan.changes if step.caution]
+    told = [*plan.changes, *(step for step in plan if step.intent == "check")]
+    return [f"careful: {step.caution}" for step in told if step.caution]
 
 
 def counted(plan: Plan) -> str:

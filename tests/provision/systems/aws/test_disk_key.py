@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
+from test_rights import whole
 from test_steps_aws import Account, account
 
 from meshlab.live.aws import keys
 from meshlab.live.aws.objects import Key
 from meshlab.model import Topology
+from meshlab.provision.bringup import destroy
+from meshlab.provision.cluster.copies import Copies
 from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.run.brief import cautions
 from meshlab.provision.systems.aws.access.keys import DISK_KEY
 from meshlab.provision.systems.aws.calls import TAG
 
@@ -52,3 +58,33 @@ def test_a_key_that_somebody_switched_off_or_gave_up_is_had_back_and_not_replace
 def test_a_destroy_says_what_goes_with_the_key(account: Account, cluster: Topology) -> None:
     step = account.plan(cluster, "destroy")[f"remove/{DISK_KEY}"]
     assert step.caution.startswith("Snapshots of the masters' disks are lost with this key, in 30 days")
+
+
+@pytest.mark.long
+def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_made(
+    account: Account, cluster: Topology
+) -> None:
+    cluster = whole(cluster)
+    assert "remove/aws/vault-key" in [step.id for step in destroy(cluster, account.target, looked=False)]
+    Copies(account.workspace, account.strongbox).keep("vault-1", [b"a"])
+    end = destroy(cluster, account.target, looked=False)
+    assert "The key alias/hybrid-vault stays" in cautions(end)[-1]
+    assert account.carry(account.plan(cluster)) is Outcome.DONE
+    with account.connections() as connections:
+        ec2 = connections.aws.client("ec2")
+        owned = [
+            {"ResourceType": "volume", "Tags": [{"Key": "kubernetes.io/cluster/hybrid", "Value": "owned"}]}
+        ]
+        volume = ec2.create_volume(AvailabilityZone="us-east-1a", Size=1, TagSpecifications=owned)["VolumeId"]
+        ours = [step for step in end if step.operation.startswith("aws.")]
+        known = {step.id for step in ours}
+        on_aws = replace(
+            end, steps=tuple(replace(s, needs=tuple(n for n in s.needs if n in known)) for s in ours)
+        )
+
+        assert account.carry(on_aws) is Outcome.NEEDS_YOU
+        assert "Kubernetes has made" in account.said and volume in account.said
+        ec2.delete_volume(VolumeId=volume)
+        assert account.carry(on_aws) is Outcome.DONE
+
+        assert keys.key(connections.aws, "alias/hybrid-vault").state == "Enabled"  # type: ignore[union-attr]

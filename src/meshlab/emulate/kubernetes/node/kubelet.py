@@ -508,6 +508,8 @@ class Kubelet:
         for container in pod["spec"]["containers"]:
             text = f'Container image "{container["image"]}" already present on machine'
             await self._recorder.event(pod, "Normal", "Pulled", text)
+        if self._runs(key):  # a kubelet that was stopped meanwhile had begun it, or one of that name
+            await self._runtime.stop(self.facts.name, key, 0.0)
         await self._runtime.start(self.facts.name, pod, mounted.volumes, mounted.config)
         for container in pod["spec"]["containers"]:
             await self._recorder.event(pod, "Normal", "Started", f"Started container {container['name']}")

@@ -284,7 +284,8 @@ class NothingLeft(AwsLook):
     """The proof of a destroy, by reads that do not depend on each other (facts: live-bringup 1.10).
 
     Our tag finds what is ours; the journal of all lives of the cluster knows what was made, and in which VPCs to look
-    for network interfaces, whatever became of the tags.
+    for network interfaces, whatever became of the tags. What the cloud provider, the driver of EBS or the controller of
+    load balancers made has their tags; it is named, and never removed: we do not know what is on it.
     """
 
     name = "aws.nothing-left"
@@ -309,9 +310,10 @@ class NothingLeft(AwsLook):
     )
 
     def look(self, context: Context) -> Probe:
+        from meshlab.live.aws import keys
         from meshlab.live.aws.sweep import existing, leftovers
 
-        aws = context.connections.aws
+        aws, name = context.connections.aws, context.cluster
         rows = context.journal.records() if context.journal else []
         made = _made(context)
         with aws_errors(self.step.title):
@@ -323,17 +325,25 @@ class NothingLeft(AwsLook):
                     {str(r.data["id"]) for r in rows if r.step == "aws/vault-role" and "id" in r.data}
                 ),
             )
+            kept = keys.key(aws, self.settings["kept"]) if "kept" in self.settings else None
             zones = [f"the zone {zone.name}" for zone in zones_of(context)]
-            if left or zones:
-                there = (*left.resources, *left.interfaces, *left.roles, *zones)
+            there = [one for one in left.resources if kept is None or one != kept.arn]
+            if there := [*there, *left.interfaces, *left.roles, *zones]:
                 return Absent(f"still there: {', '.join(there)}")
             untagged = existing(aws, made)
+            theirs = ((f"kubernetes.io/cluster/{name}", "owned"), ("elbv2.k8s.aws/cluster", name))
+            of_kubernetes = sorted({arn for tag in theirs for arn in leftovers(aws, tag).resources})
+        if of_kubernetes:
+            text = (
+                f"Kubernetes has made {', '.join(of_kubernetes)}, which goes on costing and may hold data: remove it by"
+                " hand, or take the cluster's tag from what is to stay"
+            )
+            return self.lasting(context, StepFailed(text, "needs-you"))
         if untagged:
             text = f"{', '.join(untagged)}: made for this cluster, but our tag {TAG} is gone from it: remove it by hand"
             return self.lasting(context, StepFailed(text, "needs-you"))
-        return Found(
-            {"holds": True, "said": "nothing with our tag is left, and nothing that the journal knows"}
-        )
+        said = "nothing with our tag is left, and nothing that the journal knows"
+        return Found({"holds": True, "said": f"{said}, but the key {kept.arn}" if kept else said})
 
 
 _DISK = {

@@ -260,6 +260,8 @@ def _what_may_be_there(draft: Draft) -> dict[str, Step]:
 def aws_removal(draft: Draft) -> None:
     """Adds the steps that take everything on AWS away, in the order in which AWS lets go."""
     by_id = _what_may_be_there(draft)
+    if draft.copies:
+        by_id.pop("aws/vault-key", None)
     before = [step.id for step in draft.steps]
     subnets = [step for step in by_id if step.startswith("aws/subnet-")]
     last = [_remove(draft, by_id[f"aws/{m.name}"], TERMINATE, *before) for m in draft.cloud]
@@ -287,15 +289,24 @@ def aws_gone(draft: Draft) -> None:
     """Adds the proof that nothing is left."""
     if not draft.cloud:
         return
+    key = _what_may_be_there(draft).get("aws/vault-key") if draft.copies else None
+    kept = (
+        f"The key {key.settings['alias']} stays, and goes on costing: copies of Vault open only with it"
+        f" ({', '.join(draft.copies)}). Delete them in the cluster's folder `copies`, and destroy again, to give it up"
+        if key
+        else ""
+    )
     draft.add(
         "verify/nothing-left",
         "aws.nothing-left",
         "Prove that nothing is left",
-        "Two reads that do not depend on each other: everything with our tag, and network interfaces in our VPC.",
+        "Reads that do not depend on each other: what has our tag, what the journal knows, what Kubernetes has made.",
         CALL,
         *draft.ends,
         system="verify",
         intent="check",
+        settings={"kept": key.settings["alias"]} if key else {},
+        caution=kept,
     )
 
 
