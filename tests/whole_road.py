@@ -39,18 +39,22 @@ def start(plan: Plan, topology: Topology, target: Target) -> Attached:
 
 
 def carried_through_kills(
-    ask: Callable[[], Plan], topology: Topology, target: Target, runner: Sequence[str], marks: Path
+    plan: Plan,
+    topology: Topology,
+    target: Target,
+    runner: Sequence[str],
+    marks: Path,
+    ask: Callable[[], Plan],
 ) -> Attached:
     """Gives the same command again for as long as its runner dies, and each death is one that was asked for.
 
     Parameters
     ----------
     ask
-        Gives the plan, as the command would each time.
+        Gives the plan, as the command would after each death.
     marks
         Where a runner leaves a file before it kills itself.
     """
-    plan = ask()
     with Journal(Workspace.of(target, plan.cluster).journal) as journal:
         approval = approve(plan, phrase(plan), journal) if plan.changes else None
     while True:

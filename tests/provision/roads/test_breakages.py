@@ -11,6 +11,7 @@ import tempfile
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,9 +23,10 @@ from meshlab.emulate.control import Control
 from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.spec import load
-from meshlab.provision.bringup import drift
+from meshlab.provision.bringup import Drift, drift
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached
 from meshlab.provision.situation import situation_of
 from meshlab.provision.systems.aws.calls import ours
@@ -81,13 +83,15 @@ class Day:
     def do(self, asked: Asked = APPLY) -> Attached:
         """Gives a command, as soon as there is a plan for it, and again after each death of its runner."""
         refusals: list[MeshlabError] = []
+        plans: list[Plan] = []
+        ask = partial(asked.plan, self.spec, self.target)
 
         def plannable() -> bool:
             try:
-                return bool(asked.plan(self.spec, self.target))
+                plans.append(ask())
             except (CannotPlan, LiveError) as error:  # a group takes a moment to see what it has lost
                 refusals[:] = [error]
-                return False
+            return bool(plans)
 
         try:
             until(plannable, "a plan")
@@ -97,17 +101,16 @@ class Day:
         with pytest.MonkeyPatch.context() as patched:
             patched.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
             patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
-            run = carried_through_kills(
-                lambda: asked.plan(self.spec, self.target), self.spec, self.target, self.runner, marks
-            )
+            run = carried_through_kills(plans[0], self.spec, self.target, self.runner, marks, ask)
         print(f"{len(list(marks.iterdir()))} kills in {run.plan.name} ({self.target.mode or 'direct'})")
         return run
 
     def whole(self) -> None:
         """Insists that nothing differs from the spec, and that there is one instance for each master."""
+        looks: list[Drift] = []
         with suppress(AssertionError):
-            until(lambda: not drift(self.spec, self.target), "no drift")
-        assert not (found := drift(self.spec, self.target)), found
+            until(lambda: looks.append(drift(self.spec, self.target)) or not looks[-1], "no drift")
+        assert not looks[-1], looks[-1]
         with self.by_hand() as context:
             instances = [one for one in ours(context, "instance") if one.state != "terminated"]
         assert len(instances) == len(self.spec.control_plane)

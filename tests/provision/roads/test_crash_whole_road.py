@@ -56,7 +56,7 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
     plan = plan_bringup(moved, embedded)
 
-    run = carried_through_kills(lambda: plan, moved, embedded, fake_runner, marks)
+    run = carried_through_kills(plan, moved, embedded, fake_runner, marks, lambda: plan)
 
     claims = run.results()["verify/claims"]["claims"]
     assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
@@ -65,7 +65,7 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
         assert {kind: len(ours(context, kind)) for kind in ONE_OF_EACH} == ONE_OF_EACH
 
     end = destroy(moved, embedded)
-    gone = carried_through_kills(lambda: end, moved, embedded, fake_runner, marks)
+    gone = carried_through_kills(end, moved, embedded, fake_runner, marks, lambda: end)
 
     assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])
     kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())

@@ -40,6 +40,7 @@ from meshlab.provision.run.executor import Executor
 from meshlab.provision.systems.aws.access.sealing import access_removal, access_steps
 from meshlab.provision.systems.aws.authors import last_change
 from meshlab.provision.systems.aws.calls import PART, TAG
+from meshlab.provision.systems.aws.instances import LaunchTemplate
 from meshlab.provision.systems.aws.network import Vpc
 from meshlab.provision.systems.aws.planned import aws_gone, aws_removal, aws_steps
 from meshlab.provision.systems.context import Context
@@ -574,3 +575,17 @@ def test_a_vault_that_unseals_itself_gets_its_key_and_a_role_that_may_use_only_t
             "PendingDeletion"
         ] * 2
         assert not keys.role_exists(connections.aws, "hybrid-vault")
+
+
+def test_what_somebody_has_just_deleted_and_is_still_listed_ends_no_plan(
+    account: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plan = account.plan(cluster, only="aws/launch-template")
+    assert account.carry(plan) is Outcome.DONE
+    listings = [account.ours("launch-template")]
+    with account.connections() as connections:
+        connections.aws.client("ec2").delete_launch_template(LaunchTemplateId=listings[0][0].id)
+    monkeypatch.setattr(LaunchTemplate, "find_all", lambda *_: listings.pop() if listings else [])
+    monkeypatch.setattr(LaunchTemplate, "_let_an_earlier_attempt_show", lambda *_: False)
+
+    assert account.compared(plan).actions["aws/launch-template"] is Action.CREATE

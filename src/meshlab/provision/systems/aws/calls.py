@@ -214,13 +214,26 @@ class AwsOperation(Operation):
             raise StepFailed(f"{self.step.title}: the run was stopped", "retry")
 
     def probe(self, context: Context) -> Probe:
+        from meshlab.live.aws.errors import AwsError, ErrorKind
+
         with aws_errors(self.step.title):
-            if self.step.intent == "remove":
-                return self._to_remove(context)
-            thing = self.find(context)
-            if thing is None:
-                return Absent()
-            return Found(self.describe(thing), tuple(self.differences(thing, context)))
+            try:
+                return self._look(context)
+            except AwsError as error:
+                if error.kind is not ErrorKind.NOT_FOUND:
+                    raise
+            # A listing still showed what somebody has just deleted, and the next question knew better.
+            self._wait(context, context.target.patience.read_lag)
+            context.connections.aws.look_anew()
+            return self._look(context)
+
+    def _look(self, context: Context) -> Probe:
+        if self.step.intent == "remove":
+            return self._to_remove(context)
+        thing = self.find(context)
+        if thing is None:
+            return Absent()
+        return Found(self.describe(thing), tuple(self.differences(thing, context)))
 
     def perform(self, context: Context) -> Result:
         with aws_errors(self.step.title):
