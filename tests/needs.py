@@ -37,6 +37,7 @@ NEEDS = {
     "stern": "conda install -c conda-forge stern",
     "tmux": "apt install tmux",
     "talosctl": "from the Talos release page",
+    "etcd in several versions": "MESHLAB_ETCDS=/old/etcd:/new/etcd",
     "omnictl": "from the Omni release page",
     "the AWS CLI": "pip install awscli",
     "Prometheus": "conda install -c conda-forge prometheus",

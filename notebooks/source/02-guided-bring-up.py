@@ -78,7 +78,8 @@ tables.Prose(preview(plan, first).splitlines())
 #
 # Click a step (or walk the list with the arrow keys) and read what the model says it changes. Then type the words that
 # stand above the field *approval* (they are bound to this very plan) and press **Apply**. **Hold** starts nothing more
-# and lets what is in flight finish; **Resume** goes on. It takes a minute or two.
+# and lets what is in flight finish; **Abort** ends the runner now; **Resume** goes on after either. The picture
+# below the log lights up as parts come. It takes a minute or two.
 
 # %% tags=["varies"]
 panel

@@ -20,6 +20,7 @@ from meshlab.live.target import Target
 from meshlab.model import Interval, Lane, MeshlabError, State, Timeline, Topology
 from meshlab.model.spec import data_file, reference
 from meshlab.model.timeline import Event
+from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.approval import NotApproved, phrase
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan
@@ -29,6 +30,7 @@ from meshlab.views.panels.bringup import BringUpPanel
 from meshlab.views.panels.failures import FailurePanel
 from meshlab.views.panels.incident import IncidentPanel
 from meshlab.views.panels.parts.gate import NotYet
+from meshlab.views.panels.parts.lit import in_words, lit
 from meshlab.views.panels.parts.panel import STALE
 from meshlab.views.panels.parts.step_preview import Consequences, preview_html
 from meshlab.views.panels.parts.steps import STEP_MARKS
@@ -177,6 +179,39 @@ def test_hold_is_in_the_journal_and_outlives_the_panel(
     other.resume()
     done(other, monkeypatch)
     assert world.created("two") == 1
+
+
+def test_a_run_says_how_long_it_may_take_is_aborted_in_a_wait_and_goes_on(
+    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plan = plan_of(step(world.path, "one", "slow"), step(world.path, "two", "named", "one"))
+    panel = panel_of(plan, cluster, target)
+    panel.widget()
+    panel.apply(phrase(plan))
+    until(lambda: "the gate is shut" in panel._own_log.value, "the chosen step's own log")
+    assert "the gate is shut" not in panel.log_html("two") and "about 2.0 s left" in panel.status()
+    panel._abort.click()
+    assert panel.run is not None and not panel.run.alive and world.created("two") == 0
+    assert panel._abort.disabled and not panel._resume.disabled
+    (world.path / "gate").touch()
+    panel.resume()
+    done(panel, monkeypatch)
+
+
+def test_the_topology_lights_up_as_its_parts_come(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(cluster, target, looked=False)
+
+    def after(last: str) -> dict[str, State]:
+        over = {last, *plan.ancestors(last)}
+        return lit(plan, cluster, {step.id: "done" if step.id in over else "waiting" for step in plan})
+
+    assert not any(after("aws/vpc")[name].serving for name in ("master-1", "worker-1", "etcd", "vault"))
+    founded = after("talos/etcd-voters")
+    assert founded["master-1"] is founded["etcd"] is State.UP and not founded["vault"].serving
+    assert in_words(after("verify/claims")).endswith("all is up")
+    panel = panel_of(plan, cluster, target)
+    panel.widget()
+    assert panel.settle() and "master-1 is down" in panel._picture.value
 
 
 def test_the_hold_command_is_there_while_a_run_is_and_short(

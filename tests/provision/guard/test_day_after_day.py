@@ -22,12 +22,13 @@ from meshlab.model import RaftGroup, Topology
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
-from meshlab.provision.maintenance import defragment, rotate_authority
+from meshlab.provision.maintenance import defragment
 from meshlab.provision.maintenance.members import plan_members
 from meshlab.provision.maintenance.reboot import plan_reboot
-from meshlab.provision.maintenance.rekey_vault import plan_rekey
-from meshlab.provision.maintenance.reseal_vault import Pod, steps
 from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.maintenance.rotation import authority
+from meshlab.provision.maintenance.rotation.seal import Pod, steps
+from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.maintenance.saving import plan_save
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.plan import Plan
@@ -77,14 +78,14 @@ def every_plan(cluster: Topology, target: Target, patched: pytest.MonkeyPatch) -
         keys = Secret('{"keys": ["a"], "keys_base64": ["a"], "root_token": "a"}', name="keys")
         context.strongbox.change({TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: keys})
     patched.setattr(defragment, "_asked", lambda *_: dict.fromkeys(names, Room(100, 10, full=True)))
-    patched.setattr(rotate_authority, "_insist", lambda *_: None)
+    patched.setattr(authority, "_insist", lambda *_: None)
     patched.setattr(Situation, "vault_pod", lambda _, pod: (machine_of(pod), ""))
     patched.setattr(Situation, "silent", frozenset())
     patched.setattr(Situation, "etcd", Roll(addresses[0], addresses, addresses, ()))
     yield from (plan_reboot(cluster, target, [name]) for name in names)
     yield plan_reboot(cluster, target, [*reversed(names), "worker-1"])
     yield from (plan_upgrade(cluster, target, software, looked=False) for software in ("talos", "kubernetes"))
-    yield from (rotate_authority.plan_rotation(cluster, target, of) for of in ("talos", "kubernetes"))
+    yield from (authority.plan_rotation(cluster, target, of) for of in ("talos", "kubernetes"))
     yield from (plan_save(cluster, target, what) for what in ("etcd", "vault"))
     yield from (plan_retirement(cluster, target, [name]) for name in names[3:])
     yield defragment.plan_defragmentation(cluster, target)

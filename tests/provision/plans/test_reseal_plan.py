@@ -16,8 +16,8 @@ from meshlab.model import RaftGroup, Topology
 from meshlab.provision import planner
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
-from meshlab.provision.maintenance.rekey_vault import plan_rekey
-from meshlab.provision.maintenance.reseal_vault import Pod, steps
+from meshlab.provision.maintenance.rotation.seal import Pod, steps
+from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.vault import keys

@@ -12,10 +12,13 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.maintenance import rotate_authority
-from meshlab.provision.maintenance.rotate_authority import plan_rotation
+from meshlab.provision.maintenance.rotation import authority, jwt
+from meshlab.provision.maintenance.rotation.authority import plan_rotation
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.situation import Situation
+from meshlab.provision.systems.kubernetes.secrets import JWT
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from talos_site import shared_bundle
@@ -24,7 +27,7 @@ from talos_site import shared_bundle
 def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_goes(
     monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
 ) -> None:
-    monkeypatch.setattr(rotate_authority, "_insist", lambda *_: None)
+    monkeypatch.setattr(authority, "_insist", lambda *_: None)
     monkeypatch.setattr(Situation, "vault_pod", lambda _, pod: (f"master-{int(pod[-1]) + 1}", ""))
     with opened(target, cluster.name) as context:
         keys = {TALOS_SECRETS: shared_bundle().to_yaml(), INIT_REPLY: Secret("{}", name="keys")}
@@ -50,3 +53,24 @@ def test_omni_rotates_its_own(cluster: Topology, target: Target) -> None:
 def test_no_rotation_begins_with_a_kubeconfig_that_it_would_end(cluster: Topology, target: Target) -> None:
     with pytest.raises(CannotPlan, match="narrow would not know the new authority"):
         plan_rotation(cluster, replace(target, kubeconfig="narrow"), "kubernetes")
+
+
+def test_a_new_engine_secret_is_made_once_and_applied_before_the_node_starts_anew(
+    monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
+) -> None:
+    with pytest.raises(CannotPlan, match="no Ethereum node whose secret was made here"):
+        jwt.plan_jwt(cluster, target)
+    monkeypatch.setattr(jwt, "uid_of", lambda *_: "a")
+    with opened(target, cluster.name) as context:
+        context.strongbox.put(JWT, Secret("former", name="jwt"))
+        plan = jwt.plan_jwt(cluster, target)
+        make = operation_for(plan["strongbox/jwt"])
+        assert isinstance(make.probe(context), Absent)
+        make.perform(context)
+        assert make.probe(context) == Found() and len(context.strongbox.need(JWT).reveal()) == 64
+    assert [step.id for step in plan][1:] == [
+        "kubernetes/ethereum-jwt",
+        "chains/end-ethereum",
+        "chains/ethereum",
+    ]
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --rotate-jwt"

@@ -225,8 +225,21 @@ def test_a_rule_of_the_firewall_is_taken_away(day: Day) -> None:
     day.whole()
 
 
-def test_a_chains_statefulset_is_deleted(day: Day) -> None:
+def test_a_chains_statefulset_is_scaled_down_and_another_deleted(day: Day) -> None:
     with day.by_hand() as context:
+        api = context.connections.kubernetes
+        path, kind = api.path("apps/v1", "StatefulSet", "chains", "solana"), "application/merge-patch+json"
+        api.request(
+            "PATCH",
+            path,
+            query={"fieldManager": "kubectl"},
+            body={"spec": {"replicas": 0}},
+            content_type=kind,
+        )
+        told = [
+            one.text for one in drift(day.spec, day.target).differences if "solana-statefulset" in one.step
+        ]
+        assert "kubectl wrote it at 20" in told[0]
         context.connections.kubernetes.delete("apps/v1", "StatefulSet", "tron", "chains")
     day.shows("kubernetes/tron-statefulset")
     day.do()
@@ -263,6 +276,18 @@ def test_what_vault_held_is_deleted(day: Day) -> None:
 def test_a_share_of_vault_was_seen(day: Day) -> None:
     day.do(Asked(rekey="2/4"))
     day.do(Asked(reboot=("master-1",)))  # the new shares open it
+    day.whole()
+
+
+def test_ethereums_secret_was_seen(day: Day) -> None:
+    def seen() -> tuple[object, object]:
+        with day.by_hand() as context:
+            get = partial(context.connections.kubernetes.get, "v1", namespace="chains")
+            return get("Secret", "ethereum-jwt")["data"], get("Pod", "ethereum-0")["metadata"]["uid"]
+
+    before = seen()
+    day.do(Asked(rotate_jwt=True))
+    assert all(then != now for then, now in zip(before, seen(), strict=True))
     day.whole()
 
 

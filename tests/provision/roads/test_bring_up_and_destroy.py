@@ -34,7 +34,7 @@ from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.recovery.etcd import plan_recovery
-from meshlab.provision.maintenance.rotate_authority import Of, plan_rotation
+from meshlab.provision.maintenance.rotation.authority import Of, plan_rotation
 from meshlab.provision.maintenance.upgrade import Software, plan_upgrade
 from meshlab.provision.manifests.vault import accounts
 from meshlab.provision.plan.draft import CannotPlan

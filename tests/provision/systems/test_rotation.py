@@ -18,7 +18,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import parse
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
-from meshlab.provision.maintenance.rotate_authority import Of, plan_rotation
+from meshlab.provision.maintenance.rotation.authority import Of, plan_rotation
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context

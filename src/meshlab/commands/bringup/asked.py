@@ -12,7 +12,7 @@ from meshlab.model.errors import InputError
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
-    from meshlab.provision.maintenance.rotate_authority import Of
+    from meshlab.provision.maintenance.rotation.authority import Of
     from meshlab.provision.maintenance.saving import Saved
     from meshlab.provision.maintenance.upgrade import Software
     from meshlab.provision.plan.draft import Mode
@@ -43,6 +43,8 @@ class Asked:
         Whether Vault is to get the seal that the spec names.
     rotate_ca
         Whose certificate authority is followed by a new one.
+    rotate_jwt
+        Whether the clients of Ethereum nodes get another secret.
     save
         What to save a copy of.
     defragment
@@ -62,6 +64,7 @@ class Asked:
     rekey: str = ""
     reseal: bool = False
     rotate_ca: Of | None = None
+    rotate_jwt: bool = False
     save: Saved | None = None
     defragment: bool = False
     mend_members: bool = False
@@ -78,6 +81,7 @@ class Asked:
             "--rekey": self.rekey,
             "--reseal": self.reseal,
             "--rotate-ca": self.rotate_ca,
+            "--rotate-jwt": self.rotate_jwt,
             "--save": self.save,
             "--defragment": self.defragment,
             "--mend-members": self.mend_members,
@@ -105,10 +109,11 @@ class Asked:
         from meshlab.provision.maintenance.reboot import rebooted
         from meshlab.provision.maintenance.recovery.etcd import recovered
         from meshlab.provision.maintenance.recovery.vault_copy import restored
-        from meshlab.provision.maintenance.rekey_vault import rekeyed
-        from meshlab.provision.maintenance.reseal_vault import reseals
         from meshlab.provision.maintenance.retire import lost_ones, retired
-        from meshlab.provision.maintenance.rotate_authority import rotated
+        from meshlab.provision.maintenance.rotation.authority import rotated
+        from meshlab.provision.maintenance.rotation.jwt import renews_jwt
+        from meshlab.provision.maintenance.rotation.seal import reseals
+        from meshlab.provision.maintenance.rotation.shares import rekeyed
         from meshlab.provision.maintenance.saving import saved
         from meshlab.provision.maintenance.upgrade import upgraded
 
@@ -125,6 +130,8 @@ class Asked:
             return cls(defragment=True)
         if mends_members(plan):
             return cls(mend_members=True)
+        if renews_jwt(plan):
+            return cls(rotate_jwt=True)
         if of := rotated(plan):
             return cls(rotate_ca=of)
         if what := saved(plan):
@@ -155,10 +162,11 @@ class Asked:
         from meshlab.provision.maintenance.recovery.etcd import plan_recovery
         from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
         from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
-        from meshlab.provision.maintenance.rekey_vault import plan_rekey
-        from meshlab.provision.maintenance.reseal_vault import plan_reseal
         from meshlab.provision.maintenance.retire import plan_retirement
-        from meshlab.provision.maintenance.rotate_authority import plan_rotation
+        from meshlab.provision.maintenance.rotation.authority import plan_rotation
+        from meshlab.provision.maintenance.rotation.jwt import plan_jwt
+        from meshlab.provision.maintenance.rotation.seal import plan_reseal
+        from meshlab.provision.maintenance.rotation.shares import plan_rekey
         from meshlab.provision.maintenance.saving import plan_save
         from meshlab.provision.maintenance.upgrade import plan_upgrade
 
@@ -174,6 +182,8 @@ class Asked:
             return plan_reseal(topology, target)
         if self.rotate_ca:
             return plan_rotation(topology, target, self.rotate_ca)
+        if self.rotate_jwt:
+            return plan_jwt(topology, target)
         if self.save:
             return plan_save(topology, target, self.save)
         if self.defragment:
@@ -203,6 +213,7 @@ class Asked:
         words += ["--rekey", self.rekey] if self.rekey else []
         words += ["--reseal"] if self.reseal else []
         words += ["--rotate-ca", self.rotate_ca] if self.rotate_ca else []
+        words += ["--rotate-jwt"] if self.rotate_jwt else []
         words += ["--save", self.save] if self.save else []
         words += ["--defragment"] if self.defragment else []
         words += ["--mend-members"] if self.mend_members else []

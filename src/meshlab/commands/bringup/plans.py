@@ -98,6 +98,12 @@ RotateCa = Annotated[
         help="instead of bring-up: a new certificate authority for this, and an end for the present one",
     ),
 ]
+RotateJwt = Annotated[
+    bool,
+    typer.Option(
+        "--rotate-jwt", help="instead of bring-up: a new secret between the clients of each Ethereum node"
+    ),
+]
 Save = Annotated[
     Literal["etcd", "vault"] | None,
     typer.Option("--save", help="instead of bring-up: keep a sealed copy of what this holds"),
@@ -142,6 +148,7 @@ def plan(
     rekey: Rekey = None,
     reseal: Reseal = False,
     rotate_ca: RotateCa = None,
+    rotate_jwt: RotateJwt = False,
     save: Save = None,
     defragment: Defragment = False,
     mend_members: MendMembers = False,
@@ -190,6 +197,7 @@ def plan(
         rekey=rekey or "",
         reseal=reseal,
         rotate_ca=rotate_ca,
+        rotate_jwt=rotate_jwt,
         save=save,
         defragment=defragment,
         mend_members=mend_members,
@@ -251,6 +259,7 @@ def apply(
     rekey: Rekey = None,
     reseal: Reseal = False,
     rotate_ca: RotateCa = None,
+    rotate_jwt: RotateJwt = False,
     save: Save = None,
     defragment: Defragment = False,
     mend_members: MendMembers = False,
@@ -276,6 +285,7 @@ def apply(
         rekey=rekey or "",
         reseal=reseal,
         rotate_ca=rotate_ca,
+        rotate_jwt=rotate_jwt,
         save=save,
         defragment=defragment,
         mend_members=mend_members,

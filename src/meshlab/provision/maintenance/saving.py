@@ -6,7 +6,7 @@ from typing import Literal
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance.rekey_vault import insist_on_token
+from meshlab.provision.maintenance.rotation.shares import insist_on_token
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan

@@ -1,4 +1,4 @@
-"""The bring-up panel: a plan's steps, each with its preview; approve, apply, hold, resume; and what happens.
+"""The bring-up panel: a plan's steps, each with its preview; approve, apply, hold, resume, abort; and what happens.
 
 It is a viewer. The run is a process of its own; the panel reads its journal and changes what it shows. When the
 kernel dies the picture is lost, not the run: running the cell again attaches to it.
@@ -13,14 +13,18 @@ from collections.abc import Callable, Sequence
 from html import escape
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model import MeshlabError, Topology
+from meshlab.model import MeshlabError, State, Topology
 from meshlab.provision.cluster.approval import approve, phrase
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.preview import seconds, summary
 from meshlab.provision.run.attach import RUNNER, Attached, attach, start_or_attach
+from meshlab.provision.run.histories import left
+from meshlab.views.marks import sharp_html
 from meshlab.views.panels.parts.gate import NotYet, approved_beforehand
+from meshlab.views.panels.parts.later import Later
+from meshlab.views.panels.parts.lit import in_words, lit
 from meshlab.views.panels.parts.panel import ADVICE, Panel, in_turn, put
 from meshlab.views.panels.parts.run_words import OVER, STANDS, WORDS, stands_so
 from meshlab.views.panels.parts.step_preview import Consequences, preview_html
@@ -63,7 +67,9 @@ class BringUpPanel(Panel):
         self._path = Workspace.of(target, plan.cluster).journal
         self.run, self.plan = self._known(plan)
         self._stand = {step.id: "waiting" for step in self.plan}
-        self._lines: list[tuple[float, str]] = []
+        self._lines: list[tuple[float, str, str]] = []
+        self._lit: dict[str, State] = {}
+        self._pictures: Later[dict[str, State], str] = Later(self._draw, self._show, self._turn)
         self._seq = 0
         self._message = ""
         self._started: float | None = None
@@ -122,6 +128,19 @@ class BringUpPanel(Panel):
             self._message = ""
             self.run.go_on()
             self._follow()
+
+    @in_turn
+    def abort(self) -> None:
+        """Ends the runner now: what it does is done, what it waits for is given up. Nothing is taken back.
+
+        Raises
+        ------
+        MeshlabError
+            It has not ended.
+        """
+        if self.run is not None and not self.run.end():
+            raise MeshlabError("the runner is still in a call, and ends after it")
+        self._read()
 
     def result(self, timeout_s: float = 600.0) -> Attached:
         """Gives the run once it is done; cells that need what was built call this first.
@@ -216,7 +235,7 @@ class BringUpPanel(Panel):
         stand = STANDS.get(record.kind, "")
         title = self.plan[record.step].title if record.step in self._stand else "the run"
         text = f"{STEP_MARKS.get(stand, '·')} {title}: {record.text or stand or record.kind.value}"
-        self._lines.append((record.time, text))
+        self._lines.append((record.time, record.step, text))
 
     def _words(self, run: Attached) -> str:
         with Journal(self._path) as journal:
@@ -237,6 +256,9 @@ class BringUpPanel(Panel):
         if self._started is not None:
             until = time.time() if outcome is Outcome.RUNNING and self.run.alive else (self._last or 0.0)
             said += f", {seconds(max(0.0, until - self._started))}"
+        rest = left(self.plan, [name for name, state in self._stand.items() if state in OVER])
+        if outcome is Outcome.RUNNING and self.run.alive and rest >= 1:
+            said += f", about {seconds(rest)} left"
         working = [name for name, state in self._stand.items() if state == "working"]
         if working and self.run.alive:
             titles = [self.plan[name].title for name in working]
@@ -255,13 +277,26 @@ class BringUpPanel(Panel):
         said = f"{len(self.plan)} steps: {counted(self._stand)}{took}"
         return f"<p><b>{escape(said)}</b></p>{self.steps_html()}"
 
-    def log_html(self) -> str:
-        """Gives the last lines of what happened, newest first."""
-        zero = self._started or 0.0
+    def log_html(self, step: str = "") -> str:
+        """Gives the last lines of what happened, newest first: all, or those of one step."""
+        zero, told = self._started or 0.0, [line for line in self._lines if step in ("", line[1])]
         lines = "".join(
-            f"<p>{at - zero:6.1f} s  {escape(text)}</p>" for at, text in reversed(self._lines[-LOG_LINES:])
+            f"<p>{at - zero:6.1f} s  {escape(text)}</p>" for at, _, text in reversed(told[-LOG_LINES:])
         )
-        return f'<div class="meshlab-log" role="log">{lines or "<p>nothing happened yet</p>"}</div>'
+        role = "" if step else ' role="log"'  # one that speaks is enough
+        return f'<div class="meshlab-log"{role}>{lines or "<p>nothing happened yet</p>"}</div>'
+
+    def settle(self) -> bool:
+        """Waits until the picture is that of the steps."""
+        return self._pictures.settle()
+
+    def _draw(self, states: dict[str, State]) -> str:
+        from meshlab.views.topology.plot import plot_topology
+
+        return sharp_html(plot_topology(self.topology, timeline_state=states), in_words(states))
+
+    def _show(self, picture: str) -> None:
+        put(self._picture, picture)
 
     def widget(self) -> widgets.VBox:
         """Gives the panel to display; the same one each time. It follows the run from now on."""
@@ -275,6 +310,7 @@ class BringUpPanel(Panel):
 
         box = widgets.Layout
         self._status, self._log, self._preview, self._ask = (widgets.HTML() for _ in range(4))
+        self._own_log, self._picture = widgets.HTML(), widgets.HTML()
         self._bar = widgets.IntProgress(
             max=max(1, len(self._stand)), description="progress", layout=box(width="98%")
         )
@@ -293,23 +329,29 @@ class BringUpPanel(Panel):
         self._apply = _button("Apply", "check", "start the run of the plan that you approved")
         self._hold = _button("Hold", "pause", "start nothing more; what is in flight finishes")
         self._resume = _button("Resume", "play", "go on with a run that was held or interrupted")
+        self._abort = _button(
+            "Abort", "stop", "end the runner now; nothing is taken back, and Resume goes on"
+        )
+        self._abort.on_click(lambda _: self._try(self.abort, "ending the runner …"))
         self._apply.on_click(lambda _: self._try(lambda: self.apply(self._typed.value), "starting the run …"))
         self._hold.on_click(lambda _: self._try(self.hold, "holding …"))
         self._resume.on_click(lambda _: self._try(self.resume, "going on …"))
-        preview = widgets.VBox([self._preview])
+        preview = widgets.VBox([self._preview, self._own_log])
         preview.add_class("meshlab-preview-box")
         side = widgets.Box([self._steps, preview])
         side.add_class("meshlab-side")
         log = widgets.VBox([self._log])
         log.add_class("meshlab-log-box")
         controls = widgets.HBox(
-            [self._typed, self._apply, self._hold, self._resume], layout=box(flex_flow="row wrap")
+            [self._typed, self._apply, self._hold, self._resume, self._abort],
+            layout=box(flex_flow="row wrap"),
         )
         # What grows stands below what is pressed: nothing moves under the pointer.
-        return [self._ask, controls, self._bar, self._status, side, log]
+        return [self._ask, controls, self._bar, self._status, side, log, self._picture]
 
     def _choose(self, step: str) -> None:
         put(self._preview, preview_html(self.plan, self.plan[step], self._consequences, self.topology))
+        put(self._own_log, self.log_html(step))
 
     def _try(self, act: Callable[[], None], meanwhile: str) -> None:
         with self._turn:
@@ -346,6 +388,12 @@ class BringUpPanel(Panel):
         self._bar.bar_style = "danger" if bad else "success" if outcome is Outcome.DONE else "info"
         self._steps.stands = dict(self._stand)
         put(self._log, self.log_html())
+        if self._steps.chosen:
+            put(self._own_log, self.log_html(self._steps.chosen))
+        if (states := lit(self.plan, self.topology, self._stand)) != self._lit:
+            self._lit = states
+            self._pictures.ask(states)
+        self._abort.disabled = not alive
         begun = self.run is not None
         if begun:
             self._typed.value = ""

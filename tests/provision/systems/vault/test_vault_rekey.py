@@ -18,7 +18,7 @@ from meshlab.model.spec import reference
 from meshlab.provision.cluster.lease import Lease
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.maintenance.rekey_vault import plan_rekey
+from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.run.attempt import Attempt
 from meshlab.provision.run.executor import nowhere

@@ -15,7 +15,7 @@ from meshlab.model import Topology
 from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.maintenance.reseal_vault import plan_reseal
+from meshlab.provision.maintenance.rotation.seal import plan_reseal
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.systems.outcome import StepFailed

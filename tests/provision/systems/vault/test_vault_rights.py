@@ -20,7 +20,7 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.connections import VAULT_AUTHORITY
 from meshlab.provision.export.policies import vault_paths
 from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
-from meshlab.provision.maintenance.rekey_vault import plan_rekey
+from meshlab.provision.maintenance.rotation.shares import plan_rekey
 from meshlab.provision.maintenance.saving import plan_save
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.step import Step

@@ -51,7 +51,7 @@ def chain_steps(draft: Draft) -> None:
             needs = [
                 service,
                 *fenced,
-                *_secret(draft, role, name, space),
+                *secret_steps(draft, role, name, space),
                 apply(
                     draft,
                     f"{name}-volume",
@@ -80,7 +80,7 @@ def chain_steps(draft: Draft) -> None:
             )
 
 
-def _secret(draft: Draft, role: str, name: str, space: str) -> list[str]:
+def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
     """Adds the step that makes what a node must keep to itself; nothing for a Tron node."""
     made = {
         "ethereum": (
@@ -103,7 +103,7 @@ def _secret(draft: Draft, role: str, name: str, space: str) -> list[str]:
     secret, operation, title, why, kept = made
     settings = {"name": secret, "namespace": chains.NAMESPACE, "kept": [kept]}
     step = f"kubernetes/{name}-{'jwt' if role == 'ethereum' else 'identity'}"
-    return [draft.add(step, operation, title, why, APPLY, space, settings=settings)]
+    return [draft.add(step, operation, title, why, APPLY, before, settings=settings)]
 
 
 def _insist(workload: Workload) -> None:

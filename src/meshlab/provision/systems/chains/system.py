@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from meshlab.provision.plan.draft import Draft
-from meshlab.provision.systems.chains import claims, operations
+from meshlab.provision.systems.chains import claims, engine, operations
 from meshlab.provision.systems.chains.planned import chain_steps
 from meshlab.provision.systems.chains.pods import names
 from meshlab.provision.systems.interface import System
@@ -22,7 +22,7 @@ def _claimed(draft: Draft) -> Any:
 
 SYSTEM = System(
     "chains",
-    operations=operations.OPERATIONS,
+    operations=(*operations.OPERATIONS, *engine.OPERATIONS),
     bring_up=chain_steps,
     claims=claims.CLAIMS,
     claimed=_claimed,

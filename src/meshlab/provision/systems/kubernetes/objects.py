@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 from typing import Any
 
 from meshlab.live.secret import Secret
@@ -53,7 +54,7 @@ class Apply(Operation):
             there = context.connections.kubernetes.read(wanted)
         if there is None or there.get("metadata", {}).get("deletionTimestamp"):
             return Absent()
-        edits = tuple(differences(wanted, there)) or self._not_followed(context, there)
+        edits = _with_author(tuple(differences(wanted, there)), there) or self._not_followed(context, there)
         if fixed := [edit for edit in edits if edit.place.startswith("spec.volumeClaimTemplates")]:
             raise StepFailed(
                 f"{self.step.title}: {fixed[0]}. Kubernetes changes no volumes of a StatefulSet, so nothing is changed:"
@@ -106,6 +107,18 @@ class Apply(Operation):
         with kubernetes_errors(self.step.title):
             context.connections.kubernetes.remove(wanted)
         return context.wait_until(gone, context.target.patience.deletion, self.step.title)
+
+
+def _with_author(edits: tuple[Edit, ...], there: Mapping[str, Any]) -> tuple[Edit, ...]:
+    """Says with the last difference which program has written the object after us, and when, as the API keeps that."""
+    writers = [one for one in there["metadata"].get("managedFields", ()) if not one.get("subresource")]
+    last = max(writers, key=lambda one: (one.get("time", ""), one["manager"] != "meshlab"), default=None)
+    if not edits or last is None or last["manager"] == "meshlab":
+        return edits
+    return (
+        *edits[:-1],
+        replace(edits[-1], words=f"{edits[-1]}: {last['manager']} wrote it at {last.get('time')}"),
+    )
 
 
 def _beside(wanted: Mapping[str, Any]) -> set[Right]:

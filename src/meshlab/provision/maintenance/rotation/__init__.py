@@ -1,0 +1,1 @@
+"""Plans by which a secret follows another: authorities, shares, seals, and the secret of a chain node."""

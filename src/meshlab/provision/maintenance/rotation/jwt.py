@@ -1,0 +1,80 @@
+"""The plan that gives Ethereum's clients another secret for the engine API between them."""
+
+from __future__ import annotations
+
+from functools import partial
+
+from meshlab.live.target import Target
+from meshlab.model import State, Topology
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.durations import Takes
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Effect
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation, insisted
+from meshlab.provision.systems.chains.engine import mark, uid_of
+from meshlab.provision.systems.chains.planned import SERVES, secret_steps
+from meshlab.provision.systems.chains.pods import names
+from meshlab.provision.systems.kubernetes.secrets import JWT
+
+BOX = Takes(0.1, 0.3, 0.1)
+END = Takes(30.0, 0.8, 1.0)
+
+
+def plan_jwt(topology: Topology, target: Target) -> Plan:
+    """Gives the plan that makes a new secret, and starts each Ethereum node anew with it, one after the other.
+
+    Where such a plan was begun and is not finished, it is given again.
+
+    Raises
+    ------
+    CannotPlan
+        There is no such secret of ours.
+    """
+    return planned(
+        topology, target, f"A new engine secret for Ethereum of {topology.name}", _write, same=renews_jwt
+    )
+
+
+def renews_jwt(plan: Plan) -> bool:
+    """Says whether this is what a plan is for."""
+    return any(step.operation == "chains.new-jwt" for step in plan)
+
+
+def _write(draft: Draft, situation: Situation) -> None:
+    box = situation.context.strongbox
+    nodes = [
+        (chain, *node)
+        for chain in draft.chains()
+        if chain.role == "ethereum"
+        for node in names(chain).items()
+    ]
+    if not nodes or JWT not in box:
+        raise CannotPlan(f"{draft.topology.name} has no Ethereum node whose secret was made here")
+    last = draft.add(
+        "strongbox/jwt",
+        "chains.new-jwt",
+        "Make a new engine secret",
+        "Who has the former one can tell the execution client which blocks count.",
+        BOX,
+        settings={"former": mark(box)},
+        natural_key="the strongbox",
+    )
+    (last,) = secret_steps(draft, "ethereum", "ethereum", last)
+    for chain, name, machine in nodes:
+        pod = f"{name}-0"
+        last = draft.add(
+            f"chains/end-{name}",
+            "chains.end-pod",
+            f"Start {pod} anew",
+            "Its two clients read the secret as they start, and start together.",
+            END,
+            last,
+            settings={"pod": pod, "uid": insisted(partial(uid_of, situation.context, pod)) or "none"},
+            effects=(Effect(chain.role, during=State.DOWN),),
+        )
+        why, settings = "It comes back on its own disk, and catches up.", {"pods": {pod: machine}}
+        title = f"Wait until {name} serves again"
+        last = draft.add(
+            f"chains/{name}", "chains.serves", title, why, SERVES[chain.role], last, settings=settings
+        )

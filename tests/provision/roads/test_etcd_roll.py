@@ -1,0 +1,123 @@
+"""Upgrades of Talos that bring another etcd each, with real programs, while the API is asked and written to.
+
+``MESHLAB_ETCDS`` names the programs, the oldest first, as ``PATH`` names folders. How long clients waited is printed
+and not judged (``-s`` shows it): that depends on the machine.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import threading
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from itertools import pairwise
+from pathlib import Path
+
+import pytest
+
+from meshlab.emulate import lifecycle
+from meshlab.emulate.processes import binaries
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
+from meshlab.model.spec import load
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.cluster.connections import KUBECONFIG
+from meshlab.provision.cluster.records import Kind, Outcome
+from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.session import opened
+from needs import lacking
+from whole_road import moved_reference, start
+
+PROGRAMS = [Path(one) for one in os.environ.get("MESHLAB_ETCDS", "").split(os.pathsep) if one]
+pytestmark = [
+    pytest.mark.embedded,
+    pytest.mark.long,
+    pytest.mark.vendor,
+    pytest.mark.skipif(len(PROGRAMS) < 2, reason=lacking("etcd in several versions")),
+]
+PAUSE_S = 0.05
+LAST_PATCH = 9
+
+
+def written(api: KubernetesApi, name: str) -> bool:
+    mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}}
+    return bool(api.apply(mark | {"data": {"at": str(time.time())}}))
+
+
+@contextmanager
+def asked(context: Context, masters: Sequence[str]) -> Iterator[dict[str, list[float]]]:
+    """Asks each API server again and again; gives when any of them was ready, and when any had written."""
+    times: dict[str, list[float]] = {"ready": [], "written": []}
+    over, ways = threading.Event(), context.connections.reach
+
+    def again(ask: Callable[[], bool], when: list[float]) -> None:
+        while not over.wait(PAUSE_S):
+            with suppress(KubernetesError):
+                when += [time.time()] if ask() else []
+
+    with ExitStack() as running:
+        for number, url in enumerate(ways.api_servers(masters)):
+            kubeconfig, limits = context.strongbox.need(KUBECONFIG), Timeouts(connect_s=1.0, answer_s=1.0)
+            api = running.enter_context(connect(kubeconfig, dial=ways.dial, timeouts=limits, endpoints=[url]))
+            for ask, when in (
+                (api.ready, times["ready"]),
+                (partial(written, api, f"m{number}"), times["written"]),
+            ):
+                thread = threading.Thread(target=again, args=(ask, when))
+                thread.start()
+                running.callback(thread.join)
+        running.callback(over.set)
+        yield times
+
+
+def longest(times: Sequence[float], begin: float, end: float) -> float:
+    """Gives the longest time without a success that reaches into a span."""
+    return max(after - before for before, after in pairwise(sorted(times)) if after > begin and before < end)
+
+
+@pytest.mark.timeout(3600)
+def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A machine starts the newest etcd on PATH: each upgrade finds one more there.
+    folders = [tmp_path / f"etcd-{number}" for number in range(len(PROGRAMS))]
+    monkeypatch.setenv("PATH", os.pathsep.join([*map(str, folders), os.defpath]))
+    talos = [f"v1.13.{patch}" for patch in range(LAST_PATCH + 1 - len(PROGRAMS), LAST_PATCH + 1)]
+    path = Path(moved_reference(tmp_path).origin)
+    path.write_text(path.read_text().replace(f"v1.13.{LAST_PATCH}", talos[0]))
+    spec = load(path)
+    masters = [machine.address for machine in spec.control_plane]
+
+    def offered(number: int) -> None:
+        folders[number].mkdir()
+        shutil.copy(PROGRAMS[number], folders[number] / "etcd")
+
+    offered(0)
+    target = lifecycle.up(path, state=tmp_path / "state")
+    try:
+        run = start(plan_bringup(spec, target), spec, target)
+        assert run.wait() is Outcome.DONE, run.text
+        for number in range(1, len(PROGRAMS)):
+            offered(number)
+            version = ".".join(map(str, binaries.version(folders[number] / "etcd")))
+            spec = replace(spec, versions=replace(spec.versions, talos=talos[number]))
+            plan = plan_upgrade(spec, target, "talos")
+            with opened(target, spec.name) as context:
+                with asked(context, masters) as times:
+                    run = start(plan, spec, target)
+                    assert run.wait() is Outcome.DONE, run.text
+                for address in masters:
+                    with context.connections.talos(address) as client:
+                        assert client.etcd_status().protocol_version == version
+            at = {(row.step, row.kind): row.time for row in run.records()}
+            handed = [step for step, kind in at if "/forfeit-" in step and kind is Kind.RESULT]
+            assert len(handed) == 1, "only who leads hands anything over, and goes last"
+            around = longest(times["written"], at[handed[0], Kind.INTENT], at[handed[0], Kind.RESULT])
+            whole = {what: round(longest(when, 0.0, time.time()), 3) for what, when in times.items()}
+            print(f"to etcd {version}: longest seconds without {whole}; around the hand-over {around:.3f}")
+    finally:
+        lifecycle.down(tmp_path / "state")
