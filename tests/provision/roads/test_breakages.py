@@ -18,11 +18,12 @@ from typing import Any
 import pytest
 
 from meshlab.commands.bringup.asked import Asked
+from meshlab.commands.bringup.troubles import looked_at, nearly_full
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
 from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
-from meshlab.model.spec import load
+from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import Drift, drift
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.draft import CannotPlan
@@ -115,20 +116,19 @@ class Day:
             instances = [one for one in ours(context, "instance") if one.state != "terminated"]
         assert len(instances) == len(self.spec.control_plane)
 
-    def with_masters(self, *names: str) -> Topology:
-        """Gives the spec with these masters beside the first three."""
-        first = self.spec.control_plane[:3]
-        gone = {master.name for master in self.spec.control_plane[3:]}
-        spec = replace(
-            self.spec, components=tuple(one for one in self.spec.components if one.name not in gone)
-        )
-        for name in names:
-            like = first[int(name[-1]) - 4]
-            spec = spec.with_component(replace(like, name=name, address=f"{like.address}1", elastic_ip=False))
-        voters = (*(master.name for master in first), *names)
-        for name, field in (("etcd", "voters"), ("control-plane-firewall", "machines")):
-            spec = spec.with_component(replace(spec[name], **{field: voters}))
-        return spec
+
+def with_masters(spec: Topology, *names: str) -> Topology:
+    """Gives the spec with these masters beside the first three."""
+    first = spec.control_plane[:3]
+    gone = {master.name for master in spec.control_plane[3:]}
+    spec = replace(spec, components=tuple(one for one in spec.components if one.name not in gone))
+    for name in names:
+        like = first[int(name[-1]) - 4]
+        spec = spec.with_component(replace(like, name=name, address=f"{like.address}1", elastic_ip=False))
+    voters = (*(master.name for master in first), *names)
+    for name, field in (("etcd", "voters"), ("control-plane-firewall", "machines")):
+        spec = spec.with_component(replace(spec[name], **{field: voters}))
+    return spec
 
 
 @pytest.fixture(scope="module", params=["direct", "omni"])
@@ -140,7 +140,11 @@ def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
     path.write_text(
         text.replace("\nlinks:", f"  - {{<<: *worker, name: worker-4, address: {last}1}}\n\nlinks:", 1)
     )
-    day = Day(load(path), lifecycle.up(path, state=folder / "state", mode=request.param))
+    spec, possible = load(path), folder / "possible.yaml"
+    possible.write_text(
+        dump(with_masters(spec, "master-4", "master-5"))
+    )  # the embedded cloud boots no others
+    day = Day(spec, lifecycle.up(possible, state=folder / "state", mode=request.param))
     try:
         run = start(APPLY.plan(day.spec, day.target), day.spec, day.target)
         assert run.wait() is Outcome.DONE, run.text
@@ -253,6 +257,21 @@ def test_a_node_is_deleted(day: Day) -> None:
     day.whole()
 
 
+def test_a_masters_disk_is_nearly_full(day: Day) -> None:
+    master = day.spec.machine("master-2")
+    filler = day.target.directory / "machines/master-2/EPHEMERAL/filler"
+    with filler.open("wb") as holes:
+        holes.truncate(int(master.disks[0].size * 0.8))
+    (said,) = nearly_full(looked_at(day.spec, day.target)[1])
+    assert said.startswith("/var of master-2 is")
+    larger = replace(master.disks[0], size=2 * master.disks[0].size)
+    day.spec = day.spec.with_component(replace(master, disks=(larger,)))
+    day.do()
+    day.do(Asked(reboot=("master-2",)))
+    filler.unlink()  # an embedded machine's disk does not grow with its volume
+    day.whole()
+
+
 def test_etcd_is_full(day: Day) -> None:
     day.fault("fill", "etcd")
     day.do(Asked(defragment=True))
@@ -311,14 +330,14 @@ def test_a_master_is_removed_from_etcd_while_it_runs(day: Day) -> None:
 
 
 def test_three_masters_become_five_and_three_again_although_one_is_lost(day: Day) -> None:
-    day.spec = day.with_masters("master-4", "master-5")
+    day.spec = with_masters(day.spec, "master-4", "master-5")
     day.do()
     day.whole()
     day.do(Asked(retire=("master-5",)))
-    day.spec = day.with_masters("master-4")
+    day.spec = with_masters(day.spec, "master-4")
     day.end_instance("master-4")
     day.do(Asked(retire=("master-4",), lost=("master-4",)))
-    day.spec = day.with_masters()
+    day.spec = with_masters(day.spec)
     day.do()
     day.whole()
     with situation_of(day.spec, day.target) as now:

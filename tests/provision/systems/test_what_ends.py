@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
-from meshlab.commands.bringup.clocks import told
 from meshlab.commands.bringup.status import _how_to_rotate
+from meshlab.commands.bringup.troubles import nearly_full, told
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.systems.talos.calls import Answer, not_heard
 from talos_site import shared_bundle
@@ -19,6 +19,11 @@ from talos_site import shared_bundle
 def test_only_a_clock_that_troubles_somebody_is_named() -> None:
     (said,) = told({"worker-1": 0.4, "worker-2": -42.0})
     assert said.startswith("the clock of worker-2 is 42 s behind its time server")
+
+
+def test_only_a_volume_that_is_nearly_full_is_named() -> None:
+    (said,) = nearly_full({"worker-1": {"/var": 0.5, "/var/mnt/solana": 0.93}})
+    assert said.startswith("/var/mnt/solana of worker-1 is 93% full: what cannot write ends")
 
 
 def test_an_authority_is_named_in_its_last_year() -> None:

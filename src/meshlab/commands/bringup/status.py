@@ -8,8 +8,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.commands.bringup.asked import Asked
-from meshlab.commands.bringup.clocks import ahead, told
 from meshlab.commands.bringup.ends import access, authorities, vault_certificate
+from meshlab.commands.bringup.troubles import looked_at, nearly_full, told
 from meshlab.commands.output import Json, Spec, TargetName, answer, table, target_of, topology_of, working
 from meshlab.model import MeshlabError
 from meshlab.model.errors import InputError
@@ -34,7 +34,7 @@ def status(spec: Spec, target: TargetName = "embedded", as_json: Json = False) -
     with working(f"asking the machines of {topology.name}"):
         up, alarms = _up(topology, where)
         chains, other = _chains(topology, where), _other(topology, where)
-        clocks = ahead(topology, where) if up else {}
+        clocks, volumes = looked_at(topology, where) if up else ({}, {})
     rooted = authorities(topology, where)
     certificate, ours = vault_certificate(topology, where), access(topology, where)
     lines = [now.sentence() if now else f"no run of {topology.name} was begun on {where.name} from here"]
@@ -54,7 +54,7 @@ def status(spec: Spec, target: TargetName = "embedded", as_json: Json = False) -
     if any("NOSPACE" in named for named in alarms.values()):
         words = Asked(defragment=True).command(str(spec), target)
         lines.append(f"it is full, and nothing can be written to Kubernetes: `{words}` makes room")
-    lines += told(clocks)
+    lines += [*told(clocks), *nearly_full(volumes)]
     lines += [f"{pod}: {node.told()}" for pod, node in chains.items()]
     if certificate:
         ends, renewed = certificate["ends"], certificate["renewed_from"]
@@ -72,6 +72,7 @@ def status(spec: Spec, target: TargetName = "embedded", as_json: Json = False) -
         "at_work_elsewhere": other or None,
         "chains": following,
         "clocks_ahead_s": clocks,
+        "volumes_used": volumes,
         "authorities_end": rooted,
         "vault_certificate": certificate,
         "access": ours,

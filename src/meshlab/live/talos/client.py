@@ -207,6 +207,10 @@ class TalosClient:
         """Give ``time.Time``: the machine's time beside that of its time server, which it asks for this."""
         return self._single("Time", self._call(self._time, "Time"))
 
+    def mounts(self) -> list[Any]:
+        """Give ``machine.MountStat`` of each mounted file system: where, its size, and what is available."""
+        return list(self._one("Mounts").stats)
+
     def dmesg(self) -> str:
         """Give the kernel log."""
         return b"".join(self.read_dmesg()).decode(errors="replace")

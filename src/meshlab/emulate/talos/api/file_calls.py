@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-import shutil
+import asyncio
+import os
 from collections.abc import AsyncIterator, Iterator
+from contextlib import suppress
 from pathlib import Path, PurePosixPath
 from typing import TYPE_CHECKING, Any
 
@@ -108,16 +110,26 @@ class FileCalls:
         stats = []
         for volume in volumes(self._machine):
             if volume.mounted_at:
-                free = shutil.disk_usage(self._machine.directory).free
+                used = await asyncio.to_thread(_used, folder_of(self._machine, volume.mounted_at))
                 stats.append(
                     pb.MountStat(
                         filesystem=volume.partition,
                         size=volume.size,
-                        available=min(free, volume.size * 9 // 10),
+                        available=max(0, volume.size - used),
                         mounted_on=volume.mounted_at,
                     )
                 )
         return pb.MountsResponse(messages=[pb.Mounts(stats=stats)])
+
+
+def _used(folder: Path) -> int:
+    """Gives the bytes of all files below a folder, by their lengths."""
+    total = 0
+    for place, _, names in os.walk(folder):
+        for name in names:
+            with suppress(OSError):  # its process has removed it meanwhile
+                total += Path(place, name).lstat().st_size
+    return total
 
 
 def _parent(path: str) -> str:
