@@ -1,4 +1,4 @@
-"""A bring-up and a destroy of the embedded cluster whose runner is killed around every effect, on every system.
+"""A bring-up and a destroy of the embedded cluster whose runner is killed around every effect, in both modes.
 
 Each step costs three runners: one before its intent, one after it, and one at a moment after its effect. Whatever else
 is in flight then is cut off wherever it is. `make crash-matrix` takes each of these last moments in turn.
@@ -34,10 +34,10 @@ ONE_OF_EACH = {
 }
 
 
-@pytest.fixture
-def road(tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
+@pytest.fixture(params=["direct", "omni"])
+def road(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Topology, Target]]:
     moved = moved_reference(tmp_path)
-    yield moved, lifecycle.up(Path(moved.origin), state=tmp_path / "state")
+    yield moved, lifecycle.up(Path(moved.origin), state=tmp_path / "state", mode=request.param)
     lifecycle.down(tmp_path / "state")
 
 
