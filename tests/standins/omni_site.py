@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -120,6 +121,8 @@ async def joined(folder: Path, subnet: int) -> AsyncIterator[Joined]:
                 await machine.power_on()
             await until(lambda: found.master.joined and found.worker.joined, "both have joined")
             await until(lambda: found.worker.stage == "maintenance", "the worker waits")
+            statuses = partial(omni.store.specs, types.MACHINE_STATUS)
+            await until(lambda: all(one.connected for one in statuses().values()), "Omni has heard of both")
             yield found
         finally:
             found.client.close()
