@@ -122,8 +122,8 @@ class OrchestratorSpec(Named):
     hosted: Literal["saas", "self"] = "saas"
     disk_encryption: bool = False
     backup_every: Duration = Field(0.0, description="between Omni's backups of etcd; 0: none")
-    extensions: list[str] = Field(
-        [], description="Talos' system extensions on all machines: siderolabs/iscsi-tools"
+    extensions: tuple[str, ...] = Field(
+        (), description="Talos' system extensions on all machines: siderolabs/iscsi-tools"
     )
     workers_at_once: int = Field(1, ge=1, description="how many Omni upgrades or configures side by side")
     monthly_cost: float = Field(0.0, ge=0)

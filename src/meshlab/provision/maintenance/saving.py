@@ -6,12 +6,14 @@ from typing import Literal
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
-from meshlab.provision.maintenance.rotation.shares import insist_on_token
+from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
+from meshlab.provision.systems.vault.keys import SEAL_TO_COME, has_token
+from meshlab.provision.systems.vault.operations import HALF_WAY
 
 Saved = Literal["etcd", "vault"]
 SAVE = Takes(10.0, 0.6, 0.5)
@@ -38,6 +40,28 @@ def plan_save(topology: Topology, target: Target, what: Saved) -> Plan:
             save_etcd(draft, situation.etcd.serving)
 
     return planned(topology, target, f"Save what {what} of {topology.name} holds", write)
+
+
+def insist_on_token(draft: Draft, situation: Situation, *, half_way: bool = False) -> list[str]:
+    """Gives Vault's pods, where there is a token to ask them with.
+
+    Raises
+    ------
+    CannotPlan
+        There is no Vault, no token of it, or it is `half_way` to another seal and that was not allowed.
+    """
+    workload = draft.vault()
+    if workload is None:
+        raise CannotPlan("the spec has no Vault")
+    box = situation.context.strongbox
+    if not has_token(draft.target, box):
+        raise CannotPlan(
+            "Vault's root token was revoked, and the target names no other (vault_token_file): name one, or holders"
+            " of the shares do it by hand (`bao operator`, `vault operator`)"
+        )
+    if SEAL_TO_COME in box and not half_way:
+        raise CannotPlan(HALF_WAY)
+    return vault.pods(workload.replicas)
 
 
 def save_vault(draft: Draft, pods: list[str], *needs: str, name: str = "vault/save") -> str:

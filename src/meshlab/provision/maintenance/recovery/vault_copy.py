@@ -10,8 +10,7 @@ from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.maintenance.rotation.shares import insist_on_token
-from meshlab.provision.maintenance.saving import save_vault
+from meshlab.provision.maintenance.saving import insist_on_token, save_vault
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.edit import Edit

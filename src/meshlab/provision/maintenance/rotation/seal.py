@@ -9,8 +9,7 @@ from typing import TYPE_CHECKING
 from meshlab.live.target import Target
 from meshlab.model import State, Topology, Workload
 from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.maintenance.rotation.shares import insist_on_token
-from meshlab.provision.maintenance.saving import save_vault
+from meshlab.provision.maintenance.saving import insist_on_token, save_vault
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes

@@ -6,14 +6,12 @@ import re
 
 from meshlab.live.target import Target
 from meshlab.model import InputError, Topology
-from meshlab.provision.manifests import vault
-from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.maintenance.saving import insist_on_token
+from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
-from meshlab.provision.systems.vault.keys import SEAL_TO_COME, has_token
-from meshlab.provision.systems.vault.operations import HALF_WAY
 from meshlab.provision.systems.vault.planned import VOTERS, unseal_again
 
 REKEY = Takes(3.0, 0.5, 0.5)
@@ -77,28 +75,6 @@ def rekeyed(plan: Plan) -> str:
         if step.operation == "vault.rekey":
             return f"{step.settings['threshold']}/{step.settings['shares']}"
     return ""
-
-
-def insist_on_token(draft: Draft, situation: Situation, *, half_way: bool = False) -> list[str]:
-    """Gives Vault's pods, where there is a token to ask them with.
-
-    Raises
-    ------
-    CannotPlan
-        There is no Vault, no token of it, or it is `half_way` to another seal and that was not allowed.
-    """
-    workload = draft.vault()
-    if workload is None:
-        raise CannotPlan("the spec has no Vault")
-    box = situation.context.strongbox
-    if not has_token(draft.target, box):
-        raise CannotPlan(
-            "Vault's root token was revoked, and the target names no other (vault_token_file): name one, or holders"
-            " of the shares do it by hand (`bao operator`, `vault operator`)"
-        )
-    if SEAL_TO_COME in box and not half_way:
-        raise CannotPlan(HALF_WAY)
-    return vault.pods(workload.replicas)
 
 
 def _read(shares: str) -> tuple[int, int]:
