@@ -126,7 +126,9 @@ def _turns(
         words = stands(plan, journal.records(plan.run)).values()
         return f"{plan.name} ({sum(word in SETTLED_WORDS for word in words)} of {len(plan)} steps)"
 
-    keepers: list[Keeper] = [InCluster(lambda: connections.kubernetes)]
+    # Without etcd's quorum every API server would be waited for in vain, while people wait for the recovery.
+    no_api = any(step.operation == "talos.recover-etcd" for step in plan)
+    keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
     if asks_the_account(plan, topology):
         keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed=works_on_aws(plan)))
     return [Turn(keeper, workspace, doing) for keeper in keepers]
