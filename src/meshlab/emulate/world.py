@@ -371,7 +371,7 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
         instance_type=planned.instance_type,
         instance_id=instance.id if instance else "",
         installed=instance is not None,
-        talos=topology.versions.talos,
+        talos=(instance and instance.talos) or topology.versions.talos,
         disks=disks,
         memory_bytes=int(planned.memory) or 8 * 2**30,
     )

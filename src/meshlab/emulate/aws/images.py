@@ -19,6 +19,11 @@ def talos_image_name(version: str, region: str, arch: str) -> str:
     return f"talos-{version}-{region}-{arch}"
 
 
+def talos_of(name: str) -> str:
+    """The version of Talos in an image of that name; nothing where it has none."""
+    return name.split("-")[1] if name.startswith("talos-") else ""
+
+
 def image_id(name: str) -> str:
     """An image id that is the same on every start, so that a plan made before a restart still fits."""
     return "ami-" + hashlib.sha256(name.encode()).hexdigest()[:17]

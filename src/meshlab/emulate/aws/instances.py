@@ -38,6 +38,8 @@ class Instance:
     vcpus: int = 0
     profile: str | None = None
     disk_key: str | None = None
+    talos: str = ""
+    """The version that its image has; nothing for an image of something else."""
 
 
 CONSOLE_BYTES = 64 * 1024

@@ -6,6 +6,7 @@ import copy
 from typing import Any
 
 from meshlab.emulate.aws import wire
+from meshlab.emulate.aws.images import talos_of
 from meshlab.emulate.aws.instances import Instance
 from meshlab.emulate.aws.rules.launch import (
     decoded_user_data,
@@ -112,6 +113,7 @@ async def launch(call: Call, world: World) -> wire.Reply:
         for specification in call.params.get("TagSpecifications") or []:
             if specification["ResourceType"] == "network-interface" and interfaces:
                 await ask("ec2", "CreateTags", Resources=list(interfaces), Tags=specification["Tags"])
+        images = (await ask("ec2", "DescribeImages", ImageIds=[row["ImageId"]]))["Images"]
         instance = Instance(
             id=instance_id,
             zone=row["Placement"]["AvailabilityZone"],
@@ -121,6 +123,7 @@ async def launch(call: Call, world: World) -> wire.Reply:
             public_ip=row.get("PublicIpAddress"),
             subnet=row.get("SubnetId", ""),
             vcpus=vcpus,
+            talos=talos_of(images[0]["Name"]),
             disk_key=next(filter(None, keys), None),
             profile=profile.get("Name") or str(profile.get("Arn", "")).rpartition("/")[2] or None,
         )
