@@ -26,6 +26,7 @@ if TYPE_CHECKING:
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
 APPLY = "application/apply-patch+yaml"
+_SILENCES = 3
 
 
 class KubeError(Exception):
@@ -286,16 +287,20 @@ class KubeClient:
             raise KubeError(0, "Unavailable", f"{server}: {error}") from None
 
     async def _line(self, answer: aiohttp.ClientResponse, server: str) -> bytes:
-        """The next line; after a silence the server is asked whether it lives, as HTTP/2 pings do."""
+        """The next line; after a silence the server is asked whether it lives, as HTTP/2 pings do.
+
+        It is asked on another connection, so a watch that has not even had its bookmark ends all the same.
+        """
         reading = asyncio.ensure_future(answer.content.readline())
         try:
-            while True:
+            for _ in range(_SILENCES):
                 done, _ = await asyncio.wait([reading], timeout=self._times.silence_s)
                 if done:
                     return reading.result()
                 if server != self._current or not await self._alive(server):
                     self._next(server)
                     raise KubeError(0, "Timeout", f"{server} has fallen silent")
+            return b""
         finally:
             await end(reading)
             if not reading.cancelled():

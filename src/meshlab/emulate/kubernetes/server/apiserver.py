@@ -160,6 +160,8 @@ class ApiServer:
     async def _handle(self, request: web.Request) -> web.StreamResponse:
         if request.transport is not None:
             self._transports.add(request.transport)
+            if self._task is None:  # its handshake outlasted the stop: a watch here would never tell anything
+                abort(request.transport)
         users = is_users(request) and "watch" not in request.query
         trouble = self._weather.strikes("kubernetes") if users else None
         return await (self._rest.handle(request) if trouble is None else self._struck(request, trouble))

@@ -117,7 +117,7 @@ class WatchStream:
                         async with asyncio.timeout(max(0.0, until)):
                             event = await subscription.queue.get()
                     except TimeoutError:
-                        if bookmarks and loop.time() >= next_mark:
+                        if bookmarks and loop.time() >= next_mark and subscription.queue.empty():
                             await response.write(self._bookmark(max(seen, cache.revision)))
                             next_mark = loop.time() + self._bookmark_every_s
                         continue
