@@ -11,6 +11,7 @@ import shutil
 import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -41,6 +42,8 @@ pytestmark = [
 ]
 PAUSE_S = 0.05
 LAST_PATCH = 9
+SNAPSHOT_COUNT = 10_000
+"""Entries between two snapshots, since etcd 3.6."""
 
 
 def written(api: KubernetesApi, name: str) -> bool:
@@ -74,6 +77,18 @@ def asked(context: Context, masters: Sequence[str]) -> Iterator[dict[str, list[f
         yield times
 
 
+def lived_in(context: Context, master: str) -> None:
+    """Writes until every member has a snapshot of raft of its present version.
+
+    etcd 3.7.1 panics on entries that 3.5 wrote, as long as its log has them after the last snapshot.
+    """
+    api, client = context.connections.kubernetes, context.connections.talos(master)
+    with client as talos, ThreadPoolExecutor(8) as pool:
+        enough = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
+        while talos.etcd_status().raft_applied_index <= enough:
+            list(pool.map(partial(written, api), (f"n{number}" for number in range(200))))
+
+
 def longest(times: Sequence[float], begin: float, end: float) -> float:
     """Gives the longest time without a success that reaches into a span."""
     return max(after - before for before, after in pairwise(sorted(times)) if after > begin and before < end)
@@ -102,6 +117,9 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
         run = start(plan_bringup(spec, target), spec, target)
         assert run.wait() is Outcome.DONE, run.text
         for number in range(1, len(PROGRAMS)):
+            if number > 1:
+                with opened(target, spec.name) as context:
+                    lived_in(context, masters[0])
             offered(number)
             version = ".".join(map(str, binaries.version(folders[number] / "etcd")))
             spec = replace(spec, versions=replace(spec.versions, talos=talos[number]))

@@ -13,6 +13,11 @@ from meshlab.model.topology import Topology
 
 _ARGUMENTS = "cluster.etcd.extraArgs."
 _ENDS_IT = "An argument that etcd does not know ends it: each master that is upgraded is a voter less."
+_NOT_AT_ONCE = (
+    " Where it was 3.5 a moment ago, wait until each member has saved a snapshot of raft (10,000 entries): 3.7.1 panics"
+    " on what 3.5 wrote into its log."
+)
+"""Seen with 3.5.36, 3.6.16 and 3.7.1: docs/reliability.md."""
 
 
 def _before(least: Version) -> Callable[[Topology], Concern | None]:
@@ -97,7 +102,8 @@ CHANGES = (
             f"once all members of {{parts}} are on etcd {minor} there is no going back by changing them again",
             f"https://etcd.io/docs/v{minor}/upgrades/upgrade_{minor.replace('.', '_')}/#rollback",
             "The data is written in a new form as soon as the last member is new. Until then the old one will do.",
-            "Before: `talosctl etcd snapshot`, and keep it until the cluster has proven itself.",
+            "Before: `talosctl etcd snapshot`, and keep it until the cluster has proven itself."
+            + (_NOT_AT_ONCE if minor == "3.7" else ""),
             _with_etcd,
         )
         for minor in ("3.6", "3.7")
