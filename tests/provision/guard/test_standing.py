@@ -114,7 +114,7 @@ def typed(
     spec.write_text(data_file("reference.yaml").read_text())
     target.save(where)
     monkeypatch.setattr(status, "_up", lambda *_: (None, {}))
-    monkeypatch.setattr(status, "_chains", lambda *_: ({}, ""))
+    monkeypatch.setattr(status, "_chains", lambda *_: {})
     carried: list[Plan] = []
 
     def carry(made: Plan, *_: object) -> None:

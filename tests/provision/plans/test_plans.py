@@ -226,6 +226,8 @@ def test_a_policy_is_written_without_a_look_at_anything_live(
         "rbac.yaml",
         "vault.hcl",
     }
-    assert json.loads(files["iam.json"]) == policy(plan_bringup(cluster, target, looked=False), target.region)
+    *of_steps, turn = json.loads(files["iam.json"])["Statement"]
+    assert of_steps == policy(plan_bringup(cluster, target, looked=False), target.region)["Statement"]
+    assert turn["Resource"] == [f"arn:aws:ssm:{target.region}:*:parameter/meshlab/hybrid/turn"]
     assert "kind: Namespace" not in files["rbac.yaml"], "`kubectl delete -f` would take Vault with it"
     assert "*" not in files["rbac.yaml"] + files["vault.hcl"]

@@ -46,6 +46,8 @@ KILLS = (
 )
 PODS = ["vault-0", "vault-1", "vault-2"]
 APPLY = Asked()
+DIRECTLY = pytest.mark.parametrize("running", ["direct"], indirect=True, scope="module")
+"""Through Omni nobody does that to a machine."""
 
 
 @dataclass
@@ -157,11 +159,6 @@ def running(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
 def day(running: Day, fake_runner: tuple[str, str]) -> Day:
     running.runner = fake_runner
     return running
-
-
-def directly(day: Day) -> None:
-    if day.target.mode == "omni":
-        pytest.skip("through Omni nobody may do that to a machine")
 
 
 def sealed(day: Day, pod: str) -> bool:
@@ -310,8 +307,8 @@ def test_ethereums_secret_was_seen(day: Day) -> None:
     day.whole()
 
 
+@DIRECTLY
 def test_a_worker_is_another_machine_now(day: Day) -> None:
-    directly(day)
     with day.by_hand() as context, context.connections.talos(day.spec.machine("worker-3").address) as client:
         client.reset(graceful=False, reboot=True)
     day.shows("talos/worker-3-config")
@@ -319,8 +316,8 @@ def test_a_worker_is_another_machine_now(day: Day) -> None:
     day.whole()
 
 
+@DIRECTLY
 def test_a_master_is_removed_from_etcd_while_it_runs(day: Day) -> None:
-    directly(day)
     with day.by_hand() as context, context.connections.talos(day.spec.machine("master-1").address) as client:
         (member,) = [one for one in client.etcd_member_list(query_local=True) if one.hostname == "master-2"]
         client.etcd_remove_member(member.id)

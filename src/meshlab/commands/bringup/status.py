@@ -114,13 +114,13 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
 def _other(topology: Topology, where: Target) -> str:
     """Says who works on the cluster from elsewhere, as the cluster knows it or else its account; nothing if neither."""
     from meshlab.provision.cluster.workspace import Workspace
-    from meshlab.provision.run.keepers import InAccount, InCluster, Keeper, in_a_cloud
+    from meshlab.provision.run.keepers import InAccount, InCluster, Keeper, in_a_cloud, reaches_a_cloud
     from meshlab.provision.run.turn import other_at_work
     from meshlab.provision.systems.session import opened
 
     with opened(where, topology.name) as context:
         keepers: list[Keeper] = [InCluster(lambda: context.connections.kubernetes)]
-        if in_a_cloud(topology):
+        if in_a_cloud(topology) and reaches_a_cloud(where):
             keepers.append(InAccount(lambda: context.connections.aws, topology.name))
         for keeper in keepers:
             with suppress(MeshlabError):

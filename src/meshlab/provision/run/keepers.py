@@ -12,6 +12,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Protocol
 
+from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.rights import on_kubernetes
@@ -145,6 +146,11 @@ def parameter_of(cluster: str) -> str:
 def works_on_aws(plan: Plan) -> bool:
     """Says whether a plan cannot do without the account."""
     return any(step.operation.startswith("aws.") for step in plan)
+
+
+def reaches_a_cloud(target: Target) -> bool:
+    """Says whether AWS may be asked: an embedded target without a cloud of its own never asks the real one."""
+    return target.real or bool(target.aws_endpoint)
 
 
 def in_a_cloud(topology: Topology) -> bool:

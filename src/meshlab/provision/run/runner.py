@@ -27,7 +27,14 @@ from meshlab.provision.guard.observed import guard_of
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import Boundary
 from meshlab.provision.run.executor import Executor, nowhere
-from meshlab.provision.run.keepers import InAccount, InCluster, Keeper, asks_the_account, works_on_aws
+from meshlab.provision.run.keepers import (
+    InAccount,
+    InCluster,
+    Keeper,
+    asks_the_account,
+    reaches_a_cloud,
+    works_on_aws,
+)
 from meshlab.provision.run.standing import SETTLED_WORDS, stands
 from meshlab.provision.run.turn import Turn
 from meshlab.provision.systems.context import Context
@@ -129,7 +136,7 @@ def _turns(
     # Without etcd's quorum every API server would be waited for in vain, while people wait for the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)
     keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
-    if asks_the_account(plan, topology):
+    if asks_the_account(plan, topology) and reaches_a_cloud(connections.target):
         keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed=works_on_aws(plan)))
     return [Turn(keeper, workspace, doing) for keeper in keepers]
 
