@@ -215,6 +215,8 @@ def _channels(
                 connection.shutdown()
     except websocket.WebSocketBadStatusException as error:
         said = error.resp_body or b""
+        if error.status_code == 500 and urlsplit(api.server) == server:
+            api.turn()  # each server has an etcd member of its own, and only this one may be ill
         raise refusal(error.status_code, said.decode(errors="replace")) from None
     except (OSError, websocket.WebSocketException) as error:
         raise KubernetesError(f"no answer from {pod} through the Kubernetes API: {error}") from None

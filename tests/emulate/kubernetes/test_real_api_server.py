@@ -109,7 +109,8 @@ def test_a_masters_control_plane_is_a_real_apiserver_that_serves_logs_and_comes_
             await master.until_kubectl("get", "serviceaccount", "default")
             await master.until_kubectl("apply", "-f", "-", stdin=json.dumps(POD))
             await master.until_kubectl("wait", "--for=condition=Ready", "pod/seen", "--timeout=300s")
-            assert await master.until_kubectl("logs", "seen") == "example/one: a stand-in that runs nothing\n"
+            said = await master.until_kubectl("logs", "seen")
+            assert said.endswith("] example/one: a stand-in that runs nothing\n")
 
             held = await master.until_kubectl(*LEASE)
             async with asyncio.timeout(PATIENCE_S):  # renewed each 10 s

@@ -162,7 +162,8 @@ class Container:
         """Starts it and what watches over it."""
         self._around.scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self.kind is Kind.PLACEHOLDER:
-            self.log.write_text(f"{self._spec.get('image', 'no image')}: a stand-in that runs nothing\n")
+            as_klog = time.strftime("I%m%d %H:%M:%S.000000       1 main.go:1]", time.gmtime())
+            self.log.write_text(f"{as_klog} {self.image or 'no image'}: a stand-in that runs nothing\n")
             self.running, self._past_startup, self.started_at = True, True, time.time()
             return
         self._tasks.append(asyncio.create_task(self._keep_running(), name=f"{self.process_name} restarts"))
