@@ -447,11 +447,12 @@ def _member(server: str, address: str, state: str, voter: bool) -> Said:
 
 def _cluster(item: Item) -> Iterable[Said] | None:
     """Gives the members by ``operator raft list-peers`` or the state of autopilot; None where it is neither."""
-    data = item.get("data") if "request_id" in item else item
+    enveloped = "request_id" in item or ("pod" in item and "data" in item)  # the second as it is collected
+    data = item.get("data") if enveloped else item
     if not isinstance(data, Mapping):
         return None
     config = data.get("config")
-    if "request_id" in item and isinstance(config, Mapping) and isinstance(config.get("servers"), list):
+    if enveloped and isinstance(config, Mapping) and isinstance(config.get("servers"), list):
         return [
             _member(
                 str(one.get("node_id", "")),
