@@ -38,8 +38,8 @@ async def made(site: Cluster) -> None:
     await site.worker(labels={"topology.kubernetes.io/region": "cellar"})
 
 
-def nodes(config: Talosconfig, target: Target) -> set[str]:
-    """The nodes that the cluster's own API knows, once there is one."""
+def sized(config: Talosconfig, target: Target) -> set[str]:
+    """What the cluster's own API knows the size of, once there is one: nodes, and what runs on them."""
     try:
         found = running(config, target)
     except (InputError, TalosError):
@@ -58,9 +58,8 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
         ):
             await made(site)
             config = replace(site.talosconfig, endpoints=(site.address(11),))
-            await call(
-                own_time.until, lambda: nodes(config, target) == {"master-1", "worker-1"}, "both nodes"
-            )
+            settled = {"master-1", "worker-1", "coredns"}
+            await call(own_time.until, lambda: sized(config, target) == settled, "both nodes, and their DNS")
             await call(imported, config, site)
 
     def imported(config: Talosconfig, site: Cluster) -> None:
