@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 import pytest
 
@@ -23,7 +24,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos import calls
+from meshlab.provision.systems.talos import calls, group
 from meshlab.provision.systems.talos.calls import Stranger, roll
 from own_time import PATIENCE_S
 from talos_site import call, shared_bundle, until
@@ -42,13 +43,15 @@ def listed(
     *,
     silent: str = "",
     lives: bool = False,
+    first: int = 1,
 ) -> None:
     """Lets etcd list members: name, address, whether it is a learner."""
     told = [
         SimpleNamespace(id=number, hostname=name, peer_urls=[f"https://{address}:2380"], is_learner=learner)
-        for number, (name, address, learner) in enumerate(there, 1)
+        for number, (name, address, learner) in enumerate(there, first)
     ]
     monkeypatch.setattr(calls, "etcd_members", lambda *_: told)
+    monkeypatch.setattr(group, "etcd_members", lambda *_: told)
     monkeypatch.setattr(Connections, "machines_down", lambda *_: [silent] if silent else [])
     monkeypatch.setattr(members, "answers", lambda *_, **__: lives)
 
@@ -58,7 +61,7 @@ def test_who_is_no_master_leaves_before_a_master_without_a_vote_joins(
 ) -> None:
     listed(monkeypatch, [*MASTERS[:2], ("", "10.20.9.9", True)])
     plan = plan_members(cluster, target)
-    assert [step.id for step in plan][:3] == ["etcd/save", "etcd/stranger-10.20.9.9", "etcd/rejoin-master-3"]
+    assert [step.id for step in plan][:3] == ["etcd/save", f"etcd/stranger-{3:016x}", "etcd/rejoin-master-3"]
     assert "vault/voters-after-master-3" in plan.descendants("etcd/rejoin-master-3")
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --mend-members"
 
@@ -68,7 +71,39 @@ def test_the_former_self_of_a_master_is_a_stranger_and_one_at_another_address_is
 ) -> None:
     listed(monkeypatch, [("master-1", "10.20.1.99", False), *MASTERS[:2], ("master-3", "10.77.0.3", False)])
     plan = plan_members(cluster, target)
-    assert [step.id for step in plan] == ["etcd/save", "etcd/stranger-10.20.1.99", "talos/etcd-voters"]
+    assert [step.id for step in plan] == ["etcd/save", f"etcd/stranger-{1:016x}", "talos/etcd-voters"]
+
+
+def asked_of_talos(step: Step, how: str) -> list[tuple[str, tuple[object, ...]]]:
+    """Gives the calls that change something, of a step that is done or undone."""
+    context = MagicMock()
+    context.connections.talos.return_value.__exit__.return_value = False
+    getattr(operation_for(step), how)(context)
+    client = context.connections.talos.return_value.__enter__.return_value
+    return [(name, given) for name, given, _ in client.method_calls if name != "service_list"]
+
+
+@pytest.mark.parametrize("meets_at", ["10.20.3.11", "10.77.0.3"])
+def test_a_learner_is_removed_and_wiped_but_not_once_it_has_its_vote(
+    meets_at: str, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed(monkeypatch, [*MASTERS[:2], ("master-3", meets_at, True)])
+    step = plan_members(cluster, target)["etcd/rejoin-master-3"]
+    assert asked_of_talos(step, "perform") == [("etcd_remove_member", (3,)), ("reset", ())]
+    listed(monkeypatch, [*MASTERS[:2], ("master-3", meets_at, False)])
+    assert asked_of_talos(step, "perform") == []
+
+
+def test_a_stranger_at_a_masters_address_leaves_and_the_master_stays(
+    cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    listed(monkeypatch, [("", "10.20.1.11", True), *MASTERS])
+    (step,) = (
+        one for one in plan_members(cluster, target) if one.operation in ("talos.member", "talos.rejoin")
+    )
+    assert asked_of_talos(step, "undo") == [("etcd_remove_member", (1,))]
+    listed(monkeypatch, [("master-9", "10.20.9.9", False), *MASTERS], first=7)
+    assert asked_of_talos(step, "undo") == []
 
 
 @pytest.mark.parametrize(
@@ -141,7 +176,8 @@ def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_it
                 )
                 broken = await call(roll, context, named)
                 assert broken is not None and broken.voters == tuple(others)
-                assert broken.strangers == (Stranger(f"{nobody.id:016x}", site.address(99), learner=True),)
+                its = f"{nobody.id:016x}"
+                assert broken.strangers == (Stranger(its, its, site.address(99), learner=True),)
                 rejoin = operation_for(of("talos.rejoin", last))
                 assert await call(rejoin.probe, context) == Absent("it is no member")
 

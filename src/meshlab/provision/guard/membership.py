@@ -64,8 +64,7 @@ class Membership:
         taken = disturbed(step)
         if not taken:
             return ()
-        only = step.only or ("hashicorp" if taken == resealed(step) else "")
-        groups = (g for g in self.topology.raft_groups if only in ("", g.engine))
+        groups = (g for g in self.topology.raft_groups if step.only in ("", g.engine))
         return tuple(g for g in groups if self.up(g.voters, taken) != set(g.voters))
 
     def up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:

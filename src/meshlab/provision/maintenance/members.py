@@ -89,7 +89,7 @@ def _insist(draft: Draft, situation: Situation, roll: Roll, voteless: Sequence[M
 
 def _taken_out(draft: Draft, roll: Roll, stranger: Stranger, before: str) -> str:
     return draft.add(
-        f"{_STRANGER}{stranger.address}",
+        f"{_STRANGER}{stranger.id}",
         "talos.member",
         f"Take {stranger.name} out of etcd's members",
         "etcd takes one learner at a time: while this one is there, no master can join."
@@ -99,8 +99,8 @@ def _taken_out(draft: Draft, roll: Roll, stranger: Stranger, before: str) -> str
         before,
         system="talos",
         intent="remove",
-        settings={"address": stranger.address, "control_plane": list(roll.voters)},
-        natural_key=f"the member at {stranger.address}",
+        settings={"member": stranger.id, "control_plane": list(roll.voters)},
+        natural_key=f"the member {stranger.id}",
     )
 
 
@@ -113,7 +113,7 @@ def _joined(draft: Draft, roll: Roll, master: Machine, before: Sequence[str]) ->
         REBOOT,
         *before,
         system="talos",
-        settings={"address": master.address, "control_plane": list(roll.voters)},
+        settings={"machine": master.name, "address": master.address, "control_plane": list(roll.voters)},
         preconditions=("the others have a quorum without it",),
         effects=(Effect(master.name, during=State.BOOTING),),
         caution="A master that has only just begun to join is a learner too, and needs none of this."

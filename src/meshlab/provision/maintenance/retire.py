@@ -195,7 +195,7 @@ def _no_member(draft: Draft, machine: Machine, others: Sequence[str], before: Se
         CALL,
         *before,
         intent="remove",
-        settings={"address": machine.address, "control_plane": others},
+        settings={"machine": name, "address": machine.address, "control_plane": others},
         natural_key=f"the member at {machine.address}",
     )
 

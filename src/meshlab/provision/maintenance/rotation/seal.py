@@ -233,6 +233,7 @@ def _round(
                 settings={"pods": names, "pod": pod.name, "migrates": migrates},
                 preconditions=("all other pods vote, and have what the leader has",),
                 effects=(Effect(pod.machine, during=State.SEALED, after=State.UP),),
+                only="hashicorp",
                 caution=_PAUSE if pod.leads and migrates else "",
             )
         ]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -139,10 +139,26 @@ def peer_hosts(member: Any) -> frozenset[str]:
     return frozenset(urlsplit(str(url)).hostname or "" for url in member.peer_urls)
 
 
+def member_of(listed: Sequence[Any], name: str | None, address: str) -> Any:
+    """Gives a master's member: by address and name, else by one of them, for it may meet its peers at another address.
+
+    A member has no name before it has started.
+    """
+    there = [one for one in listed if address in peer_hosts(one)]
+    named = [one for one in listed if one.hostname == name]
+    return next(iter([one for one in there if one in named] or there or named), None)
+
+
+def id_of(member: Any) -> str:
+    """Gives a member's id as etcd's programs write it."""
+    return f"{member.id:016x}"
+
+
 @dataclass(frozen=True)
 class Stranger:
     """A member of etcd that is no master of the spec; one that never started has its id for a name."""
 
+    id: str
     name: str
     address: str
     learner: bool
@@ -159,24 +175,15 @@ class Roll:
 
 
 def roll(context: Context, masters: Mapping[str, str]) -> Roll | None:
-    """Gives who is in etcd, by the names and addresses of the masters; None where none of them has a quorum.
-
-    A master is known by its address, and else by its name: it may meet its peers at another address.
-    """
+    """Gives who is in etcd, by the names and addresses of the masters; None where none of them has a quorum."""
     for serving in masters.values():
         if listed := etcd_members(context, serving):
             break
     else:
         return None
-    own: dict[str, Any] = {}
-    for name, address in masters.items():
-        alike = [one for one in listed if address in peer_hosts(one)] or [
-            o for o in listed if o.hostname == name
-        ]
-        if alike:
-            own[address] = alike[0]
+    own = {at: one for name, at in masters.items() if (one := member_of(listed, name, at)) is not None}
     strangers = tuple(
-        Stranger(one.hostname or f"{one.id:016x}", min(peer_hosts(one), default=""), one.is_learner)
+        Stranger(id_of(one), one.hostname or id_of(one), min(peer_hosts(one), default=""), one.is_learner)
         for one in listed
         if one not in own.values()
     )

@@ -13,6 +13,8 @@ from meshlab.provision.systems.talos.calls import (
     LOOK_S,
     etcd_members,
     etcd_state,
+    id_of,
+    member_of,
     peer_hosts,
     peers_up,
     talos_errors,
@@ -146,17 +148,17 @@ def renewal(certificate: str) -> tuple[Edit, ...]:
 class Member(Operation):
     """The membership of one machine in etcd, asked of the other masters: it may be dead. Only to be taken away.
 
-    Settings: `address`, the machine's; `control_plane`, the others.
+    Settings: `machine` and `address`, of a master, or `member`, any other's id; `control_plane`, the other masters.
     """
 
     name = "talos.member"
 
     def probe(self, context: Context) -> Probe:
         _, found = self._member(context)
-        return Found({"member": f"{found.id:016x}"}) if found is not None else Absent("it is no member")
+        return Found({"member": id_of(found)}) if found is not None else Absent("it is no member")
 
     def _member(self, context: Context) -> tuple[str, Any]:
-        """Gives a master that knows the members, and the one at the machine's address; None where it lists none.
+        """Gives a master that knows the members, and the one that is meant; None where it lists none.
 
         Raises
         ------
@@ -164,10 +166,10 @@ class Member(Operation):
             None of the others lists any member: etcd has no quorum.
         """
         for other in self.settings["control_plane"]:
-            members = etcd_members(context, other)
-            if members:
-                at = str(self.settings["address"])
-                return other, next((m for m in members if at in peer_hosts(m)), None)
+            if members := etcd_members(context, other):
+                if meant := self.settings.get("member"):
+                    return other, next((one for one in members if id_of(one) == meant), None)
+                return other, member_of(members, self.settings.get("machine"), self.settings["address"])
         raise StepFailed(
             f"{self.step.title}: etcd does not tell its members; has it a quorum?", "retry", silent=True
         )
@@ -176,16 +178,18 @@ class Member(Operation):
         raise StepFailed(f"{self.step.title}: a machine becomes a member by itself")
 
     def undo(self, context: Context) -> Result:
-        knows, found = self._member(context)
-        if found is None:
+        return self._removed(context, *self._member(context))
+
+    def _removed(self, context: Context, knows: str, member: Any) -> Result:
+        if member is None:
             return {}
         with talos_errors(self.step.title, changing=True), context.connections.talos(knows) as client:
-            client.etcd_remove_member(found.id)
-        return {"member": f"{found.id:016x}"}
+            client.etcd_remove_member(member.id)
+        return {"member": id_of(member)}
 
 
 class Rejoin(Member):
-    """A master without a vote forgets its etcd and joins anew. Settings: those of `Member`."""
+    """A master without a vote forgets its etcd and joins anew. Settings: those of `Member`, for a master."""
 
     name = "talos.rejoin"
     repeatable = True
@@ -194,12 +198,17 @@ class Rejoin(Member):
         _, found = self._member(context)
         if found is None or found.is_learner:
             return Absent("it is no member" if found is None else "it is a learner")
-        return Found({"member": f"{found.id:016x}"})
+        return Found({"member": id_of(found)})
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
         if etcd_state(context, address) != "Preparing":  # else it is empty already, and on its way
-            super().undo(context)  # first: it must not be promoted between a look and the wipe
+            knows, found = self._member(context)
+            if found is not None and not found.is_learner:  # promoted since the probe
+                return {"member": id_of(found)}
+            self._removed(
+                context, knows, found
+            )  # first: it must not be promoted between the look and the wipe
             with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
                 client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
         patience = context.target.patience.machine_running
