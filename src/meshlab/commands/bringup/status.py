@@ -5,13 +5,24 @@ from __future__ import annotations
 from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Annotated
+
+import typer
 
 from meshlab.commands.bringup.asked import Asked
 from meshlab.commands.bringup.ends import access, authorities, vault_certificate
 from meshlab.commands.bringup.troubles import looked_at, nearly_full, told
-from meshlab.commands.output import Json, Spec, TargetName, answer, table, target_of, topology_of, working
-from meshlab.model import MeshlabError
+from meshlab.commands.output import (
+    Json,
+    Spec,
+    TargetName,
+    answer,
+    say,
+    table,
+    target_of,
+    topology_of,
+    working,
+)
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
@@ -24,12 +35,24 @@ if TYPE_CHECKING:
 LAST_YEAR = timedelta(days=365)
 
 
-def status(spec: Spec, target: TargetName = "embedded", as_json: Json = False) -> None:
+def status(
+    spec: Spec,
+    target: TargetName = "embedded",
+    follow: Annotated[
+        bool,
+        typer.Option(
+            "--follow", help="first watch whoever is at work, from any computer, until the end; it only reads"
+        ),
+    ] = False,
+    as_json: Json = False,
+) -> None:
     """Says how the run stands, who holds it and what is up. Example: `meshlab status data/reference.yaml`"""
     from meshlab.provision.run.standing import standing
 
     topology = topology_of(spec)
     where = target_of(target, topology)
+    if follow:
+        _follow(topology, where)
     now = standing(where, topology.name)
     with working(f"asking the machines of {topology.name}"):
         up, alarms = _up(topology, where)
@@ -111,21 +134,25 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
     ]
 
 
+def _follow(topology: Topology, where: Target) -> None:
+    from meshlab.provision.run.keepers import to_ask
+    from meshlab.provision.run.turn import followed
+    from meshlab.provision.systems.session import opened
+
+    with opened(where, topology.name) as context:
+        for line in followed(to_ask(topology, context.connections)):
+            say(line)
+
+
 def _other(topology: Topology, where: Target) -> str:
     """Says who works on the cluster from elsewhere, as the cluster knows it or else its account; nothing if neither."""
     from meshlab.provision.cluster.workspace import Workspace
-    from meshlab.provision.run.keepers import InAccount, InCluster, Keeper, in_a_cloud, reaches_a_cloud
+    from meshlab.provision.run.keepers import to_ask
     from meshlab.provision.run.turn import other_at_work
     from meshlab.provision.systems.session import opened
 
     with opened(where, topology.name) as context:
-        keepers: list[Keeper] = [InCluster(lambda: context.connections.kubernetes)]
-        if in_a_cloud(topology) and reaches_a_cloud(where):
-            keepers.append(InAccount(lambda: context.connections.aws, topology.name))
-        for keeper in keepers:
-            with suppress(MeshlabError):
-                return other_at_work(keeper, Workspace.of(where, topology.name))
-    return ""
+        return other_at_work(to_ask(topology, context.connections), Workspace.of(where, topology.name))
 
 
 def _chains(topology: Topology, where: Target) -> dict[str, Following]:

@@ -20,6 +20,7 @@ from meshlab.provision.systems.rights import on_kubernetes
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.kubernetes import KubernetesApi
+    from meshlab.provision.cluster.connections import Connections
 
 Lease = dict[str, Any]
 _WHERE = ("coordination.k8s.io/v1", "Lease", "meshlab", "kube-system")
@@ -34,7 +35,7 @@ ACTIONS = ("ssm:DeleteParameter", "ssm:GetParameter", "ssm:PutParameter")
 
 
 class Forbidden(LiveError):
-    """These credentials may not read or write the Lease: unlike silence, that is no reason to work without it."""
+    """The Lease may not be read or written, or is none: unlike silence, that is no reason to work without it."""
 
 
 class Keeper(Protocol):
@@ -87,40 +88,40 @@ class InCluster:
 
 @dataclass(frozen=True)
 class InAccount:
-    """The same Lease as a parameter, which is there only while somebody has it.
+    """The same Lease as a parameter. It stays between runs, so that no number of a version comes twice.
 
     Parameters
     ----------
     needed
         Whether who may not ask must not work: not so for a plan that does nothing on AWS.
+    last
+        Whether it goes when it is given back: so for a destroy.
     """
 
     aws: Callable[[], AwsSession]
     cluster: str
     needed: bool = True
+    last: bool = False
 
     def read(self) -> Lease:
         from meshlab.live.aws import parameters
 
         with self._refusals():
             text, version = parameters.read(self.aws(), parameter_of(self.cluster))
-        try:
-            lease = json.loads(text)
-            return {
-                "spec": dict(lease["spec"]),
-                "metadata": {**lease["metadata"], "resourceVersion": version},
-            }
-        except (ValueError, LookupError, TypeError):  # there is none, or it is no Lease
-            return {"metadata": {"resourceVersion": version}}
+        lease: Lease = json.loads(text) if text else {}
+        return {**lease, "metadata": {**lease.get("metadata", {}), "resourceVersion": version}}
 
     def write(self, lease: Lease) -> bool:
         from meshlab.live.aws import parameters
 
         name = parameter_of(self.cluster)
         with self._refusals():
-            if lease["spec"]["holderIdentity"]:
+            if lease["spec"]["holderIdentity"] or not self.last:
                 return parameters.write(
-                    self.aws(), name, json.dumps(lease), lease["metadata"]["resourceVersion"]
+                    self.aws(),
+                    name,
+                    json.dumps(lease, ensure_ascii=False),
+                    lease["metadata"]["resourceVersion"],
                 )
             parameters.delete(self.aws(), name)
         return True
@@ -128,14 +129,25 @@ class InAccount:
     @contextmanager
     def _refusals(self) -> Iterator[None]:
         from meshlab.live.aws.errors import AwsError
+        from meshlab.live.aws.parameters import Foreign
 
         try:
             yield
+        except Foreign as error:
+            raise Forbidden(str(error)) from None
         except AwsError as error:
             # Who is not signed in is told so by the first step.
             if self.needed and error.code.startswith("AccessDenied"):
                 raise Forbidden(f"{error} (`meshlab plan --policy` has all that a plan takes)") from None
             raise
+
+
+def to_ask(topology: Topology, connections: Connections) -> list[Keeper]:
+    """Gives all who may know of somebody at work on a cluster."""
+    keepers: list[Keeper] = [InCluster(lambda: connections.kubernetes)]
+    if in_a_cloud(topology) and reaches_a_cloud(connections.target):
+        keepers.append(InAccount(lambda: connections.aws, topology.name))
+    return keepers
 
 
 def parameter_of(cluster: str) -> str:

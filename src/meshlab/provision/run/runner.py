@@ -35,7 +35,7 @@ from meshlab.provision.run.keepers import (
     reaches_a_cloud,
     works_on_aws,
 )
-from meshlab.provision.run.standing import SETTLED_WORDS, stands
+from meshlab.provision.run.standing import for_others
 from meshlab.provision.run.turn import Turn
 from meshlab.provision.systems.context import Context
 
@@ -130,14 +130,14 @@ def _turns(
     plan: Plan, topology: Topology, connections: Connections, workspace: Workspace, journal: Journal
 ) -> list[Turn]:
     def doing() -> str:
-        words = stands(plan, journal.records(plan.run)).values()
-        return f"{plan.name} ({sum(word in SETTLED_WORDS for word in words)} of {len(plan)} steps)"
+        return for_others(plan, journal)
 
     # Without etcd's quorum every API server would be waited for in vain, while people wait for the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)
     keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
     if asks_the_account(plan, topology) and reaches_a_cloud(connections.target):
-        keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed=works_on_aws(plan)))
+        needed, last = works_on_aws(plan), plan.purpose == "destroy"
+        keepers.insert(0, InAccount(lambda: connections.aws, plan.cluster, needed, last))
     return [Turn(keeper, workspace, doing) for keeper in keepers]
 
 

@@ -15,6 +15,8 @@ from meshlab.provision.plan.plan import Plan
 
 CLOSED = (Outcome.DONE, Outcome.SUPERSEDED)
 SETTLED_WORDS = ("done", "adopted")
+MOST_TOLD = 3
+"""Steps that others are told of by name; the Lease that carries them has 4 KB in the account."""
 _WORDS = {
     Kind.INTENT: "working",
     Kind.RESULT: "done",
@@ -101,6 +103,16 @@ def stands(plan: Plan, records: Iterable[Record]) -> dict[str, str]:
         if record.step in found and record.kind in _WORDS:
             found[record.step] = _WORDS[record.kind]
     return found
+
+
+def for_others(plan: Plan, journal: Journal) -> str:
+    """Says how a run stands to those who have neither its plan nor its journal; of a failure only where it was."""
+    steps, run = stands(plan, journal.records(plan.run)), journal.run(plan.run)
+    told = f"{plan.name} ({sum(word in SETTLED_WORDS for word in steps.values())} of {len(plan)} steps)"
+    titles = [plan[step].title for step, word in steps.items() if word not in (*SETTLED_WORDS, "waiting")]
+    more = f" and {len(titles) - MOST_TOLD} more" if len(titles) > MOST_TOLD else ""
+    how = "held" if journal.held else str(run.outcome) if run and run.outcome.final else ""
+    return ", ".join(filter(None, (told, how, titles and f"at: {' / '.join(titles[:MOST_TOLD])}{more}")))
 
 
 def standing(target: Target, cluster: str) -> Standing | None:

@@ -13,11 +13,12 @@ import hashlib
 import platform
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Literal
 
-from meshlab.model import MeshlabError
+from meshlab.model import LiveError, MeshlabError
 from meshlab.provision.cluster.journal import Fenced
 from meshlab.provision.cluster.lease import Busy
 from meshlab.provision.cluster.workspace import Workspace
@@ -33,14 +34,60 @@ def told(lease: dict[str, Any]) -> str:
     """Says who is at work on a cluster, and on what; nothing where the Lease is nobody's."""
     if not _holder(lease):
         return ""
-    who, plan = _holder(lease).rpartition("/")[0], lease["metadata"].get("annotations", {}).get(PLAN)
-    return f"{who} works on this cluster: {plan}; last heard of at {lease['spec']['renewTime'][:19]}Z"
+    return f"{_at_work(lease)}; last heard of at {lease['spec']['renewTime'][:19]}Z"
 
 
-def other_at_work(keeper: Keeper, workspace: Workspace) -> str:
-    """Says who works on a cluster from elsewhere; nothing where nobody does, or it is this workspace."""
-    lease = keeper.read()
-    return "" if _holder(lease) == _identity(workspace) else told(lease)
+def other_at_work(keepers: Sequence[Keeper], workspace: Workspace) -> str:
+    """Says who works on a cluster from elsewhere; nothing where nobody is known to, or it is this workspace."""
+    return next(
+        (told(one) for one in _answers(keepers) if _holder(one) not in ("", _identity(workspace))), ""
+    )
+
+
+def followed(
+    keepers: Sequence[Keeper],
+    *,
+    clock: Callable[[], float] = time.monotonic,
+    pause: Callable[[float], object] = time.sleep,
+) -> Iterator[str]:
+    """Says how the work on a cluster stands whenever that changes, until nobody is at work. It only reads.
+
+    Raises
+    ------
+    LiveError
+        Who was at work is not heard of any more, or nobody can be asked: how the run has ended is not known.
+    """
+    said, heard, since = "", None, clock()
+    while True:
+        leases = list(_answers(keepers))
+        held = next(filter(_holder, leases), None)
+        if held is None and leases:
+            if said:
+                last = max(leases, key=lambda one: str((one.get("spec") or {}).get("renewTime", "")))
+                yield f"nobody is at work now; the last word: {_doing(last) or 'none was left'}"
+            return
+        if held is not None and held["spec"]["renewTime"] != heard:
+            heard, since = held["spec"]["renewTime"], clock()
+            if _at_work(held) != said:
+                yield (said := _at_work(held))
+        elif clock() - since > LEASE_S:
+            why = "who was at work is not heard of any more" if leases else "nobody tells who is at work"
+            raise LiveError(f"{why}, for {LEASE_S:g} s now: how that run stands is not known here")
+        pause(1.0)
+
+
+def _answers(keepers: Sequence[Keeper]) -> Iterator[dict[str, Any]]:
+    for keeper in keepers:
+        with suppress(MeshlabError):
+            yield keeper.read()
+
+
+def _doing(lease: dict[str, Any]) -> str:
+    return str(lease["metadata"].get("annotations", {}).get(PLAN, ""))
+
+
+def _at_work(lease: dict[str, Any]) -> str:
+    return f"{_holder(lease).rpartition('/')[0]} works on this cluster: {_doing(lease)}"
 
 
 def _holder(lease: dict[str, Any]) -> str:
@@ -91,7 +138,7 @@ class Turn:
         """
         while self.look() == "another's":
             if self.taken:
-                raise Busy(f"{self.taken}. Wait until that ends, or talk to them")
+                raise Busy(f"{self.taken}. `meshlab status --follow` shows how it goes on")
             self._quit.wait(self._lease_s / 10)
         if self._forbidden:
             raise Busy(f"nobody can tell whether somebody else works on this cluster: {self._forbidden}")

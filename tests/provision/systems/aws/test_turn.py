@@ -3,19 +3,27 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 from collections.abc import Callable, Iterator
+from dataclasses import replace
+from itertools import count
 from pathlib import Path
+from subprocess import PIPE
+from types import SimpleNamespace
 
 import pytest
 from test_steps_aws import Account, account
 
 from api_servers import Servers
 from fake_world import World, small_plan
+from meshlab.live.aws import parameters
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
-from meshlab.model import Topology
+from meshlab.model import LiveError, Topology
+from meshlab.model.spec import dump
 from meshlab.provision.cluster.approval import approve, phrase
 from meshlab.provision.cluster.connections import KUBECONFIG
 from meshlab.provision.cluster.journal import Fenced
@@ -25,8 +33,9 @@ from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.export.policies import IAM, policies
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.run.keepers import InAccount, InCluster, Keeper
-from meshlab.provision.run.turn import Turn, other_at_work
+from meshlab.provision.run.turn import PLAN, Turn, followed, other_at_work
 from meshlab.provision.systems.session import opened
+from own_time import PATIENCE_S
 from whole_road import start
 
 __all__ = ["account"]
@@ -87,10 +96,75 @@ def test_of_two_who_write_what_both_have_read_the_first_one_counts(keeper: Keepe
         assert keeper.read()["spec"]["holderIdentity"] == f"ana {when}"
 
 
-def test_the_account_keeps_nothing_of_who_is_done(aws: AwsSession, tmp_path: Path) -> None:
-    with Turn(InAccount(lambda: aws, "hybrid"), Workspace(tmp_path), str):
-        assert aws.call("ssm", "describe_parameters")["Parameters"]
-    assert not aws.call("ssm", "describe_parameters")["Parameters"]
+def test_who_lost_a_race_in_the_account_disturbs_nobody_whenever_his_write_arrives(aws: AwsSession) -> None:
+    assert parameters.write(aws, "/turn", "gone", 0)
+    assert [parameters.write(aws, "/turn", who, 1) for who in ("ana", "ben", "cem")] == [True, False, False]
+    assert parameters.read(aws, "/turn") == ("ana", 4)
+    assert parameters.write(aws, "/turn", "ana again", 4)
+    parameters.delete(aws, "/turn")
+    assert not parameters.write(aws, "/turn", "dan, very late", 5)
+    assert parameters.read(aws, "/turn") == ("", 1)
+
+
+def test_the_account_keeps_the_turn_between_runs_and_nothing_after_a_destroy(
+    aws: AwsSession, tmp_path: Path
+) -> None:
+    for last in (False, True):
+        with Turn(InAccount(lambda: aws, "hybrid", last=last), Workspace(tmp_path / str(last)), str):
+            pass
+        assert bool(aws.call("ssm", "describe_parameters")["Parameters"]) is not last
+
+
+def test_what_another_has_put_in_its_place_is_not_written_over(aws: AwsSession, tmp_path: Path) -> None:
+    aws.call("ssm", "put_parameter", Name="/meshlab/hybrid/turn", Value="keep off", Type="String")
+    with pytest.raises(Busy, match="/meshlab/hybrid/turn holds what meshlab did not write"):
+        Turn(InAccount(lambda: aws, "hybrid"), Workspace(tmp_path), str).__enter__()
+
+
+def test_who_follows_hears_each_change_once_and_the_end_and_writes_nothing(
+    keeper: Keeper, tmp_path: Path
+) -> None:
+    doing = ["Reboot (0 of 2 steps)"]
+    ana = Turn(keeper, Workspace(tmp_path), lambda: doing[-1])
+    assert ana.look() == "ours"
+    to_come = ["Reboot (0 of 2 steps)", "Reboot (1 of 2 steps)", "Reboot (2 of 2 steps), done"]
+
+    def meanwhile(_: float) -> None:
+        doing.append(to_come.pop(0))
+        ana.look() if to_come else ana.__exit__()
+
+    heard = [
+        line.partition(": ")[2] for line in followed([SimpleNamespace(read=keeper.read)], pause=meanwhile)
+    ]  # type: ignore[list-item]
+    assert heard == doing[1:]
+    assert list(followed([keeper])) == []
+
+
+def test_who_follows_a_runner_that_died_is_not_told_that_it_ended(at: At, keeper: Keeper) -> None:
+    assert at("ana").look() == "ours"
+    with pytest.raises(LiveError, match="not heard of any more, for 15 s now"):
+        list(followed([keeper], clock=count().__next__, pause=id))
+
+
+def test_a_second_computer_without_the_clusters_keys_follows_a_bring_up_by_the_account(
+    account: Account, aws: AwsSession, cluster: Topology, tmp_path: Path
+) -> None:
+    replace(account.target, directory=tmp_path / "ben").save(tmp_path / "ben.json")
+    (tmp_path / "ben").mkdir()
+    account.cloud.credentials.save(tmp_path / "ben")
+    (tmp_path / "spec.yaml").write_text(dump(cluster))
+    plan = account.plan(cluster, only="aws/vpc")
+    assert start(plan, cluster, account.target).wait() is Outcome.DONE
+    left = InAccount(lambda: aws, "hybrid").read()["metadata"]["annotations"][PLAN]
+    assert left == f"test ({len(plan)} of {len(plan)} steps), done"
+
+    words = ["status", str(tmp_path / "spec.yaml"), "--target", str(tmp_path / "ben.json"), "--follow"]
+    with Turn(InAccount(lambda: aws, "hybrid"), Workspace(tmp_path / "ana"), lambda: "Bring up hybrid"):
+        ben = subprocess.Popen([sys.executable, "-m", "meshlab", *words], stderr=PIPE, stdout=PIPE, text=True)
+        first = ben.stderr.readline() if ben.stderr else ""
+    rest = ben.communicate(timeout=PATIENCE_S)[1]
+    assert "works on this cluster: Bring up hybrid" in first
+    assert "nobody is at work now" in rest and ben.returncode == 0
 
 
 def test_the_plans_policy_lets_it_take_its_turn_and_without_that_only_a_recovery_goes_on(
@@ -129,8 +203,8 @@ def test_who_comes_second_is_told_who_works_on_what(at: At, keeper: Keeper, tmp_
         Busy, match=r"@.* works on this cluster: Upgrade Talos of hybrid; last heard of at 20"
     ):
         second.__enter__()
-    assert "Upgrade Talos" in other_at_work(keeper, Workspace(tmp_path / "ben"))
-    assert other_at_work(keeper, Workspace(tmp_path / "ana")) == ""
+    assert "Upgrade Talos" in other_at_work([keeper], Workspace(tmp_path / "ben"))
+    assert other_at_work([keeper], Workspace(tmp_path / "ana")) == ""
 
 
 def test_who_is_gone_is_followed_after_a_while_and_does_nothing_more_if_he_comes_back(
