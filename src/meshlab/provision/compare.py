@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
 from meshlab.once import Once
@@ -26,7 +27,8 @@ from meshlab.provision.systems.outcome import (
     Unreachable,
 )
 
-LOOKERS = 8
+LOOKERS = 4
+"""For each system: one that is slow keeps no other waiting."""
 
 
 @dataclass(frozen=True)
@@ -81,12 +83,14 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
     waiting = [step for step in plan if step.id not in looks]
     flying: dict[Future[Look], str] = {}
     context = context.within(look=Once())
-    with context.connections.one_look(), ThreadPoolExecutor(LOOKERS, thread_name_prefix="look") as pool:
+    with context.connections.one_look(), ExitStack() as stack:
+        systems = {step.system for step in waiting}
+        pools = {one: stack.enter_context(ThreadPoolExecutor(LOOKERS, f"look-{one}")) for one in systems}
         while waiting or flying:
             ready = [step for step in waiting if all(name in looks for name in step.reads)]
             waiting = [step for step in waiting if step not in ready]
             known = context.within(results=dict(results), absent=frozenset(absent))
-            flying |= {pool.submit(_look, step, known): step.id for step in ready}
+            flying |= {pools[step.system].submit(_look, step, known): step.id for step in ready}
             for future in wait(flying, return_when=FIRST_COMPLETED).done:
                 name = flying.pop(future)
                 looks[name] = look = future.result()

@@ -68,6 +68,7 @@ class Connections:
         self._silence: Silence | None = None
         self._kept = Once()
         self._bundle: tuple[Secret[bytes], SecretsBundle] | None = None
+        self._access: tuple[Secret[bytes], Talosconfig] | None = None
 
     def __enter__(self) -> Connections:
         return self
@@ -159,7 +160,12 @@ class Connections:
         from meshlab.live.talos.talosconfig import Talosconfig
 
         kept = self.strongbox.get(TALOSCONFIG)
-        return None if kept is None else Talosconfig.from_yaml(Secret(kept.reveal_text(), name="talosconfig"))
+        if kept is None:
+            return None
+        with self._lock:
+            if self._access is None or self._access[0] != kept:
+                self._access = kept, Talosconfig.from_yaml(Secret(kept.reveal_text(), name="talosconfig"))
+            return self._access[1]
 
     @property
     def talos_secrets(self) -> SecretsBundle:

@@ -189,6 +189,11 @@ class Journal:
         )
         return [read_record(row) for row in rows]
 
+    def of_step(self, step: str) -> list[Record]:
+        """Gives the rows of one step, of all runs and lives."""
+        rows = self._rows(f"SELECT {COLUMNS} FROM records WHERE step = ? ORDER BY seq", (step,))
+        return [read_record(row) for row in rows]
+
     def settled(self, run: str) -> dict[str, Mapping[str, Any]]:
         """Gives the durable results of a run, by step."""
         return {record.step: record.data for record in self.records(run) if record.kind in SETTLED}
@@ -197,7 +202,7 @@ class Journal:
         """Gives what any run of this cluster's present life says of a step (intents, results, adoptions)."""
         life = self.life()
         kinds = {Kind.INTENT, Kind.RESULT, Kind.ADOPTED, Kind.NEVER_HAPPENED}
-        return [r for r in self.records() if r.step == step and r.life == life and r.kind in kinds]
+        return [r for r in self.of_step(step) if r.life == life and r.kind in kinds]
 
     # -- runs
 

@@ -179,8 +179,8 @@ class AwsOperation(Operation):
         """
         made = self.step.id.removeprefix(REMOVE)
         before = made if self.step.intent == "remove" else REMOVE + made
-        rows = context.journal.records() if context.journal else []
-        times = [row.time for row in rows if row.step == before and row.kind in SETTLED]
+        rows = context.journal.of_step(before) if context.journal else []
+        times = [row.time for row in rows if row.kind in SETTLED]
         left = _lag_left(context, times[-1]) if times else 0.0
         if left > 0:
             self._wait(context, left)

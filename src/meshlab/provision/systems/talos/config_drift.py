@@ -15,6 +15,8 @@ _SECRET = frozenset({"token", "secret", "key", "secretboxEncryptionSecret", "aes
 
 def config_drift(wanted: Secret[str], live: Secret[str]) -> tuple[Edit, ...]:
     """Gives the differences, by document and dotted path; nothing where both mean the same."""
+    if wanted == live:
+        return ()
     ours, theirs = _documents(wanted), _documents(live)
     found: list[Edit] = []
     for name in sorted(ours.keys() | theirs.keys()):
