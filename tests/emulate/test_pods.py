@@ -2,6 +2,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import os
 import time
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -12,6 +13,7 @@ import pytest
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.containers import Backoff
+from meshlab.emulate.pods.output import Output, Wish
 from meshlab.emulate.pods.pod_spec import (
     Kind,
     PodAddresses,
@@ -53,8 +55,8 @@ class World:
             while not condition():  # noqa: ASYNC110 (a state of other processes)
                 await asyncio.sleep(0.02)
 
-    async def logs(self, key: str, **how: Any) -> bytes:
-        return b"".join([chunk async for chunk in self.pods.logs(key, **how)])
+    async def logs(self, key: str, container: str | None = None, **how: Any) -> bytes:
+        return b"".join([chunk async for chunk in self.pods.logs(key, container, Wish(**how))])
 
     async def until_it_says(self, key: str, words: bytes) -> None:
         async with asyncio.timeout(PATIENCE_S):
@@ -131,9 +133,10 @@ def test_a_node_that_dies_is_started_again_at_once_and_then_with_growing_waits(t
     async def scenario(it: World) -> None:
         await it.pods.start("worker-1", chain_pod("tron-0", "tronprotocol/java-tron:x"), {}, {})
         key, process = "chains/tron-0", "pod-chains-tron-0-node"
-        await it.until(lambda: it.pods.state(key).ready)
+        await it.until_it_says(key, b"healthy")
         await it.processes.kill(process)
         await it.until(lambda: it.pods.state(key).restarts == 1 and it.pods.state(key).ready)
+        assert it.pods.state(key).containers["node"].ended_before == -9 and await it.logs(key, previous=True)
         await it.processes.kill(process)
         await it.until(lambda: "CrashLoopBackOff" in it.pods.state(key).message)
         assert not it.pods.state(key).ready
@@ -306,6 +309,28 @@ def test_a_placeholder_simply_runs(tmp_path: Path) -> None:
     run(tmp_path, scenario)
 
 
+def test_a_log_is_of_one_run_from_a_moment_on_and_has_stamps(tmp_path: Path) -> None:
+    log = tmp_path / "node.log"
+    output = Output(log)
+
+    def written(text: str, at: float) -> None:
+        with log.open("a") as file:
+            file.write(text)
+        os.utime(log, (at, at))
+        output.look()
+
+    written("first\n", 60.0)
+    with pytest.raises(LookupError, match="previous terminated container"):
+        output.read(Wish(previous=True))
+    output.run_again()
+    written("second\nthi", 120.0)
+    written("rd\nhalf a li", 180.5)
+    assert output.read(Wish())[0] == b"second\nthird\n"
+    assert output.read(Wish(previous=True))[0] == b"first\n"
+    late = Wish.of({"timestamps": "true", "sinceTime": "1970-01-01T00:02:01Z"})
+    assert output.read(late)[0] == b"1970-01-01T00:03:00.500000000Z third\n"
+
+
 def test_logs_can_be_cut_to_their_last_lines_and_followed_to_the_end(tmp_path: Path) -> None:
     async def scenario(it: World) -> None:
         key = "chains/tron-0"
@@ -313,7 +338,7 @@ def test_logs_can_be_cut_to_their_last_lines_and_followed_to_the_end(tmp_path: P
         followed = bytearray()
 
         async def follow() -> None:
-            async for chunk in it.pods.logs(key, follow=True):
+            async for chunk in it.pods.logs(key, None, Wish(follow=True)):
                 followed.extend(chunk)
 
         following = asyncio.create_task(follow())

@@ -28,6 +28,7 @@ from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods.commands import Ran
+from meshlab.emulate.pods.output import Wish
 from meshlab.emulate.processes.binaries import find
 from meshlab.emulate.processes.processes import ProcessTable
 from own_addresses import dialled, network
@@ -76,6 +77,7 @@ class FakeState:
     message: str = ""
     started_at: float | None = 0.0
     names: tuple[str, ...] = ()
+    ended_before: int | None = None
 
     @property
     def containers(self) -> Mapping[str, FakeState]:
@@ -132,11 +134,9 @@ class FakeRuntime:
     def state(self, pod_key: str) -> FakeState:
         return self.states[pod_key]
 
-    async def logs(
-        self, pod_key: str, container: str | None, tail: int | None, follow: bool
-    ) -> AsyncIterator[bytes]:
+    async def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncIterator[bytes]:
         lines = self.lines[pod_key]
-        for line in lines if tail is None else lines[-tail:]:
+        for line in lines if wish.tail is None else lines[-wish.tail :]:
             yield line
 
     def address(self, pod_key: str) -> str:

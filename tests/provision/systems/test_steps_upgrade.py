@@ -71,6 +71,20 @@ def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
     told(tmp_path, target, configure, story, talos="v1.13.7")
 
 
+def test_a_talos_that_was_never_published_ends_the_upgrade_before_anything_stops(
+    tmp_path: Path, target: Target, configure: Step, upgrade: Plan
+) -> None:
+    async def story(site: Cluster, context: Context, step: Step) -> None:
+        await looked(step, context, Found)
+        install = moved(upgrade["talos/install-master-2"], site.address(21))
+        mistyped = replace(install, settings={**install.settings, "version": "v1.13.99"})
+        with pytest.raises(StepFailed, match=r"installer:v1\.13\.99: not found") as failed:
+            await call(operation_for(mistyped).perform, context)
+        assert failed.value.reaction == "stop" and site.site.machines["master-2"].boots == 1
+
+    told(tmp_path, target, configure, story, talos="v1.13.7")
+
+
 def test_a_machine_that_is_silent_leaves_every_step_of_an_upgrade_open_in_words(
     tmp_path: Path, target: Target, configure: Step, upgrade: Plan
 ) -> None:

@@ -115,7 +115,7 @@ class AwsCloud:
             self._hindrance,
         )
         self.caller = Caller()
-        self.roles = Roles(self._backend)
+        self.roles = Roles(self._backend, clock)
         self._clock = clock
         self._tokens = TokenBook()
         self._pages = Pages(self.settings.page)
@@ -350,6 +350,8 @@ class AwsCloud:
             for resource in call.params.get("Resources", []):
                 if resource in self._instances:
                     self._instances.retag(resource, tags)
+        if call.operation in ("AssociateIamInstanceProfile", "ModifyInstanceMetadataOptions"):
+            self.roles.changed(call.params["InstanceId"], self.settings.timings.role_lag_s)
         if call.operation == "CreateHostedZone":
             self._world.references.add(call.params["CallerReference"])
         if call.service == "iam" and call.operation in ("CreateInstanceProfile", "AddRoleToInstanceProfile"):

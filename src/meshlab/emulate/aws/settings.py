@@ -33,6 +33,8 @@ class AwsTimings:
         Until EC2 knows a new instance profile or its role (2-120).
     trail_lag_s
         Until LookupEvents shows a call (up to 900).
+    role_lag_s
+        Until the pods of a running instance reach a role that it was given (some seconds).
     """
 
     pending_s: float = 0.4
@@ -42,9 +44,10 @@ class AwsTimings:
     read_lag_s: tuple[float, float] = (0.0, 0.2)
     profile_lag_s: float = 0.3
     trail_lag_s: float = 0.0
+    role_lag_s: float = 3.0
 
 
-INSTANT = AwsTimings(0.0, 0.0, 0.0, 0.0, (0.0, 0.0), 0.0, 0.0)
+INSTANT = AwsTimings(0.0, 0.0, 0.0, 0.0, (0.0, 0.0), 0.0, 0.0, 0.0)
 """No waiting anywhere: for tests of what is not about time."""
 
 

@@ -14,15 +14,15 @@ async def get_resources(
 ) -> dict[str, Any]:
     """What GetResources answers: tagged resources of every kind but IAM's, selected by tags and by type.
 
-    Source: Resource Groups Tagging API reference. Terminated instances stay listed for a while, as on AWS.
+    Source: Resource Groups Tagging API reference, "all the tagged or previously tagged resources". What was deleted
+    stays listed: on AWS for an hour or more, here for ever (EC2's; of the others, what was listed once).
     """
-    found: dict[str, dict[str, str]] = {}
+    found = world.once_tagged
     rows = (await world.backend.ask("ec2", "DescribeTags")).get("Tags", [])
-    there = await existing(world, {row["ResourceType"] for row in rows})
+    for tags in (tags for arn, tags in found.items() if arn.startswith("arn:aws:ec2:")):
+        tags.clear()
     for row in rows:
-        if row["ResourceId"] in there.get(row["ResourceType"], {row["ResourceId"]}) and not hidden(
-            row["ResourceId"]
-        ):
+        if not hidden(row["ResourceId"]):
             arn = f"arn:aws:ec2:{world.settings.region}:{ACCOUNT}:{row['ResourceType']}/{row['ResourceId']}"
             found.setdefault(arn, {})[row["Key"]] = row["Value"]
     async for mapping in _of_other_services(world):

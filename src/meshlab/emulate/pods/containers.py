@@ -16,6 +16,7 @@ from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, vault_limits
 from meshlab.emulate.pods.commands import Ran, keeper_of
 from meshlab.emulate.pods.consensus import engine
+from meshlab.emulate.pods.output import Output
 from meshlab.emulate.pods.pod_spec import (
     RPC_PORTS,
     Kind,
@@ -117,7 +118,10 @@ class Container:
         self.image = str(spec.get("image", ""))
         self.kind = kind_of(self.image)
         self.log = around.scratch / f"{self.name}.log"
+        self.output = Output(self.log)
         self.restarts = 0
+        self.ended_before: int | None = None
+        """The status with which the run before the present one ended."""
         self.started_at: float | None = None
         self.running = False
         self.exit_code: int | None = None
@@ -188,6 +192,8 @@ class Container:
                 await self._sleep(wait_s)
             wait_s = min(max(2 * wait_s, self._backoff.initial_s), self._backoff.limit_s)
             self.restarts += 1
+            self.ended_before = code
+            self.output.run_again()
 
     def _restarts_after(self, code: int) -> bool:
         return self._policy == "Always" or (self._policy == "OnFailure" and code != 0)

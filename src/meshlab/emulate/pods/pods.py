@@ -12,6 +12,7 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.commands import Ran, prepare
 from meshlab.emulate.pods.containers import Backoff, Container, Surroundings
+from meshlab.emulate.pods.output import Wish
 from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, below, environment, pod_key
 from meshlab.emulate.pods.vault import localise
 from meshlab.emulate.processes.processes import ProcessTable
@@ -28,6 +29,7 @@ class ContainerState:
     ready: bool
     restarts: int
     message: str
+    ended_before: int | None = None
 
 
 @dataclass(frozen=True)
@@ -258,12 +260,15 @@ class Pods:
         """
         entry = self._pods[pod_key]
         containers = entry.containers
+        for container in containers:
+            container.output.look()
         restarts = sum(container.restarts for container in containers)
         message = entry.message or "; ".join(c.message for c in containers if c.message)
         started = [c.started_at for c in containers if c.started_at is not None]
         ready = bool(containers) and not entry.message and all(c.ready for c in containers)
         each = {
-            c.name: ContainerState(c.running, c.started, c.ready, c.restarts, c.message) for c in containers
+            c.name: ContainerState(c.running, c.started, c.ready, c.restarts, c.message, c.ended_before)
+            for c in containers
         }
         since = min(started) if started else None
         return PodState(self._phase(entry), ready, restarts, message, since, each)
@@ -282,37 +287,24 @@ class Pods:
         entry = self._pods.get(pod_key)
         return entry.address if entry is not None else self._addresses.of(pod_key)
 
-    async def logs(
-        self, pod_key: str, container: str | None = None, tail: int | None = None, follow: bool = False
-    ) -> AsyncGenerator[bytes, None]:
-        """The output of a container (the first one if not named), as chunks of whole bytes.
-
-        Parameters
-        ----------
-        tail
-            Begin at the last so many lines; None for all.
-        follow
-            Go on with what is written later, until the pod is stopped.
+    async def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncGenerator[bytes, None]:
+        """The output of a container (the first one if not named), in whole lines; followed until the pod is stopped.
 
         Raises
         ------
-        KeyError
-            There is no such pod or container; the message names it.
+        LookupError
+            There is no such pod, container or run of it; the message names it.
         """
         entry = self._pods.get(pod_key)
-        log = _container_of(entry, pod_key, container).log
-        content = log.read_bytes() if log.exists() else b""
-        position = len(content)
-        if tail is not None:
-            content = b"".join(content.splitlines(keepends=True)[-tail:]) if tail > 0 else b""
-        if content:
-            yield content
-        while follow and self._pods.get(pod_key) is entry:
+        output = _container_of(entry, pod_key, container).output
+        place = None
+        while True:
+            lines, place = output.read(wish, place)
+            if lines:
+                yield lines
+            if wish.previous or not wish.follow or self._pods.get(pod_key) is not entry:
+                return
             await asyncio.sleep(_LOG_POLL_S)
-            fresh = _read_from(log, position)
-            position += len(fresh)
-            if fresh:
-                yield fresh
 
     async def close(self, grace_s: float = 5.0) -> None:
         """Stops every pod."""
@@ -339,12 +331,3 @@ def _container_of(entry: _Pod | None, pod_key: str, container: str | None) -> Co
             return candidate
     names = ", ".join(candidate.name for candidate in entry.containers)
     raise KeyError(f"pod {pod_key} has no container {container!r}; it has: {names}")
-
-
-def _read_from(log: Path, position: int) -> bytes:
-    try:
-        with log.open("rb") as file:
-            file.seek(position)
-            return file.read()
-    except FileNotFoundError:
-        return b""

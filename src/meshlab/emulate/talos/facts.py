@@ -93,7 +93,7 @@ def publish(machine: Host) -> None:
     store.put(types.INFO, "current", info)
 
 
-def publish_control_plane_pods(machine: Host) -> None:
+def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
     """Publish the status of the control plane's pods as the machine's kubelet gives it."""
     assert machine.config is not None
     made = k8s_pb.BootstrapManifestsConfigSpec(cni_name=cni_of(machine.config))
@@ -101,9 +101,11 @@ def publish_control_plane_pods(machine: Host) -> None:
     for name, place in CONTROL_PLANE_PODS.items():
         spec = k8s_pb.StaticPodStatusSpec()
         image, own = str(machine.config.at(place) or ""), f"containerd://{uuid.uuid4().hex}"
-        container = {"name": name, "image": image, "ready": True, "containerID": own}
-        ready = {"type": "Ready", "status": "True"}
-        spec.pod_status.update({"phase": "Running", "conditions": [ready], "containerStatuses": [container]})
+        container = {"name": name, "image": image, "ready": ready, "containerID": own}
+        condition = {"type": "Ready", "status": str(ready)}
+        spec.pod_status.update(
+            {"phase": "Running", "conditions": [condition], "containerStatuses": [container]}
+        )
         machine.store.put(types.STATIC_POD_STATUS, f"kube-system/{name}-{machine.hostname}", spec)
 
 

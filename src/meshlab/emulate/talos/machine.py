@@ -478,8 +478,9 @@ class Machine:
 
     async def _start_control_plane(self, etcd: EtcdService) -> None:
         await etcd.voting.wait()
+        machine_facts.publish_control_plane_pods(self, ready=False)
         await self.site.hooks.start_control_plane(self)
-        machine_facts.publish_control_plane_pods(self)
+        machine_facts.publish_control_plane_pods(self, ready=True)
 
     async def _run_anew(self, before: ConfigView, now: ConfigView) -> None:
         """Restart what has another image or other authorities now; the control plane's three pods are one here."""
@@ -489,6 +490,9 @@ class Machine:
                 await self.restart_kubelet()
             places = CONTROL_PLANE_PODS.values()
             if self.etcd is not None and (others or any(before.at(at) != now.at(at) for at in places)):
+                await asyncio.sleep(
+                    self.site.timings.boot_s
+                )  # the former ones are ready until the kubelet notices
                 machine_facts.withdraw_control_plane_pods(self)
                 await self.site.hooks.stop_control_plane(self)
                 await self._start_control_plane(self.etcd)

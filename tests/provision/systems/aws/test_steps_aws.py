@@ -522,11 +522,14 @@ def test_pods_of_machines_that_run_get_the_key_and_nothing_else_and_lose_it_agai
         aws = connections.aws
         other = keys.create_key(aws, "of somebody else", {"of": "others"}).id
         carried(access_steps, 1)
-        assert (may("alias/hybrid-vault"), may(other)) == (True, False)
+        until(lambda: may("alias/hybrid-vault"), "the role to be reached", pause_s=0.2)
+        assert not may(other)
         keys.set_hops(aws, master, 1)
         assert not may("alias/hybrid-vault")
         carried(access_steps, 2)
-        assert may("alias/hybrid-vault")
+        until(lambda: may("alias/hybrid-vault"), "the role to be reached again", pause_s=0.2)
+        account.cloud.roles.changed(master, PATIENCE_S)
+        assert not may("alias/hybrid-vault")
         carried(access_removal, 3)
         until(lambda: keys.access(aws, master) == keys.Access("", "", 1), "the role to be gone")
         assert not keys.role_exists(aws, "hybrid-vault") and keys.key(aws, "alias/hybrid-vault") is None

@@ -7,6 +7,7 @@ answer to the request for a token does not reach a container. Of policies, inlin
 from __future__ import annotations
 
 import json
+from collections.abc import Callable
 from typing import Any
 from urllib.parse import unquote
 
@@ -20,13 +21,19 @@ from meshlab.live.aws.credentials import Credentials
 class Roles:
     """One access key for each instance that asked; what it is good for is looked up at each call."""
 
-    def __init__(self, backend: MotoBackend) -> None:
+    def __init__(self, backend: MotoBackend, clock: Callable[[], float]) -> None:
+        self._clock = clock
+        self._from: dict[str, float] = {}
         self._ask = backend.ask
         self._keys: dict[str, Credentials] = {}
 
     def key_of(self, instance: str) -> Credentials:
         """Gives the key that the pods of an instance sign with."""
         return self._keys.setdefault(instance, new_credentials())
+
+    def changed(self, instance: str, lag_s: float) -> None:
+        """Says that an instance was given a profile or other hops: its pods reach the role only after a while."""
+        self._from[instance] = self._clock() + lag_s
 
     def signer(self, call: Call) -> Credentials | None:
         """Gives the key of the instance that a call says it is of; None where it is of none."""
@@ -66,6 +73,8 @@ class Roles:
         return str(key["Arn"])
 
     async def _statements(self, instance: str) -> list[dict[str, Any]]:
+        if self._clock() < self._from.get(instance, 0.0):
+            return []
         found = await self._ask("ec2", "DescribeInstances", InstanceIds=[instance])
         row = found["Reservations"][0]["Instances"][0]
         profile = row.get("IamInstanceProfile", {}).get("Arn", "").rpartition("/")[2]

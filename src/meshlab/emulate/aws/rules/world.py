@@ -18,6 +18,7 @@ class World:
     """The cloud as a rule sees it.
 
     ``profile_known_from``: monotonic time from which EC2 knows an instance profile.
+    ``once_tagged``: the tags of all that the tagging API has listed, by ARN.
     ``references``: the caller references that zones were made with.
     """
 
@@ -27,6 +28,7 @@ class World:
     faults: Faults
     clock: Callable[[], float]
     profile_known_from: dict[str, float] = field(default_factory=dict)
+    once_tagged: dict[str, dict[str, str]] = field(default_factory=dict)
     references: set[str] = field(default_factory=set)
 
     async def listed(self, operation: str, key: str, **filters: str) -> list[dict[str, Any]]:

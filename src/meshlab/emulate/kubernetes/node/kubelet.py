@@ -28,6 +28,7 @@ from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import dialled, listening
 from meshlab.emulate.network.weather import Weather
+from meshlab.emulate.pods.output import Wish
 from meshlab.emulate.pods.vault import API_PORT
 from meshlab.live.key_pair import load_pair
 
@@ -211,12 +212,14 @@ class Kubelet:
         container = request.match_info["container"]
         if key not in self._wake:
             return web.Response(status=404, text=f'pod "{key}" not found')
-        tail = request.query.get("tailLines")
-        follow = request.query.get("follow") == "true"
+        try:
+            wish = Wish.of(request.query)
+        except ValueError as error:
+            return web.Response(status=400, text=f"Unable to decode query: {error}")
         response = web.StreamResponse(headers={"Content-Type": "text/plain"})
         started = False
         try:
-            async for chunk in self._runtime.logs(key, container, int(tail) if tail else None, follow):
+            async for chunk in self._runtime.logs(key, container, wish):
                 if not started:
                     await response.prepare(request)
                     started = True
@@ -225,6 +228,8 @@ class Kubelet:
             if not started:
                 text = f'container "{container}" in pod "{request.match_info["pod"]}" is waiting to start: {error}'
                 return web.Response(status=400, text=text)
+        except LookupError as error:
+            return web.Response(status=400, text=str(error))
         except ConnectionError:
             return response
         if not started:

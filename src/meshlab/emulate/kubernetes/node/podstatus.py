@@ -71,6 +71,11 @@ def _containers(pod: Object, state: RunState | None, waiting: str, base: int) ->
             if message:
                 reason["message"] = message
             entry["state"] = {"waiting": reason}
+        if own is not None and (code := own.ended_before) is not None:
+            code = code if code >= 0 else 128 - code  # by a signal
+            entry["lastState"] = {
+                "terminated": {"exitCode": code, "reason": "Error" if code else "Completed"}
+            }
         found.append(entry)
     return found
 

@@ -8,6 +8,7 @@ from typing import Protocol
 
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.pods.commands import Ran
+from meshlab.emulate.pods.output import Wish
 
 
 class ContainerRun(Protocol):
@@ -27,6 +28,9 @@ class ContainerRun(Protocol):
 
     @property
     def message(self) -> str: ...
+
+    @property
+    def ended_before(self) -> int | None: ...
 
 
 class RunState(Protocol):
@@ -70,8 +74,6 @@ class PodRuntime(Protocol):
 
     def state(self, pod_key: str) -> RunState: ...
 
-    def logs(
-        self, pod_key: str, container: str | None, tail: int | None, follow: bool
-    ) -> AsyncIterator[bytes]: ...
+    def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncIterator[bytes]: ...
 
     def address(self, pod_key: str) -> str: ...

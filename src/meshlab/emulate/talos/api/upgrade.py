@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
 
@@ -17,6 +18,19 @@ if TYPE_CHECKING:
 pb: Any = lifecycle_pb2
 
 
+_RELEASE = r":v1\.\d+\.(\d|1[0-5])(-[a-z]+\.\d+)?(@.+)?"
+_INSTALLER = re.compile(
+    rf"(ghcr\.io/siderolabs/installer|factory\.talos\.dev/([a-z-]+-)?installer(-secureboot)?/[0-9a-f]{{64}}){_RELEASE}"
+)
+"""The names that Sidero's registries have for an installer; as in Omni here, every patch release up to .15 is out."""
+
+
+def missing(image: str) -> bool:
+    """Says whether an installer is known not to be there; of other registries and images nothing is known."""
+    sideros = image.startswith(("ghcr.io/siderolabs/installer", "factory.talos.dev/"))
+    return sideros and not _INSTALLER.fullmatch(image)
+
+
 def version_of(image: str) -> str:
     """Give the Talos version in an installer image's tag.
 
@@ -28,6 +42,8 @@ def version_of(image: str) -> str:
     tag = image.rpartition(":")[2].partition("@")[0]
     if not (tag.startswith("v") and tag[1:2].isdigit()):
         raise Fault("INVALID_ARGUMENT", f"image {image!r} has no version tag such as :v1.13.9")
+    if missing(image):
+        raise Fault("UNKNOWN", f"error validating installer image {image!r}: not found")
     try:
         minor(tag)
     except UnknownTalos as error:
@@ -45,6 +61,8 @@ class ImageCalls:
         """Pull an image."""
         if not request.image_ref:
             raise Fault("INVALID_ARGUMENT", "image reference is missing")
+        if missing(request.image_ref):  # v1.13.9 internal/app/images/images.go
+            raise Fault("NOT_FOUND", f"error pulling image: {request.image_ref}: not found")
         self._images.add((request.containerd.driver, request.containerd.namespace, request.image_ref))
         yield pb.ImageServicePullResponse(name=request.image_ref)
 
