@@ -4,16 +4,21 @@ from __future__ import annotations
 
 import asyncio
 import re
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 import needs
 from meshlab.emulate.omni.kinds import KINDS
-from meshlab.live.omni import clusters, template
+from meshlab.live.omni import clusters, labelled, template
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.omni.signature import ServiceAccount
-from omni_site import Joined, joined, patiently
+from meshlab.live.target import Target
+from meshlab.model.spec import data_file, load
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.systems.omni import rendering
+from omni_site import Joined, in_a_class, joined, patiently
 from own_time import PATIENCE_S
 from talos_site import call, until
 
@@ -88,6 +93,41 @@ def test_omnictl_finds_no_difference_to_what_we_made(tmp_path: Path) -> None:
             wanted = await call(clusters.changes, here.client, here.template)
             await call(clusters.sync, here.client, wanted, patiently)
             assert await omnictl.template("diff") == ""
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("by", ["omnictl", "meshlab"])
+def test_omnictl_and_we_make_the_same_of_classes_backups_extensions_and_strategies(
+    by: str, tmp_path: Path
+) -> None:
+    cluster, target = load(data_file("reference.yaml")), Target.for_loopback(tmp_path)
+    wishes = {"backup_every": 5400.0, "extensions": ("siderolabs/nvme-cli",), "workers_at_once": 2}
+    wishing = in_a_class(cluster).with_component(replace(cluster["omni"], **wishes))
+    settings = dict(plan_bringup(wishing, target, mode="omni", looked=False)["omni/cluster"].settings)
+
+    async def story() -> None:
+        async with joined(tmp_path, 46) as here:
+            machines = {one.name: one.hardware.uuid for one in (here.master, here.worker)}
+            settings["nodes"] = {name: settings["nodes"][name] for name in machines}
+            text, more = rendering.template(settings, machines), rendering.beside(settings, machines)
+            omnictl = Omnictl(here, tmp_path)
+            omnictl.file.write_text(text)
+            await omnictl.template("validate")
+            if by == "omnictl":
+                (tmp_path / "classes.yaml").write_text(labelled.as_yaml(more))
+                await omnictl.run("apply", "-f", str(tmp_path / "classes.yaml"))
+                await omnictl.template("sync")
+            else:
+                await call(
+                    clusters.sync,
+                    here.client,
+                    await call(clusters.changes, here.client, text, more),
+                    patiently,
+                )
+            await until(lambda: here.worker.ready and here.master.ready, "both run")
+            assert await omnictl.template("diff") == ""
+            assert await call(clusters.changes, here.client, text, more) == []
 
     asyncio.run(story())
 

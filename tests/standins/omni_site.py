@@ -20,6 +20,7 @@ from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
+from meshlab.model import Topology
 from talos_site import Cluster, call, cluster, shared_bundle, until
 
 TEMPLATE = """
@@ -49,6 +50,11 @@ patches:
 def patiently(still: Callable[[], list[str]]) -> None:
     """Waits until nothing is left."""
     own_time.until(lambda: not still(), "Omni to clean up")
+
+
+def in_a_class(topology: Topology) -> Topology:
+    """Gives the reference cluster with its workers in a machine class."""
+    return topology.with_component(replace(topology["workers"], technology="machine-class"))
 
 
 class FakeNodes:

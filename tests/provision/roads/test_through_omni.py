@@ -20,6 +20,7 @@ from meshlab.live.omni.reach import management_call
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology
+from meshlab.model.components import MachineGroup
 from meshlab.provision.bringup import destroy, drift, plan_bringup
 from meshlab.provision.cluster.connections import JOIN_TOKEN, TALOS_SECRETS
 from meshlab.provision.cluster.records import Kind, Outcome
@@ -39,7 +40,9 @@ AWAY_S = 6.0
 
 @pytest.fixture(scope="module")
 def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
-    return moved_reference(tmp_path_factory.mktemp("spec"))
+    """The reference cluster; Omni is given two of its workers by name, and takes the third by its class."""
+    chosen = MachineGroup(name="archive", technology="machine-class", machines=("worker-3",))
+    return moved_reference(tmp_path_factory.mktemp("spec")).with_component(chosen)
 
 
 @pytest.fixture(scope="module")

@@ -212,7 +212,7 @@ def instance(address: str, id: str, cluster: str, *, connected: bool) -> Any:
         network=SimpleNamespace(addresses=[f"{address}/24"]),
         platform_metadata=SimpleNamespace(instance_id=f"i-{id}"),
     )
-    return SimpleNamespace(id=id, spec=spec)
+    return SimpleNamespace(id=id, spec=spec, labels={})
 
 
 @pytest.fixture
@@ -270,7 +270,7 @@ def test_a_machine_at_the_same_address_in_another_clusters_rack_is_not_taken(
             SimpleNamespace(cluster=name, connected=True, network=network, hardware=hardware)
             for name in clusters
         ]
-        machines = [SimpleNamespace(id=one.cluster or "free", spec=one) for one in specs]
+        machines = [SimpleNamespace(id=one.cluster or "free", spec=one, labels={}) for one in specs]
         omni = SimpleNamespace(machines=lambda: machines)
         monkeypatch.setattr(
             "meshlab.provision.systems.omni.joining.asking_omni", lambda *_: nullcontext(omni)

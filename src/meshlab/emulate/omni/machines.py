@@ -87,6 +87,11 @@ class Machines(Mapping[str, Host]):
         self._joined[uuid] = machine
         self._store.put(types.LINK, uuid, specs.SiderolinkSpec(node_subnet=subnet, connected=True))
         self._store.hold(types.LINK, uuid, HOLDER)
+        if (
+            self._store.get(types.MACHINE_LABELS, uuid) is None
+        ):  # v1.10.4 machine_status.go, reconcilePlatformTagLabels
+            noted = {f"{types.PREFIX}platform-tag-labels-initialized": ""}
+            self._store.put(types.MACHINE_LABELS, uuid, specs.MachineLabelsSpec(), annotations=noted)
         self.publish(uuid)
 
     def refresh(self) -> None:
@@ -101,7 +106,7 @@ class Machines(Mapping[str, Host]):
                 continue
             machine = self._joined.pop(uuid)
             self._proofs.pop(uuid, None)
-            for kind in (types.MACHINE_STATUS, types.MACHINE):
+            for kind in (types.MACHINE_STATUS, types.MACHINE, types.MACHINE_LABELS):
                 self._store.remove(kind, uuid)
             self._store.let_go(types.LINK, uuid, HOLDER)
             if machine.powered and machine.config is not None and machine.busy is None:
@@ -159,7 +164,9 @@ class Machines(Mapping[str, Host]):
                 "provider_id": hardware.provider_id,
             },
         )
+        given = self._store.get(types.MACHINE_LABELS, uuid)
         labels = {
+            **(given.metadata.labels if given is not None else {}),
             f"{types.PREFIX}{'connected' if connected else 'disconnected'}": "",
             f"{types.PREFIX}platform": hardware.platform,
             f"{types.PREFIX}hostname": machine.hostname,

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
+from meshlab.emulate.omni.classes import understood
 from meshlab.emulate.omni.offered import may_follow
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.live import yaml_text
@@ -47,6 +48,26 @@ def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
     problems = list(check(store, resource.metadata, spec)) if check else []
     if problems:
         raise Fault("INVALID_ARGUMENT", f"failed to validate: {'; '.join(problems)}")
+
+
+def insist_on_unused(store: ResourceStore, kind: Any, id: str) -> None:
+    """Let a resource be destroyed unless it is a class that a machine set takes from.
+
+    Raises
+    ------
+    Fault
+        It is.
+    """
+    sets = store.specs(types.MACHINE_SET) if kind is types.MACHINE_CLASS else {}
+    if using := [name for name, spec in sets.items() if spec.machine_allocation.name == id]:
+        said = f"can not delete the machine class as it is still in use by machine sets: {', '.join(using)}"
+        raise Fault("INVALID_ARGUMENT", f"failed to validate: {said}")
+
+
+def _machine_class(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+    if not spec.match_labels:
+        yield "machine class should either have auto provision or match labels set"
+    yield from (f"failed to parse matchLabels: {one}" for one in spec.match_labels if not understood(one))
 
 
 def _cluster(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
@@ -99,6 +120,11 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
         yield f'machine set of cluster "{cluster}" ID must have "{cluster}-" as prefix'
     if (types.LABEL_CONTROL_PLANE in metadata.labels) != (metadata.id == f"{cluster}-control-planes"):
         yield f'the machine set "{cluster}-control-planes" is the control plane, and no other is'
+    chosen, before = spec.machine_allocation.name, store.spec(types.MACHINE_SET, metadata.id)
+    if chosen and store.get(types.MACHINE_CLASS, chosen) is None:
+        yield f'machine class with name "{chosen}" doesn\'t exist'
+    if before is not None and bool(before.machine_allocation.name) != bool(chosen):
+        yield "machine set may not change between manual and machine class based node management"
 
 
 def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
@@ -107,6 +133,10 @@ def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterato
     machine_set = store.get(types.MACHINE_SET, wanted)
     if machine_set is None:
         yield f'adding machine set node to the machine set "{wanted}" is not allowed: the machine set does not exist'
+    elif store.spec(types.MACHINE_SET, wanted).machine_allocation.name and not store.get(
+        types.MACHINE_SET_NODE, metadata.id
+    ):
+        yield f'the machine set "{wanted}" is using automated machine allocation'
     if types.LOCKED in metadata.annotations and types.LABEL_CONTROL_PLANE in metadata.labels:
         yield "locking controlplanes is not allowed"
 
@@ -143,4 +173,5 @@ _CHECKS = {
     types.MACHINE_SET_NODE.name: _machine_set_node,
     types.CONFIG_PATCH.name: _config_patch,
     types.EXTENSIONS.name: _extensions,
+    types.MACHINE_CLASS.name: _machine_class,
 }

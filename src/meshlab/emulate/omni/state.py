@@ -8,7 +8,7 @@ from typing import Any
 from meshlab.emulate.cosi.store import Conflict, ResourceStore, matches, watch_events
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.machines import HOLDER
-from meshlab.emulate.omni.rules import insist
+from meshlab.emulate.omni.rules import insist, insist_on_unused
 from meshlab.emulate.omni.signed import metadata_of
 from meshlab.emulate.omni.talos_door import TalosDoor
 from meshlab.emulate.talos.api.faults import Fault
@@ -19,7 +19,15 @@ cosi: Any = cosi_resource_pb2
 
 MADE = frozenset(
     k.name
-    for k in (types.CLUSTER, types.MACHINE_SET, types.MACHINE_SET_NODE, types.CONFIG_PATCH, types.EXTENSIONS)
+    for k in (
+        types.CLUSTER,
+        types.MACHINE_SET,
+        types.MACHINE_SET_NODE,
+        types.CONFIG_PATCH,
+        types.EXTENSIONS,
+        types.MACHINE_LABELS,
+        types.MACHINE_CLASS,
+    )
 )
 CHANGED = MADE | {types.JOIN_TOKEN.name}
 ENDED = CHANGED | {types.LINK.name}
@@ -129,6 +137,7 @@ class StateService:
                 "FAILED_PRECONDITION",
                 f"resource {request.type}({request.id}) has pending finalizers [{holders}]",
             )
+        insist_on_unused(self._store, kind, request.id)
         self._store.remove(kind, request.id, request.namespace)
         self._log.note("destroy", identity, kind.name, request.id)
         return cosi.DestroyResponse()

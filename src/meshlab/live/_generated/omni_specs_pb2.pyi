@@ -138,6 +138,16 @@ class MachineSetNodeSpec(_message.Message):
     __slots__ = ()
     def __init__(self) -> None: ...
 
+class MachineLabelsSpec(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class MachineClassSpec(_message.Message):
+    __slots__ = ("match_labels",)
+    MATCH_LABELS_FIELD_NUMBER: _ClassVar[int]
+    match_labels: _containers.RepeatedScalarFieldContainer[str]
+    def __init__(self, match_labels: _Optional[_Iterable[str]] = ...) -> None: ...
+
 class ConfigPatchSpec(_message.Message):
     __slots__ = ("data", "compressed_data")
     DATA_FIELD_NUMBER: _ClassVar[int]

@@ -10,14 +10,22 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.live import yaml_text
+from meshlab.live.omni import labelled, template
 from meshlab.live.omni import resources as types
-from meshlab.live.omni import template
 from meshlab.live.omni.client import OmniClient
 from meshlab.live.talos.resources import Resource, ResourceType
 
 PARTS = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
 """What belongs to a cluster beside itself, in the order in which it goes: its machines are let go first."""
-ORDER = (types.CLUSTER, types.CONFIG_PATCH, types.EXTENSIONS, types.MACHINE_SET, types.MACHINE_SET_NODE)
+ORDER = (
+    types.CLUSTER,
+    types.CONFIG_PATCH,
+    types.EXTENSIONS,
+    types.MACHINE_CLASS,
+    types.MACHINE_SET,
+    types.MACHINE_SET_NODE,
+    types.MACHINE_LABELS,
+)
 """In which parts are made: a machine that is named before its patches would be configured without them."""
 Wait = Callable[[Callable[[], list[str]]], None]
 """Asks again and again, until nothing is left, for what is still there."""
@@ -40,25 +48,47 @@ class Change:
         return f"{self.verb} {self.kind.plural} {self.id}"
 
 
-def changes(client: OmniClient, text: str) -> list[Change]:
-    """Give where a cluster is not as its template says; nothing where it is.
+def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = ()) -> list[Change]:
+    """Give where a cluster is not as its template says, and what is `beside` it (`labelled`); nothing where it is.
 
     Raises
     ------
     meshlab.live.omni.template.TemplateError
         The template is not valid.
     """
-    wanted = template.read(text)
-    there = {(item.type, item.id): item for item in of_cluster(client, wanted[0].id)}
+    wanted = [*template.read(text), *beside]
+    name = wanted[0].id
+    there = {(item.type, item.id): item for item in (*of_cluster(client, name), *labelled.ours(client, name))}
     found = []
     for item in wanted:
+        present = there.pop((item.kind.name, item.id), None)
         # Extensions of which a template says nothing stay: without them Omni would install every machine anew.
-        present = client.find(item.kind, item.id) if item.kind is types.EXTENSIONS else None
-        present = there.pop((item.kind.name, item.id), present)
-        if present is None or not _same(item, present):
-            found.append(Change(item.kind, item.id, item, present))
-    found.sort(key=lambda change: (change.verb == "update", ORDER.index(change.kind)))
-    return found + [Change(types.OMNI_TYPES[item.type], item.id, None, item) for item in there.values()]
+        if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS):
+            present = client.find(item.kind, item.id)
+        whole = (
+            labelled.beside_others(item, present) if present and item.kind is types.MACHINE_LABELS else item
+        )
+        if present is None or not _same(whole, present):
+            found.append(Change(item.kind, item.id, whole, present))
+    found += [_going(item) for item in there.values()]
+    if beside:  # Omni keeps who has lost the label of his class
+        held = {item.id for item in beside if labelled.CLASS in item.labels}
+        chosen = client.resources(
+            types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: name, types.LABEL_BY_CLASS: ""}
+        )
+        found += [_going(node) for node in chosen if node.id not in held]
+    return sorted(found, key=_turn)
+
+
+def _going(item: Resource) -> Change:
+    kind = types.OMNI_TYPES[item.type]
+    return Change(kind, item.id, labelled.taken_off(item) if kind is types.MACHINE_LABELS else None, item)
+
+
+def _turn(change: Change) -> tuple[bool, bool, bool, int]:
+    """Labels come after all else that is made: by them a class takes a machine at once."""
+    labels = change.kind is types.MACHINE_LABELS
+    return change.verb == "delete", labels, change.verb == "update", ORDER.index(change.kind)
 
 
 def of_cluster(client: OmniClient, name: str) -> list[Resource]:
@@ -110,14 +140,23 @@ def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> N
 def delete(client: OmniClient, name: str, wait: Wait) -> None:
     """Give up a cluster: Omni resets its machines, which are free again, and removes what belonged to it."""
     wait(lambda: [] if client.remove(types.CLUSTER, name) else [f"Clusters {name}"])
+    sync(client, [_going(item) for item in labelled.ours(client, name)], wait)
 
 
 def release(client: OmniClient, cluster: str, machine: str) -> list[str]:
     """Take a machine one step nearer to leaving its cluster; gives what Omni still cleans up, its patches last."""
+    labels = client.find(types.MACHINE_LABELS, machine)
+    if (
+        labels is not None and labels.labels.get(labelled.CLUSTER) == cluster
+    ):  # or its class would take it again
+        _put(client, labelled.taken_off(labels), labels)
     if client.find(types.MACHINE_SET_NODE, machine) and not client.remove(types.MACHINE_SET_NODE, machine):
         return [f"{types.MACHINE_SET_NODE.plural} {machine}"]
     patches = client.resources(
         types.CONFIG_PATCH, {types.LABEL_CLUSTER: cluster, types.LABEL_MACHINE: machine}
+    )
+    patches += client.resources(
+        types.CONFIG_PATCH, {labelled.CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
     )
     own = [patch.id for patch in patches if not patch.owner]
     return [f"{types.CONFIG_PATCH.plural} {id}" for id in own if not client.remove(types.CONFIG_PATCH, id)]

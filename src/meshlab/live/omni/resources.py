@@ -10,6 +10,8 @@ PREFIX = "omni.sidero.dev/"
 LABEL_CLUSTER = f"{PREFIX}cluster"
 LABEL_MACHINE_SET = f"{PREFIX}machine-set"
 LABEL_MACHINE = f"{PREFIX}cluster-machine"
+LABEL_OWN_MACHINE = f"{PREFIX}machine"
+"""On a patch that a machine has in whatever cluster."""
 LABEL_CONTROL_PLANE = f"{PREFIX}role-controlplane"
 LABEL_WORKER = f"{PREFIX}role-worker"
 LABEL_SYSTEM_PATCH = f"{PREFIX}system-patch"
@@ -36,6 +38,8 @@ MACHINE_SET_NODE = _kind("MachineSetNodes", "MachineSetNodeSpec")
 CONFIG_PATCH = _kind("ConfigPatches", "ConfigPatchSpec")
 EXTENSIONS = _kind("ExtensionsConfigurations", "ExtensionsConfigurationSpec")
 MACHINE = _kind("Machines", "MachineSpec")
+MACHINE_LABELS = _kind("MachineLabels", "MachineLabelsSpec")
+MACHINE_CLASS = _kind("MachineClasses", "MachineClassSpec")
 MACHINE_STATUS = _kind("MachineStatuses", "MachineStatusSpec")
 MACHINE_SET_STATUS = _kind("MachineSetStatuses", "MachineSetStatusSpec")
 CLUSTER_STATUS = _kind("ClusterStatuses", "ClusterStatusSpec")
@@ -61,6 +65,8 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         CONFIG_PATCH,
         EXTENSIONS,
         MACHINE,
+        MACHINE_LABELS,
+        MACHINE_CLASS,
         MACHINE_STATUS,
         MACHINE_SET_STATUS,
         CLUSTER_STATUS,

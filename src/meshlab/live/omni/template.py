@@ -18,7 +18,7 @@ from meshlab.model.units import go_duration
 ALLOWED = {
     "Cluster": "kind name kubernetes talos features systemExtensions patches",
     "ControlPlane": "kind machines patches",
-    "Workers": "kind name machines updateStrategy deleteStrategy upgradeStrategy patches",
+    "Workers": "kind name machines machineClass updateStrategy deleteStrategy upgradeStrategy patches",
     "Machine": "kind name locked install patches",
 }
 """What is read here, by kind of document; what omnictl knows beyond that is refused, not passed over."""
@@ -99,6 +99,10 @@ def _machine_problems(documents: list[Any]) -> Iterator[str]:
         if document.get("kind") not in ("ControlPlane", "Workers"):
             continue
         where = str(document.get("name") or document["kind"])
+        if "machineClass" in document:
+            size = str((document["machineClass"] or {}).get("size"))
+            if document.get("machines") or not (size.isdecimal() or size.lower() == "unlimited"):
+                yield f"{where}: a machineClass has a size (a number, or unlimited), and no machines beside it"
         for machine in document.get("machines") or []:
             if machine in owners:
                 yield f"machine {machine} is in {owners[machine]} and in {where}"
@@ -172,6 +176,12 @@ def _seconds(duration: object) -> int:
 
 def _machine_set(pb: Any, document: Mapping[str, Any]) -> Any:
     spec = pb.MachineSetSpec(update_strategy=_ROLLING)
+    if chosen := document.get("machineClass"):
+        size = str(chosen["size"])
+        how = {"machine_count": int(size)} if size.isdecimal() else {"allocation_type": "Unlimited"}
+        spec = pb.MachineSetSpec(
+            update_strategy=_ROLLING, machine_allocation={"name": chosen.get("name"), **how}
+        )
     for word in ("update", "delete", "upgrade"):
         said = document.get(f"{word}Strategy") or {}
         if "type" in said:

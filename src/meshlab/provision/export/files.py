@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 
 from meshlab.live import yaml_text
+from meshlab.live.omni import labelled
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
@@ -15,6 +16,8 @@ from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
 
 AWS, OMNI, KUBERNETES = "aws.tf.json", "omni-template.yaml", "kubernetes.yaml"
+CLASSES = "omni-classes.yaml"
+_APPLY = "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"
 _UUIDS = "# Omni knows machines by their UUIDs: put each in place of its name (omnictl get machines).\n"
 
 
@@ -47,6 +50,11 @@ def _machines(plan: Plan) -> dict[str, str]:
         if step.operation == "omni.cluster":
             names = {name: name for name in step.settings["nodes"]}
             files[OMNI] = _UUIDS + rendering.template(step.settings, names)
+            if "classes" in step.settings:
+                of_classes = {name: name for name in step.settings["classes"]}
+                files[CLASSES] = (
+                    _UUIDS + _APPLY + labelled.as_yaml(rendering.beside(step.settings, of_classes))
+                )
         elif step.operation == "talos.config":
             cluster, node = cluster_settings(step.settings), node_settings(step.settings)
             own = rendering.of_machine(node)

@@ -7,6 +7,7 @@ import time
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.emulate.omni.classes import allocate
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
 from meshlab.emulate.omni.clusters.programs import Programs
 from meshlab.emulate.omni.clusters.rollout import Rollout
@@ -112,6 +113,8 @@ class OmniCluster:
         """Bring the machines one step nearer to what is asked for, and say how things are."""
         if self.bundle is None:
             self.bundle = await asyncio.to_thread(SecretsBundle.generate)
+        for machine_set in [] if self._going else self._of(types.MACHINE_SET):
+            self._end(allocate(self._store, machine_set))
         nodes = self.nodes()
         for uuid, role in nodes.items():
             machine = self._machines.get(uuid) if uuid not in self._machines.leaving else None
@@ -259,19 +262,16 @@ class OmniCluster:
     def _patches(self, uuid: str) -> list[str]:
         node = self._store.get(types.MACHINE_SET_NODE, uuid)
         set_id = node.metadata.labels.get(types.LABEL_MACHINE_SET) if node is not None else None
-        found = []
-        for patch in self._store.list(
-            "default", types.CONFIG_PATCH.name
-        ):  # in order of id, as Omni applies them
-            labels = patch.metadata.labels
-            if labels.get(types.LABEL_CLUSTER) != self.name:
-                continue
-            if (
-                labels.get(types.LABEL_MACHINE_SET, set_id) == set_id
-                and labels.get(types.LABEL_MACHINE, uuid) == uuid
-            ):
-                found.append(pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data)
-        return found
+        every = self._store.list("default", types.CONFIG_PATCH.name)  # in order of id, as Omni applies them
+        own = [one for one in every if one.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid]
+        shared = [
+            one
+            for one in self._of(types.CONFIG_PATCH)
+            if types.LABEL_OWN_MACHINE not in (labels := one.metadata.labels)
+            and labels.get(types.LABEL_MACHINE_SET, set_id) == set_id
+            and labels.get(types.LABEL_MACHINE, uuid) == uuid
+        ]
+        return [pb.ConfigPatchSpec.FromString(patch.spec.proto_spec).data for patch in (*shared, *own)]
 
     def _bootstrap(self, nodes: dict[str, str]) -> None:
         status = self._store.spec(types.CLUSTER_BOOTSTRAP_STATUS, self.name)

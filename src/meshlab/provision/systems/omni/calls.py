@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.no_way import NoWay
+from meshlab.live.omni.labelled import CLUSTER
 from meshlab.provision.systems.aws.instances import terminated
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Reaction, StepFailed
@@ -43,17 +44,22 @@ def asking_omni(context: Context, what: str, *, changing: bool = False) -> Itera
 
 
 def to_be_had(context: Context, omni: OmniClient) -> list[Resource]:
-    """Gives the machines that are this cluster's or nobody's.
+    """Gives the machines that are this cluster's, labelled for it, or nobody's.
 
     Another site of the same account may have the same private addresses; its machines are never taken.
     """
-    return [machine for machine in omni.machines() if machine.spec.cluster in ("", context.cluster)]
+    return [
+        one
+        for one in omni.machines()
+        if (one.spec.cluster or one.labels.get(CLUSTER)) in (None, context.cluster)
+    ]
 
 
 def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: str) -> Resource | None:
     """Gives the machine that Omni has for one of the spec; None where it has not joined.
 
-    An EC2 machine is known by its instance, another one by its address, of which there is one in a network.
+    An EC2 machine is known by its instance, another one by its address, of which there is one in a network;
+    of several there, the one that is connected and has the cluster's label.
 
     Raises
     ------
@@ -61,10 +67,12 @@ def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: st
         Two machines say that they are it.
     """
     found = [machine for machine in machines if _is(machine, settings, instance)]
+    found = [one for one in found if one.spec.connected and CLUSTER in one.labels] or found
     if len(found) > 1:
         names = ", ".join(machine.id for machine in found)
         raise StepFailed(
-            f"Omni has {len(found)} machines at {settings['address']}: {names}; remove the ones that are gone there",
+            f"Omni has {len(found)} machines at {settings['address']}: {names}; remove the ones that are gone there,"
+            f" or give the right one the label {CLUSTER} with the name of the cluster",
             "needs-you",
         )
     return found[0] if found else None

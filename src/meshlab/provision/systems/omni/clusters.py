@@ -11,13 +11,14 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, away, is_at
-from meshlab.provision.systems.omni.rendering import template
+from meshlab.provision.systems.omni.rendering import beside, set_of, template
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.omni.authors import Author
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.omni.clusters import Change
+    from meshlab.live.talos.resources import Resource
 
 TOKEN_LIFETIME, RENEWAL = timedelta(days=365), timedelta(days=30)
 ADMINISTRATORS = "system:masters"
@@ -26,6 +27,10 @@ ADMINISTRATORS = "system:masters"
 _OTHER_EXTENSIONS = (
     "the spec names other extensions than Omni has, which would install machine after machine anew while nobody unseals"
     " Vault. Change them in Omni, with `meshlab apply` after each master, or write into the spec what is there"
+)
+_MOVED = (
+    "the spec moves {} into or out of a machine class, and Omni wipes a machine that changes its set. `--retire` it"
+    " first, which lets its pods end in order, or leave its group as it was"
 )
 
 
@@ -36,24 +41,25 @@ class Cluster(Operation):
     founds = "etcd"
     repeatable = True
 
-    def _template(self, context: Context) -> str:
-        steps: dict[str, str] = dict(self.settings["joined_by"])
-        context.insist(*steps.values())
-        return template(
-            self.settings, {name: str(context.result(step)["uuid"]) for name, step in steps.items()}
-        )
+    def _changes(self, context: Context, omni: OmniClient) -> list[Change]:
+        from meshlab.live.omni import clusters
+
+        machines = {
+            name: str(context.result(step)["uuid"]) for name, step in self.settings["joined_by"].items()
+        }
+        return clusters.changes(omni, template(self.settings, machines), beside(self.settings, machines))
 
     def probe(self, context: Context) -> Probe:
-        from meshlab.live.omni import clusters
+        from meshlab.live.omni import clusters, labelled
         from meshlab.live.omni.authors import authors
 
         if self.step.intent == "remove":
             with asking_omni(context, self.step.title) as omni:
-                left = clusters.of_cluster(omni, context.cluster)
+                left = clusters.of_cluster(omni, context.cluster) + labelled.ours(omni, context.cluster)
             return Found({"resources": len(left)}) if left else Absent()
-        text = self._template(context)
+        context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title) as omni:
-            differing = clusters.changes(omni, text)
+            differing = self._changes(context, omni)
             by = authors(omni) if differing else {}
         if any(change.kind.plural == "Clusters" and change.verb == "create" for change in differing):
             return Absent()
@@ -62,11 +68,11 @@ class Cluster(Operation):
     def perform(self, context: Context) -> Result:
         from meshlab.live.omni import clusters
 
-        text = self._template(context)
+        context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title, changing=True) as omni:
             ours = {str(context.result(step)["uuid"]) for step in self.settings["joined_by"].values()}
             self._forget_replaced(context, omni, ours)
-            clusters.sync(omni, clusters.changes(omni, text), self._waiting(context, omni))
+            clusters.sync(omni, self._changes(context, omni), self._waiting(context, omni))
         return {"cluster": context.cluster}
 
     def _forget_replaced(self, context: Context, omni: OmniClient, ours: set[str]) -> None:
@@ -94,9 +100,14 @@ class Cluster(Operation):
         with asking_omni(context, self.step.title) as omni:
             there = omni.find(types.CLUSTER, context.cluster)
             has = omni.find(types.EXTENSIONS, f"schematic-{context.cluster}") if there else None
-            begun = bool(
-                there and omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
+            begun = (
+                omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
+                if there
+                else []
             )
+            moved = self._moved(context.cluster, begun, omni.machines()) if begun else []
+        if moved:
+            return (_MOVED.format(", ".join(moved)),)
         extensions = self.settings.get("extensions")
         if begun and extensions and extensions != (list(has.spec.extensions) if has else []):
             return (_OTHER_EXTENSIONS,)
@@ -116,6 +127,23 @@ class Cluster(Operation):
             for name, runs, says in found
             if runs != says
         )
+
+    def _moved(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
+        """Gives the machines that the spec has in a class and Omni not in that one, or the other way round."""
+        from meshlab.live.omni import resources as types
+
+        names, classes = (
+            {one.id: one.spec.network.hostname for one in machines},
+            self.settings.get("classes", {}),
+        )
+        wanted = {name: f"{cluster}-{set_of(group)}" for name, group in classes.items()}
+        has = {
+            names.get(node.id): node.labels[types.LABEL_MACHINE_SET]
+            if types.LABEL_BY_CLASS in node.labels
+            else None
+            for node in nodes
+        }
+        return [name for name in self.settings["nodes"] if name in has and has[name] != wanted.get(name)]
 
     def undo(self, context: Context) -> Result:
         """Gives the cluster up.
@@ -168,7 +196,7 @@ def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> 
     for change in changes:
         name = f"{change.kind.plural} {change.id}"
         there = _hidden(change)
-        wanted = _text(change.wanted.spec) if change.wanted else None
+        wanted = _text(change.wanted) if change.wanted else None
         words = {"create": "is not there", "update": "is another", "delete": "is not in the plan"}[
             change.verb
         ]
@@ -176,16 +204,17 @@ def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> 
         yield Edit(name, there, wanted, f"{name} {words}" + (f": {by}" if by else ""))
 
 
-def _text(spec: Any) -> str:
-    """Gives what a resource says: a patch its text, another one its fields."""
-    return str(getattr(spec, "data", "") or str(spec).strip() or "there")
+def _text(item: Any) -> str:
+    """Gives what a resource says: a patch its text, a machine's labels these, another one its fields."""
+    labels = ", ".join(f"{key}={value}" for key, value in sorted(item.labels.items()))
+    return str(getattr(item.spec, "data", "") or str(item.spec).strip() or labels or "there")
 
 
 def _hidden(change: Change) -> Any:
     """Gives what is there; of a patch nothing is shown, for others may have written a password into it."""
     from meshlab.live.secret import Secret
 
-    text = _text(change.there.spec) if change.there else None
+    text = _text(change.there) if change.there else None
     patch = text is not None and change.kind.plural == "ConfigPatches"
     return Secret(text, name="a patch in Omni") if patch else text
 

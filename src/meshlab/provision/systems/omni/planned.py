@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from meshlab.model import Machine, Orchestrator, State
+from meshlab.model import Machine, Orchestrator, State, Topology
+from meshlab.model.components import MachineGroup
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
@@ -71,6 +72,7 @@ def omni_steps(draft: Draft) -> None:
             "cluster": cluster_settings(draft) | {"api_cert_sans": list(topology.settings.cert_sans)},
             "disk_encryption": bool(topology.orchestrator and topology.orchestrator.disk_encryption),
             **_wishes(topology.orchestrator),
+            **_classes(topology),
             "nodes": {machine.name: _node(draft, machine) for machine in topology.machines},
             "cloud": [machine.address for machine in draft.cloud],
         },
@@ -119,6 +121,16 @@ def _wishes(omni: Orchestrator | None) -> dict[str, Any]:
         "workers_at_once": at_once,
     }
     return {key: value for key, value in said.items() if value}
+
+
+def _classes(topology: Topology) -> dict[str, Any]:
+    """Gives the workers that a machine class takes, each with its group; masters are always named one by one."""
+    masters = {machine.name for machine in topology.control_plane}
+    groups = [group for group in topology.of(MachineGroup) if group.technology == "machine-class"]
+    classes = {
+        name: group.name for group in reversed(groups) for name in group.machines if name not in masters
+    }
+    return {"classes": classes} if classes else {}
 
 
 def _node(draft: Draft, machine: Machine) -> dict[str, Any]:

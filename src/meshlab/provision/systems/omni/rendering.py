@@ -6,11 +6,13 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
+from meshlab.live.omni import labelled
 from meshlab.live.talos.accepted.minors import minor
 from meshlab.live.talos.machine_config import etcd_settings, kubespan, own_documents, shared_documents
 from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
 
 if TYPE_CHECKING:
+    from meshlab.live.omni.template import Wanted
     from meshlab.live.talos.settings import ClusterSettings, NodeSettings
 
 Document = dict[str, Any]
@@ -23,12 +25,16 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
     ----------
     settings
         Of the step: `cluster` and, by name, `nodes`, as for configurations that we send ourselves; `disk_encryption`,
-        with keys that Omni keeps; and where they are said `backup_every` (seconds), `extensions`, `workers_at_once`.
+        with keys that Omni keeps; and where they are said `backup_every` (seconds), `extensions`, `workers_at_once`,
+        `classes` (by the name of a worker that of its group).
     machines
         By name, the UUID by which Omni knows a machine.
     """
     cluster = cluster_settings(settings)
     nodes = {name: node_settings({"node": node}) for name, node in settings["nodes"].items()}
+
+    classes = settings.get("classes", {})
+    nodes = {name: node for name, node in nodes.items() if name not in classes}
 
     def ids(role: str) -> list[str]:
         return [machines[name] for name, node in nodes.items() if node.role == role]
@@ -54,6 +60,9 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
         {"kind": "ControlPlane", "machines": ids("controlplane"), **_patches(of_masters(cluster))},
         {"kind": "Workers", "machines": ids("worker"), **strategies},
     ]
+    for group in sorted(set(classes.values())):
+        chosen = {"name": f"{cluster.name}-{group}", "size": "unlimited"}
+        documents.append({"kind": "Workers", "name": set_of(group), "machineClass": chosen, **strategies})
     for name, node in nodes.items():
         # An image of a cloud is installed already: Omni finds its disk, whatever the spec calls it.
         install = {"install": {"disk": node.install_disk}} if node.install_disk else {}
@@ -66,6 +75,27 @@ def template(settings: Mapping[str, Any], machines: Mapping[str, str]) -> str:
             }
         )
     return yaml_text.dump_all(documents)
+
+
+def set_of(group: str) -> str:
+    """Gives the name of the workers of a class in the template."""
+    return f"class-{group}"
+
+
+def beside(settings: Mapping[str, Any], machines: Mapping[str, str]) -> list[Wanted]:
+    """Gives what the template needs and cannot say; the parameters are its own."""
+    cluster, classes = settings["cluster"]["name"], settings.get("classes", {})
+    found = [labelled.machine_class(cluster, f"{cluster}-{group}") for group in sorted(set(classes.values()))]
+    for name, uuid in machines.items():
+        if name in classes:
+            node = node_settings({"node": settings["nodes"][name]})
+            own = of_machine(node)
+            own[0]["machine"] |= {"install": {"disk": node.install_disk}} if node.install_disk else {}
+            found.append(labelled.patch(cluster, uuid, yaml_text.dump_all(own)))
+        found.append(
+            labelled.labels(cluster, uuid, name, f"{cluster}-{classes[name]}" if name in classes else "")
+        )
+    return found
 
 
 def _patches(documents: list[Document]) -> Document:

@@ -1,0 +1,57 @@
+"""Machine classes: a machine set takes free machines by their labels (v1.10.4 controllers/omni/machine_set_node.go).
+
+Of selectors ``key``, ``!key``, ``key = value`` and ``key != value`` are understood; others are refused.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.emulate.cosi.store import ResourceStore
+from meshlab.emulate.omni.machines import HOLDER
+from meshlab.live.omni import resources as types
+
+UNLIMITED = 1
+_TERM = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")
+
+
+def understood(selector: str) -> bool:
+    """Whether a selector can be read."""
+    return all(_TERM.fullmatch(term) for term in selector.split(","))
+
+
+def chooses(selector: str, labels: Mapping[str, str]) -> bool:
+    """Whether labels meet every term of a selector."""
+    terms = (found.groups() for term in selector.split(",") if (found := _TERM.fullmatch(term)))
+    return all(
+        (key in labels if value is None else labels.get(key) == value) != bool(absent or other)
+        for absent, key, other, value in terms
+    )
+
+
+def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
+    """Give a set the machines that it lacks; gives its nodes that are to go: forgotten ones, and those too many."""
+    id, labels = machine_set.metadata.id, dict(machine_set.metadata.labels)
+    wish = store.spec(types.MACHINE_SET, id).machine_allocation
+    chosen = store.spec(types.MACHINE_CLASS, wish.name) if wish.name else None
+    if chosen is None or machine_set.metadata.phase != "running":
+        return []
+    nodes = store.list("default", types.MACHINE_SET_NODE.name)
+    has = [node for node in nodes if node.metadata.labels.get(types.LABEL_MACHINE_SET) == id]
+    free = [
+        one.metadata.id
+        for one in store.list("default", types.MACHINE_STATUS.name)
+        if {f"{types.PREFIX}available", f"{types.PREFIX}connected"} <= set(one.metadata.labels)
+        and store.get(types.MACHINE_SET_NODE, one.metadata.id) is None
+        and any(chooses(selector, one.metadata.labels) for selector in chosen.match_labels)
+    ]
+    most = len(has) + len(free) if wish.allocation_type == UNLIMITED else wish.machine_count
+    for uuid in free[: max(0, most - len(has))]:
+        of = labels | {types.LABEL_MACHINE_SET: id, types.LABEL_BY_CLASS: ""}
+        store.put(types.MACHINE_SET_NODE, uuid, types.MACHINE_SET_NODE.spec_class(), labels=of)
+        store.hold(types.MACHINE_SET_NODE, uuid, HOLDER)
+    return [
+        one for at, one in enumerate(has) if at >= most or store.get(types.MACHINE, one.metadata.id) is None
+    ]

@@ -1,0 +1,87 @@
+"""What no cluster template can say: labels on machines, classes that choose by them, patches of machines in a class.
+
+A class takes every free machine with its label and never lets one go by itself, so labels alone decide who is in it;
+with a fixed size Omni would choose whom to wipe. Source: v1.10.4 ``controllers/omni/machine_set_node.go``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live import yaml_text
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.template import Wanted
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+    from meshlab.live.talos.resources import Resource
+
+CLUSTER, NAME, CLASS = "meshlab/cluster", "meshlab/machine", "meshlab/class"
+"""Our labels; the first is on all that is made here."""
+
+
+def _specs() -> Any:
+    from meshlab.live._generated import omni_specs_pb2
+
+    return omni_specs_pb2
+
+
+def labels(cluster: str, machine: str, name: str, of_class: str = "") -> Wanted:
+    """Give the labels of a machine, by its UUID."""
+    said = {CLUSTER: cluster, NAME: name} | ({CLASS: of_class} if of_class else {})
+    return Wanted(types.MACHINE_LABELS, machine, _specs().MachineLabelsSpec(), said)
+
+
+def machine_class(cluster: str, name: str) -> Wanted:
+    """Give the class of the machines that are labelled for it."""
+    spec = _specs().MachineClassSpec(match_labels=[f"{CLASS} = {name}"])
+    return Wanted(types.MACHINE_CLASS, name, spec, {CLUSTER: cluster})
+
+
+def patch(cluster: str, machine: str, text: str) -> Wanted:
+    """Give what one machine has of its own. It is the machine's and not the cluster's: omnictl's sync leaves it."""
+    of = {CLUSTER: cluster, types.LABEL_OWN_MACHINE: machine}
+    spec = _specs().ConfigPatchSpec(data=text)
+    return Wanted(types.CONFIG_PATCH, f"400-{machine}-meshlab", spec, of, {"name": "meshlab"})
+
+
+def as_yaml(wanted: Iterable[Wanted]) -> str:
+    """Write such resources as ``omnictl apply`` takes them."""
+    return yaml_text.dump_all(
+        {
+            "metadata": {
+                "namespace": item.kind.namespace,
+                "type": item.kind.name,
+                "id": item.id,
+                "labels": dict(item.labels),
+                "annotations": dict(item.annotations),
+            },
+            "spec": {
+                field.name.replace("_", ""): value if isinstance(value, str) else list(value)
+                for field, value in item.spec.ListFields()
+            },
+        }
+        for item in wanted
+    )
+
+
+def ours(client: OmniClient, cluster: str) -> list[Resource]:
+    """Give all of this that a cluster has."""
+    kinds = (types.MACHINE_LABELS, types.CONFIG_PATCH, types.MACHINE_CLASS)
+    return [item for kind in kinds for item in client.resources(kind, {CLUSTER: cluster})]
+
+
+def beside_others(wanted: Wanted, there: Resource) -> Wanted:
+    """Give our labels with those that a machine has from people, its image and Omni."""
+    return replace(wanted, labels={**_others(there), **wanted.labels}, annotations=there.annotations)
+
+
+def taken_off(there: Resource) -> Wanted:
+    """Give a machine's labels without ours."""
+    return Wanted(types.MACHINE_LABELS, there.id, there.spec, _others(there), there.annotations)
+
+
+def _others(there: Resource) -> Mapping[str, str]:
+    return {key: value for key, value in there.labels.items() if key not in (CLUSTER, NAME, CLASS)}
