@@ -151,6 +151,18 @@ def no_capacity(
     _fault({"fault": "no-capacity", "component": zone}, as_json)
 
 
+@app.command()
+def skew(
+    machine: Annotated[str, typer.Argument(help="a machine")],
+    seconds: Annotated[
+        float, typer.Option("--seconds", help="how far it is ahead; less than 0: behind")
+    ] = 90.0,
+    as_json: Json = False,
+) -> None:
+    """Lets a machine say that its clock is off, until it boots. Example: `meshlab emulate skew worker-2`"""
+    _fault({"fault": "skew", "component": machine, "seconds": seconds}, as_json)
+
+
 @app.command("lose-disk")
 def lose_disk(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
     """Wipes the data of a machine's pods. Example: `meshlab emulate lose-disk worker-2`"""

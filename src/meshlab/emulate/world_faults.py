@@ -66,6 +66,8 @@ class Faults:
                 return await self._lose_disk(_named(body, "component"))
             case "fill":
                 return await self._fill(_named(body, "component"))
+            case "skew":
+                return self._skew(_named(body, "component"), body.get("seconds"))
             case "no-capacity":
                 return self._no_capacity(_named(body, "component"))
             case "partition":
@@ -76,7 +78,7 @@ class Faults:
                 return await self._heal(body.get("component"))
             case other:
                 raise MeshlabError(
-                    f"there is no fault {other!r}; known: fail, restart, lose-disk, fill, no-capacity,"
+                    f"there is no fault {other!r}; known: fail, restart, lose-disk, fill, skew, no-capacity,"
                     " partition, degrade, heal"
                 )
 
@@ -170,6 +172,12 @@ class Faults:
         machine = self._machine(name)
         machine.request(Request("reboot"))
         return self._enter("restart", (name,), f"{name} restarts", keep=False)
+
+    def _skew(self, name: str, seconds: object) -> str:
+        if not isinstance(seconds, int | float) or not abs(seconds) < 1e9:
+            raise MeshlabError(f"a clock is off by a number of seconds, not by {seconds!r}")
+        self._machine(name).clock_ahead_s = float(seconds)
+        return self._enter("skew", (name,), f"{name} says that its clock is off, until it boots", keep=False)
 
     def _no_capacity(self, name: str) -> str:
         if not isinstance(self.world.topology[name], Zone):

@@ -204,7 +204,8 @@ def insist_on_our_own(topology: Topology, target: Target) -> None:
     if adopted(topology, target):
         raise CannotPlan(
             f"{topology.name} was adopted: whoever made it takes it away too. What is done to a running cluster works:"
-            " --upgrade, --reboot, --retire, --rotate-ca, --save, --defragment, --mend-members, --recover"
+            " --upgrade, --reboot, --retire, --rotate-ca, --save, --defragment, --mend-members, --mend-clocks,"
+            " --make-room, --recover"
         )
 
 

@@ -20,6 +20,7 @@ from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import Roll, roll
+from meshlab.provision.systems.talos.troubles import Troubles, troubles
 from meshlab.provision.systems.vault.operations import health
 
 TRIES = 3
@@ -79,6 +80,28 @@ class Situation:
     def etcd(self) -> Roll | None:
         """Who is in etcd: the spec may have a master that left, or is still to come. None where it has no quorum."""
         return roll(self.context, {master.name: master.address for master in self.topology.control_plane})
+
+    @cached_property
+    def troubles(self) -> dict[str, Troubles]:
+        """The clock and the volumes of each machine that answers."""
+        machines = [machine for machine in self.topology.machines if machine.name not in self.silent]
+        told = of_each(lambda machine: troubles(self.context, machine.address), machines)
+        return {machine.name: one for machine, one in zip(machines, told, strict=True) if one is not None}
+
+    def volumes_on(self, machine: str) -> dict[str, str]:
+        """Gives the paths of the persistent volumes that are folders of a machine, or may be, by their names."""
+        from meshlab.model.exchange.files.kubectl import nodes_of
+
+        def ask() -> list[dict[str, Any]]:
+            with kubernetes_errors("reading the persistent volumes"):
+                return self.context.connections.kubernetes.list("v1", "PersistentVolume")
+
+        return {
+            one["metadata"]["name"]: str(folder["path"])
+            for one in insisted(ask)
+            if (folder := one["spec"].get("local") or one["spec"].get("hostPath"))
+            and machine in (nodes_of(one["spec"]) or {machine})
+        }
 
     def vault_pod(self, name: str) -> tuple[str, str]:
         """Gives the machine and the image of a pod of Vault.

@@ -23,9 +23,11 @@ from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
 from meshlab.provision.maintenance import defragment
+from meshlab.provision.maintenance.clocks import plan_clocks
 from meshlab.provision.maintenance.members import plan_members
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.maintenance.room import plan_room
 from meshlab.provision.maintenance.rotation import authority
 from meshlab.provision.maintenance.rotation.seal import Pod, steps
 from meshlab.provision.maintenance.rotation.shares import plan_rekey
@@ -38,16 +40,18 @@ from meshlab.provision.situation import Situation
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import Roll
 from meshlab.provision.systems.talos.space import Room
+from meshlab.provision.systems.talos.troubles import Troubles
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from talos_site import shared_bundle
 
-SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 150
+SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 250
 """For each number of masters; `make crash-matrix` has the ten thousand."""
 BOTH, ETCD, VAULT = ("etcd", "vault"), ("etcd",), ("vault",)
 TAKES = {
     "talos.reboot": BOTH,
     "talos.upgrade": BOTH,
     "talos.rejoin": BOTH,
+    "talos.empty": BOTH,
     "kubernetes.drain": BOTH,  # it is the beginning of the machine's absence
     "talos.defragment": ETCD,
     "vault.restart": VAULT,
@@ -89,6 +93,9 @@ def every_plan(cluster: Topology, target: Target, patched: pytest.MonkeyPatch) -
     yield from (plan_save(cluster, target, what) for what in ("etcd", "vault"))
     yield from (plan_retirement(cluster, target, [name]) for name in names[3:])
     yield defragment.plan_defragmentation(cluster, target)
+    patched.setattr(Situation, "troubles", dict.fromkeys(names, Troubles({"/var": 0.9}, 60.0)))
+    patched.setattr(Situation, "volumes_on", lambda *_: {})
+    yield from (plan_clocks(cluster, target), plan_room(cluster, target, names[1]))
     yield plan_rekey(cluster, target, "3/5")
     vault = replace(cluster["vault-server"], seal="awskms", image="hashicorp/vault:2.0.4")
     pods = [

@@ -18,7 +18,6 @@ from typing import Any
 import pytest
 
 from meshlab.commands.bringup.asked import Asked
-from meshlab.commands.bringup.troubles import looked_at, nearly_full
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
 from meshlab.live.target import Target
@@ -26,6 +25,7 @@ from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import Drift, drift
 from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.maintenance.reboot import rebooted
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached
@@ -259,13 +259,35 @@ def test_a_masters_disk_is_nearly_full(day: Day) -> None:
     filler = day.target.directory / "machines/master-2/EPHEMERAL/filler"
     with filler.open("wb") as holes:
         holes.truncate(int(master.disks[0].size * 0.8))
-    (said,) = nearly_full(looked_at(day.spec, day.target)[1])
-    assert said.startswith("/var of master-2 is")
+    room = Asked(make_room="master-2")
+    if day.target.mode == "omni":
+        with pytest.raises(CannotPlan, match="--retire master-2"):
+            room.plan(day.spec, day.target)
+        filler.unlink()
+        return
+    day.do(room)
+    assert not filler.exists()
+    with pytest.raises(CannotPlan, match="no volume of master-2 is fuller than"):
+        room.plan(day.spec, day.target)
+    day.whole()
+
+
+def test_two_clocks_are_off(day: Day) -> None:
+    for name, seconds in (("master-1", 573.0), ("worker-4", -8000.0)):
+        Control.of(day.target.directory).call(
+            "/fault", {"fault": "skew", "component": name, "seconds": seconds}
+        )
+    assert rebooted(day.do(Asked(mend_clocks=True)).plan) == ["master-1", "worker-4"]
+    with pytest.raises(CannotPlan, match="right to the second"):
+        Asked(mend_clocks=True).plan(day.spec, day.target)
+    day.whole()
+
+
+def test_a_masters_disk_is_made_larger(day: Day) -> None:
+    master = day.spec.machine("master-2")
     larger = replace(master.disks[0], size=2 * master.disks[0].size)
     day.spec = day.spec.with_component(replace(master, disks=(larger,)))
     day.do()
-    day.do(Asked(reboot=("master-2",)))
-    filler.unlink()  # an embedded machine's disk does not grow with its volume
     day.whole()
 
 

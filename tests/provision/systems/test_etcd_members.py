@@ -53,6 +53,7 @@ def listed(
     monkeypatch.setattr(calls, "etcd_members", lambda *_: told)
     monkeypatch.setattr(group, "etcd_members", lambda *_: told)
     monkeypatch.setattr(Connections, "machines_down", lambda *_: [silent] if silent else [])
+    monkeypatch.setattr(members, "insist_on_nothing_to_lose", lambda *_: None)
     monkeypatch.setattr(members, "answers", lambda *_, **__: lives)
 
 

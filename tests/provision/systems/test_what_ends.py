@@ -10,20 +10,29 @@ from typing import Any
 import pytest
 
 from meshlab.commands.bringup.status import _how_to_rotate
-from meshlab.commands.bringup.troubles import nearly_full, told
+from meshlab.commands.bringup.troubles import told
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.systems.talos.calls import Answer, not_heard
+from meshlab.provision.systems.talos.troubles import Troubles
 from talos_site import shared_bundle
 
 
-def test_only_a_clock_that_troubles_somebody_is_named() -> None:
-    (said,) = told({"worker-1": 0.4, "worker-2": -42.0})
-    assert said.startswith("the clock of worker-2 is 42 s behind its time server")
+def said_of(**machines: Troubles) -> list[str]:
+    return list(told(machines, lambda asked: asked.command("a.yaml")))
+
+
+def test_only_a_clock_that_troubles_somebody_is_named_and_one_that_cannot_be_compared() -> None:
+    off, unknown = said_of(a=Troubles({}, 0.4), b=Troubles({}, -42.0), c=Troubles({}, None))
+    assert off.startswith("the clock of b is 42 s behind its time server") and "a.yaml --mend-clocks`" in off
+    assert "its time server does not answer" in unknown
 
 
 def test_only_a_volume_that_is_nearly_full_is_named() -> None:
-    (said,) = nearly_full({"worker-1": {"/var": 0.5, "/var/mnt/solana": 0.93}})
-    assert said.startswith("/var/mnt/solana of worker-1 is 93% full: what cannot write ends")
+    own, chains = said_of(
+        a=Troubles({"/var": 0.9}, 0.0), b=Troubles({"/var": 0.5, "/var/mnt/solana": 0.93}, 0.0)
+    )
+    assert "`meshlab apply a.yaml --make-room a` empties it" in own
+    assert chains.startswith("/var/mnt/solana of b is 93% full: what cannot write ends")
 
 
 def test_an_authority_is_named_in_its_last_year() -> None:

@@ -51,6 +51,10 @@ class Asked:
         Whether to give back what etcd's databases do not use.
     mend_members
         Whether to make etcd's members the masters of the spec again.
+    mend_clocks
+        Whether to set the clocks that are off.
+    make_room
+        The machine whose full system volume is emptied.
     destroy, leave_out
         Whether to take everything away, and the dead machines that this does not wait for.
     """
@@ -68,6 +72,8 @@ class Asked:
     save: Saved | None = None
     defragment: bool = False
     mend_members: bool = False
+    mend_clocks: bool = False
+    make_room: str = ""
     destroy: bool = False
     leave_out: tuple[str, ...] = ()
 
@@ -85,6 +91,8 @@ class Asked:
             "--save": self.save,
             "--defragment": self.defragment,
             "--mend-members": self.mend_members,
+            "--mend-clocks": self.mend_clocks,
+            "--make-room": self.make_room,
         }
         given = [option for option, value in kinds.items() if value]
         if len(given) > 1:
@@ -104,12 +112,14 @@ class Asked:
     def of(cls, plan: Plan, topology: Topology) -> Asked:
         """Gives what a plan was made for, as its steps tell."""
         from meshlab.provision.bringup import left_out
+        from meshlab.provision.maintenance.clocks import mends_clocks
         from meshlab.provision.maintenance.defragment import defragments
         from meshlab.provision.maintenance.members import mends_members
         from meshlab.provision.maintenance.reboot import rebooted
         from meshlab.provision.maintenance.recovery.etcd import recovered
         from meshlab.provision.maintenance.recovery.vault_copy import restored
         from meshlab.provision.maintenance.retire import lost_ones, retired
+        from meshlab.provision.maintenance.room import emptied
         from meshlab.provision.maintenance.rotation.authority import rotated
         from meshlab.provision.maintenance.rotation.jwt import renews_jwt
         from meshlab.provision.maintenance.rotation.seal import reseals
@@ -130,6 +140,10 @@ class Asked:
             return cls(defragment=True)
         if mends_members(plan):
             return cls(mend_members=True)
+        if mends_clocks(plan):
+            return cls(mend_clocks=True)
+        if machine := emptied(plan):
+            return cls(make_room=machine)
         if renews_jwt(plan):
             return cls(rotate_jwt=True)
         if of := rotated(plan):
@@ -156,6 +170,7 @@ class Asked:
             Whether a new plan is compared with the live systems.
         """
         from meshlab.provision.bringup import destroy, plan_bringup
+        from meshlab.provision.maintenance.clocks import plan_clocks
         from meshlab.provision.maintenance.defragment import plan_defragmentation
         from meshlab.provision.maintenance.members import plan_members
         from meshlab.provision.maintenance.reboot import plan_reboot
@@ -163,6 +178,7 @@ class Asked:
         from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
         from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
         from meshlab.provision.maintenance.retire import plan_retirement
+        from meshlab.provision.maintenance.room import plan_room
         from meshlab.provision.maintenance.rotation.authority import plan_rotation
         from meshlab.provision.maintenance.rotation.jwt import plan_jwt
         from meshlab.provision.maintenance.rotation.seal import plan_reseal
@@ -190,6 +206,10 @@ class Asked:
             return plan_defragmentation(topology, target)
         if self.mend_members:
             return plan_members(topology, target)
+        if self.mend_clocks:
+            return plan_clocks(topology, target)
+        if self.make_room:
+            return plan_room(topology, target, self.make_room)
         if self.recover == "vault" and self.snapshot:
             return plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":
@@ -217,5 +237,7 @@ class Asked:
         words += ["--save", self.save] if self.save else []
         words += ["--defragment"] if self.defragment else []
         words += ["--mend-members"] if self.mend_members else []
+        words += ["--mend-clocks"] if self.mend_clocks else []
+        words += ["--make-room", self.make_room] if self.make_room else []
         words += [word for name in self.leave_out for word in ("--leave-out", name)]
         return shlex.join(words)

@@ -11,7 +11,7 @@ import typer
 
 from meshlab.commands.bringup.asked import Asked
 from meshlab.commands.bringup.ends import access, authorities, vault_certificate
-from meshlab.commands.bringup.troubles import looked_at, nearly_full, told
+from meshlab.commands.bringup.troubles import told
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -23,13 +23,14 @@ from meshlab.commands.output import (
     topology_of,
     working,
 )
-from meshlab.model.errors import InputError
+from meshlab.model.errors import InputError, MeshlabError
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.systems.chains.following import Following
+    from meshlab.provision.systems.talos.troubles import Troubles
 
 
 LAST_YEAR = timedelta(days=365)
@@ -57,7 +58,7 @@ def status(
     with working(f"asking the machines of {topology.name}"):
         up, alarms = _up(topology, where)
         chains, other = _chains(topology, where), _other(topology, where)
-        clocks, volumes = looked_at(topology, where) if up else ({}, {})
+        troubles = _troubles(topology, where) if up else {}
     rooted = authorities(topology, where)
     certificate, ours = vault_certificate(topology, where), access(topology, where)
     lines = [now.sentence() if now else f"no run of {topology.name} was begun on {where.name} from here"]
@@ -77,7 +78,7 @@ def status(
     if any("NOSPACE" in named for named in alarms.values()):
         words = Asked(defragment=True).command(str(spec), target)
         lines.append(f"it is full, and nothing can be written to Kubernetes: `{words}` makes room")
-    lines += [*told(clocks), *nearly_full(volumes)]
+    lines += told(troubles, lambda asked: asked.command(str(spec), target))
     lines += [f"{pod}: {node.told()}" for pod, node in chains.items()]
     if certificate:
         ends, renewed = certificate["ends"], certificate["renewed_from"]
@@ -94,8 +95,8 @@ def status(
         "alarms": alarms,
         "at_work_elsewhere": other or None,
         "chains": following,
-        "clocks_ahead_s": clocks,
-        "volumes_used": volumes,
+        "clocks_ahead_s": {name: one.ahead for name, one in troubles.items() if one.ahead is not None},
+        "volumes_used": {name: one.used for name, one in troubles.items()},
         "authorities_end": rooted,
         "vault_certificate": certificate,
         "access": ours,
@@ -132,6 +133,17 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
         for of, day in ends.items()
         if day <= soon
     ]
+
+
+def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
+    from meshlab.provision.situation import situation_of
+
+    with (
+        situation_of(topology, where) as now,
+        suppress(MeshlabError),
+    ):  # who refuses us is named as unreachable
+        return now.troubles
+    return {}
 
 
 def _follow(topology: Topology, where: Target) -> None:

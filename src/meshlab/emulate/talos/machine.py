@@ -82,7 +82,7 @@ class Machine:
         self.stage: Stage = "off"
         self.powered = False
         self.boot_id = ""
-        self.boots = 0
+        self.boots, self.clock_ahead_s = 0, 0.0
         self.config: ConfigView | None = None
         self.config_text: Secret[str] | None = None
         self.mesh: MeshNode | None = None
@@ -290,7 +290,7 @@ class Machine:
 
     def _fresh_boot(self) -> None:
         self.boots += 1
-        self.boot_id = str(uuid.uuid4())
+        self.boot_id, self.clock_ahead_s = str(uuid.uuid4()), 0.0
         self._pending = None
         self.events.end()
         self.events = EventLog()

@@ -20,8 +20,8 @@ IAM, RBAC, VAULT = "iam.json", "rbac.yaml", "vault.hcl"
 NAME = "meshlab"
 """Of the roles and their bindings, and of whom they bind: a service account in kube-system, and a group."""
 _GROUP = "rbac.authorization.k8s.io"
-_PLANNING = on_kubernetes("list", "nodes")
-"""A plan says which nodes are none of the spec's, and which versions run."""
+_PLANNING = on_kubernetes("list", "nodes") | on_kubernetes("list", "persistentvolumes")
+"""A plan says which nodes are none of the spec's, which versions run, and what a wipe would lose."""
 
 
 def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:

@@ -12,6 +12,7 @@ from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.maintenance.back import control_plane_back, pods_back
 from meshlab.provision.maintenance.retire import CALL
+from meshlab.provision.maintenance.room import insist_on_nothing_to_lose
 from meshlab.provision.maintenance.saving import save_etcd
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.plan import Plan
@@ -79,6 +80,8 @@ def _insist(draft: Draft, situation: Situation, roll: Roll, voteless: Sequence[M
             f"{', '.join(silent)}: no answer. `meshlab apply` brings a master back or replaces it, and `--retire` takes"
             " it out: that comes first"
         )
+    for master in voteless:
+        insist_on_nothing_to_lose(situation, master.name)
     for stranger in roll.strangers:
         if not stranger.learner and answers(situation.context, stranger.address, maintenance=False):
             raise CannotPlan(

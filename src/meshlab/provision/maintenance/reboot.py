@@ -46,7 +46,9 @@ def plan_reboot(
     def write(draft: Draft, _: Situation) -> None:
         before: list[str] = []
         for name in machines:
-            before = _reboot(draft, topology.machine(name), () if at_once else before)
+            machine = topology.machine(name)
+            last = reboot_step(draft, machine, () if at_once else before)
+            before = pods_back(draft, machine, control_plane_back(draft, machine, last))
 
     return planned(topology, target, f"Reboot {', '.join(machines)}", write, fresh=fresh)
 
@@ -56,10 +58,10 @@ def rebooted(plan: Plan) -> list[str]:
     return [effect.component for step in plan if step.operation == "talos.reboot" for effect in step.effects]
 
 
-def _reboot(draft: Draft, machine: Machine, before: Sequence[str]) -> list[str]:
-    """Adds one machine's steps and gives those after which the next machine may go."""
+def reboot_step(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
+    """Adds the step that reboots one machine."""
     name = machine.name
-    last = draft.add(
+    return draft.add(
         f"talos/reboot-{name}",
         "talos.reboot",
         f"Reboot {name}",
@@ -71,4 +73,3 @@ def _reboot(draft: Draft, machine: Machine, before: Sequence[str]) -> list[str]:
         preconditions=("the guard finds every quorum safe without it",),
         effects=(Effect(name, during=State.BOOTING),),
     )
-    return pods_back(draft, machine, control_plane_back(draft, machine, last))

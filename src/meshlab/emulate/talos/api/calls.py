@@ -201,7 +201,7 @@ class StorageCalls:
 
 
 class TimeCalls:
-    """``time.TimeService``: the machine's clock is this machine's."""
+    """``time.TimeService``: the machine's clock is this machine's; one that is off is so only in what is said here."""
 
     def __init__(self, machine: Host) -> None:
         self._machine = machine
@@ -209,6 +209,8 @@ class TimeCalls:
     async def Time(self, request: Any, caller: Caller) -> Any:
         """Give the time."""
         reply = times.Time(server="time.cloudflare.com")
-        reply.localtime.GetCurrentTime()
         reply.remotetime.GetCurrentTime()
+        reply.localtime.FromNanoseconds(
+            reply.remotetime.ToNanoseconds() + int(self._machine.clock_ahead_s * 1e9)
+        )
         return times.TimeResponse(messages=[reply])

@@ -154,7 +154,7 @@ def _disks(
     local = 0.0
     for volume in volumes:
         spec = mapping(volume.get("spec"))
-        if "local" in spec and node in _nodes_of(spec):
+        if "local" in spec and node in nodes_of(spec):
             local += quantity(mapping(spec.get("capacity")).get("storage"))
     disks: tuple[c.Disk, ...] = (c.Disk("system", system, medium, system=True),) if system else ()
     doubts = ("disks: Kubernetes knows the size of the system's partition only, and not what the disk is",)
@@ -168,7 +168,7 @@ def _disks(
     return disks, doubts if disks else ()
 
 
-def _nodes_of(spec: Mapping[str, Any]) -> set[str]:
+def nodes_of(spec: Mapping[str, Any]) -> set[str]:
     """The nodes that a volume's affinity names."""
     terms = mappings(mapping(mapping(spec.get("nodeAffinity")).get("required")).get("nodeSelectorTerms"))
     wanted = (one for term in terms for one in mappings(term.get("matchExpressions")))

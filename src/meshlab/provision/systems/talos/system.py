@@ -4,7 +4,16 @@ from __future__ import annotations
 
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.talos import claims, configuration, group, images, rebooting, recovering, space
+from meshlab.provision.systems.talos import (
+    claims,
+    configuration,
+    group,
+    images,
+    rebooting,
+    recovering,
+    space,
+    troubles,
+)
 from meshlab.provision.systems.talos.planned import talos_removal, talos_steps
 
 
@@ -22,6 +31,7 @@ SYSTEM = System(
         *images.OPERATIONS,
         *recovering.OPERATIONS,
         *space.OPERATIONS,
+        *troubles.OPERATIONS,
     ),
     bring_up=talos_steps,
     removal=talos_removal,
