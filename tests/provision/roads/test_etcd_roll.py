@@ -6,6 +6,7 @@ and not judged (``-s`` shows it): that depends on the machine.
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import threading
@@ -14,23 +15,31 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from itertools import pairwise
 from pathlib import Path
+from statistics import median, quantiles
 
 import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.processes import binaries
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
+from meshlab.live.target import Target
+from meshlab.model import Topology
 from meshlab.model.spec import load
+from meshlab.parameters import Parameters
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.connections import KUBECONFIG
 from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.session import opened
+from meshlab.simulate import parse_scenario, simulate
+from meshlab.validation.etcd.machine import fsync_times
 from needs import lacking
+from own_time import until
 from whole_road import moved_reference, start
 
 PROGRAMS = [Path(one) for one in os.environ.get("MESHLAB_ETCDS", "").split(os.pathsep) if one]
@@ -41,6 +50,7 @@ pytestmark = [
     pytest.mark.skipif(len(PROGRAMS) < 2, reason=lacking("etcd in several versions")),
 ]
 PAUSE_S = 0.05
+HAND_OVERS = 40
 LAST_PATCH = 9
 SNAPSHOT_COUNT = 10_000
 """Entries between two snapshots, since etcd 3.6."""
@@ -52,13 +62,15 @@ def written(api: KubernetesApi, name: str) -> bool:
 
 
 @contextmanager
-def asked(context: Context, masters: Sequence[str]) -> Iterator[dict[str, list[float]]]:
+def asked(
+    context: Context, masters: Sequence[str], pause_s: float = PAUSE_S
+) -> Iterator[dict[str, list[float]]]:
     """Asks each API server again and again; gives when any of them was ready, and when any had written."""
     times: dict[str, list[float]] = {"ready": [], "written": []}
     over, ways = threading.Event(), context.connections.reach
 
     def again(ask: Callable[[], bool], when: list[float]) -> None:
-        while not over.wait(PAUSE_S):
+        while not over.wait(pause_s):
             with suppress(KubernetesError):
                 when += [time.time()] if ask() else []
 
@@ -92,6 +104,58 @@ def lived_in(context: Context, master: str) -> None:
 def longest(times: Sequence[float], begin: float, end: float) -> float:
     """Gives the longest time without a success that reaches into a span."""
     return max(after - before for before, after in pairwise(sorted(times)) if after > begin and before < end)
+
+
+def without_a_leader(target: Target, since: float) -> list[float]:
+    """Gives how long each hand-over took from its beginning to the election, by the members' own logs."""
+    stamps: dict[str, list[float]] = {"starts to transfer leadership": [], "became leader at term": []}
+    for log in target.directory.glob("machines/*/EPHEMERAL/log/etcd.log"):
+        for line in log.read_text().splitlines():
+            for words, found in stamps.items():
+                found += [datetime.fromisoformat(json.loads(line)["ts"]).timestamp()] if words in line else []
+    begun, elected = (sorted(at for at in found if at > since) for found in stamps.values())
+    return [min(at for at in elected if at >= begin) - begin for begin in begun]
+
+
+def handed_over(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
+    """Hands etcd's leadership on again and again; gives the seconds without a leader, and without a write."""
+    since, spans = time.time(), []
+    with asked(context, masters, PAUSE_S / 10) as times:
+        while len(spans) < HAND_OVERS:
+            for address in masters:
+                written = len(times["written"])
+                until(lambda n=written: len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
+                with context.connections.talos(address) as client:
+                    begin = time.time()
+                    spans += [(begin, time.time())] if client.etcd_forfeit_leadership() else []
+        written = len(times["written"])
+        until(lambda: len(times["written"]) > written + 30, "writes")
+    return {
+        "etcd": without_a_leader(target, since),
+        "API": [longest(times["written"], *span) for span in spans],
+    }
+
+
+def predicted(spec: Topology, folder: Path) -> dict[str, list[float]]:
+    """Gives the same of the simulator, with the time that a synchronous write takes here."""
+    parameters, fsync = Parameters.for_topology(spec), median(fsync_times(folder))
+    for master in spec.control_plane:
+        parameters = parameters.with_value(f"machine.{master.name}.fsync", fsync, "measured here")
+    text = "name: roll\nhorizon: 1h\nleaders: {etcd: master-1}\nfaults: [{at: 10m, restart: master-1}]"
+    runs = simulate(spec, parse_scenario(text, spec), replicates=200, parameters=parameters).timelines
+    return {
+        "etcd": [
+            e.time - 600.0
+            for run in runs
+            for e in run.events
+            if (e.component, e.kind) == ("etcd", "leader") and e.time > 0
+        ],
+        "API": [i.end - i.start for run in runs for i in run.of("kubernetes-api") if not i.state.serving],
+    }
+
+
+def in_ms(times: Sequence[float]) -> str:
+    return "{1:.1f} ms ({0:.1f} to {2:.1f})".format(*(1000 * one for one in quantiles(times, n=4)))
 
 
 @pytest.mark.timeout(3600)
@@ -137,5 +201,15 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
             around = longest(times["written"], at[handed[0], Kind.INTENT], at[handed[0], Kind.RESULT])
             whole = {what: round(longest(when, 0.0, time.time()), 3) for what, when in times.items()}
             print(f"to etcd {version}: longest seconds without {whole}; around the hand-over {around:.3f}")
+            _, begin, end = max((b - a, a, b) for a, b in pairwise(sorted(times["written"])))
+            begun = [(when, step) for (step, kind), when in at.items() if kind is Kind.INTENT and when < end]
+            print(f"  the longest began {begin - max(begun)[0]:.1f} s into {max(begun)[1]}")
+        with opened(target, spec.name) as context:
+            seen = handed_over(context, masters, target)
+        assert len(seen["etcd"]) >= HAND_OVERS
+        for what, foreseen in predicted(spec, tmp_path).items():
+            print(
+                f"a hand-over, {what}: seen {in_ms(seen[what])}, predicted {in_ms(foreseen)}; median and quartiles"
+            )
     finally:
         lifecycle.down(tmp_path / "state")

@@ -14,16 +14,18 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.maintenance.rotation.seal import plan_reseal
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import active
 from vault_site import IMAGES, program
-from whole_road import kill_runner_at, moved_reference, start
+from whole_road import carried_through_kills, moved_reference, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.vendor]
 PODS = ["vault-0", "vault-1", "vault-2"]
@@ -56,24 +58,37 @@ def sealed(cluster: Topology, seal: str) -> Topology:
 
 @pytest.mark.parametrize(("first", "then"), [("shamir", "awskms"), ("awskms", "shamir")])
 def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
-    moved: Topology, embedded: Target, first: str, then: str
+    moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, str], tmp_path: Path
 ) -> None:
+    """Three times around each step."""
     before, after = sealed(moved, first), sealed(moved, then)
     run = start(plan_bringup(before, embedded), before, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
     plan = plan_reseal(after, embedded)
     second = [step.id for step in plan if step.operation == "vault.start-anew"][1]
-    kill_runner_at(start(plan, after, embedded), second)
-    with pytest.raises(StepFailed, match="on its way to another seal"):
-        plan_bringup(before, embedded)
-    assert plan_reseal(after, embedded).hash == plan.hash
-    run = start_or_attach(plan, after, embedded)
-    assert run.wait() is Outcome.DONE, run.text
+    marks, half_way = tmp_path / "marks", []
+    marks.mkdir()
+
+    def again() -> Plan:
+        with Journal(Workspace.of(embedded, plan.cluster).journal) as journal:
+            begun = bool(journal.of_step(second))
+        if begun and not half_way:
+            with pytest.raises(StepFailed, match="on its way to another seal") as refused:
+                plan_bringup(before, embedded)
+            half_way.append(refused)
+        return plan_reseal(after, embedded)
+
+    with pytest.MonkeyPatch.context() as patched:
+        patched.setenv("MESHLAB_TEST_KILL_EACH", "before-intent after-intent after-effect")
+        patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
+        carried_through_kills(plan, after, embedded, fake_runner, marks, again)
+    print(f"{len(list(marks.iterdir()))} kills in {len(plan)} steps")
+    assert half_way
 
     with opened(embedded, moved.name) as context:
         with active(context, PODS) as client:
-            assert (client.seal().kind, client.audit_devices()) == (then, ("stdout/",))
+            assert (client.seal().kind, client.audit_devices()) == (then, ("file/", "stdout/"))
         assert bool(keys.good(context.strongbox).recovery_keys) == (then == "awskms")
         assert on_aws.role_exists(context.connections.aws, f"{moved.name}-vault") == (then == "awskms")
     with pytest.raises(CannotPlan, match=f"Vault has the seal {then}"):
