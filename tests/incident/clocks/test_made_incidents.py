@@ -43,3 +43,21 @@ def test_a_clock_that_was_set_is_off_on_one_side_only(by):
     found = judged(machines)
     assert found.true == found.lines
     assert median(found.widths) <= 1.0
+
+
+@pytest.mark.parametrize("by", [-8 * HOUR, -27.0, 27.0, 573.0])
+@pytest.mark.parametrize("when", ["before the first election", "after the last"])
+def test_a_step_that_no_other_clock_has_seen_is_found_by_the_leap_in_the_log(by, when):
+    dice, machines = random.Random(3), [Machine(f"master-{n}", f"a{n}") for n in range(3)]
+    own = machines[2]
+    if when == "after the last":
+        own.off, own.set_at = by, NOON + 6000
+    else:
+        own.set_at, own.then = NOON + 1000, by
+    for term in range(2, 6):
+        elect(dice, machines, NOON + term * 1000, term)
+    own.lines += [
+        (own.set_at + second + 0.5, "a2 switched to configuration voters=()") for second in range(-5, 5)
+    ]
+    found = judged(machines)
+    assert found.true == found.lines

@@ -12,6 +12,8 @@ from meshlab.incident.evidence.clocks.streams import Stretch
 FAR = 1e11
 """More than any Unix time: how far apart readings are put between which the clock was set back."""
 NEAR_S = 5.0
+QUIET_S = 10.0
+"""A leap that is longer by more than this is not taken for a step by its length alone."""
 
 
 class Readings:
@@ -67,6 +69,11 @@ class Readings:
             if places:
                 before, after = max(before, places[0][0]), min(after, places[-1][1])
         return before, after
+
+    def turns_of(self, by: float) -> list[tuple[float, float]]:
+        """Gives the places between which a log leaps by so many seconds, but for a moment in which nothing was said."""
+        turns = self._runs_back() if by < 0 else self._leaps(by)
+        return [(a, b) for a, b in turns if -NEAR_S <= (b - a - by + FAR / 2) % FAR - FAR / 2 <= QUIET_S]
 
     def _runs_back(self) -> Iterator[tuple[float, float]]:
         for one, other in pairwise(self._guide):

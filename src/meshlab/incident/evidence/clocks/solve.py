@@ -6,11 +6,12 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
 from meshlab.incident.evidence.clocks.dates import Dates, Dial, Given
+from meshlab.incident.evidence.clocks.ends import with_its_ends
 from meshlab.incident.evidence.clocks.ledger import UTC, Ledger
 from meshlab.incident.evidence.clocks.notes import Notes
 from meshlab.incident.evidence.clocks.readings import Readings
 from meshlab.incident.evidence.clocks.settled import Interval, Settled, Shift
-from meshlab.incident.evidence.clocks.solving.agreements import agreements
+from meshlab.incident.evidence.clocks.solving.agreements import Agreement, agreements
 from meshlab.incident.evidence.clocks.solving.offsets import offsets
 from meshlab.incident.evidence.clocks.solving.profiles import RIGHT, Profile, profile
 from meshlab.incident.evidence.clocks.solving.steps import Cut, Placed, explained
@@ -50,7 +51,7 @@ class Clockwork:
         seen = agreements(Notes(self._dials, self._readings).of(self._ledger, links))
         placed = explained(seen)
         found, widened = offsets(placed, seen)
-        profiles, known_by = self._profiles(placed, found), proofs(seen)
+        profiles, known_by = self._profiles(placed, found, seen), proofs(seen)
         shifts, clocks = {}, []
         for stream in self._streams:
             dial = self._dials[stream]
@@ -66,7 +67,9 @@ class Clockwork:
             return UTC
         return self._called(stream.machine) if stream.machine else f"the clock of {stream.source}"
 
-    def _profiles(self, placed: Placed, found: Mapping[Era, Interval]) -> dict[Key, Profile]:
+    def _profiles(
+        self, placed: Placed, found: Mapping[Era, Interval], seen: Sequence[Agreement]
+    ) -> dict[Key, Profile]:
         """Gives how far each clock is off that others tell something of."""
         profiles = {}
         for key in sorted({key for key, _ in found if key != TRUE[0]}):
@@ -77,7 +80,9 @@ class Clockwork:
                 Cut(*self._readings[key[0]].narrowed(cut.before, cut.after, middles[n] - middles[n + 1]))
                 for n, cut in enumerate(cuts)
             ]
-            profiles[key] = Profile(intervals, tuple(narrowed))
+            profiles[key] = own = Profile(intervals, tuple(narrowed))
+            if not key[1]:  # where the zone is not sure, an offset may be one
+                profiles[key] = with_its_ends(key, own, self._readings[key[0]], seen, placed.cuts, found)
         return profiles
 
     def _shift(self, stretch: Stretch, own: Profile) -> Shift:

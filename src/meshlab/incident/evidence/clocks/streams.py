@@ -10,7 +10,9 @@ from meshlab.incident.evidence.stamps import DAY_S, LEAP_YEAR, in_year
 OUT_OF_ORDER_S = 5.0
 """Lines of several writers stand that much out of order in one file."""
 SILENCE_S = 60.0
-"""A silence that a clock's step may hide in."""
+"""How long a log may have said nothing around a step of its clock."""
+LEAP_S = 5.0
+"""A silence that a step may hide in."""
 HOUR_S = 3600.0
 """Summer time begins with an hour that is in no log."""
 MOST_BACKS = 8
@@ -128,7 +130,7 @@ class Stream:
         if not self.stretches:
             return self._begin(seconds, line, 0, 0)
         now, ahead = self.now, seconds - self.last
-        if 0 <= ahead < SILENCE_S and seconds < self.end:
+        if 0 <= ahead < LEAP_S and seconds < self.end:
             self._go_on(seconds)
             return now
         if -OUT_OF_ORDER_S <= ahead < 0:
@@ -152,7 +154,7 @@ class Stream:
 
     def _go_on(self, seconds: float) -> None:
         self.last = seconds
-        self.edge = min(seconds + SILENCE_S, self.end)
+        self.edge = min(seconds + LEAP_S, self.end)
 
     def afresh(self) -> None:
         """Forgets the year and the zones that were found, so that they can be found again."""
