@@ -163,8 +163,34 @@ page = write_page(
 tables.proposals(found.report)
 
 # %% [markdown]
+# ## And if nobody had been watching?
+#
+# Mostly nobody is, and there is only what people saved: logs, tables from a terminal, a support bundle. Here these are
+# the files that were collected after the fault, without one sample of the watch; put your own folder or archive in
+# their place. All lines are laid on one clock, and rules find the facts that they decide together.
+
+# %% tags=["varies"]
+from meshlab.incident.gathered import gather
+from meshlab.incident.report.known import cause_lines, clock_lines, missing, read
+
+saved = Path("../out/incident-files")
+known = gather([incident_folder / "logs"], saved, topology=cluster).to_dict()
+tables.Prose([read(known), *clock_lines(known["clocks"]), *cause_lines(known["ranking"]), *missing(known)])
+
+# %% [markdown]
+# Each fact with its lines, and every line in lanes to zoom into and to search:
+
+# %%
+from meshlab.views.lines.page import facts_written
+
+facts = Path("../out/incident-files.html")
+facts.write_text(facts_written(saved, known, facts.parent)[0], encoding="utf-8")
+Links([(facts, "what the files say, one page that needs nothing else")])
+
+# %% [markdown]
 # ## What to do next
 #
 # - **Heal** in the panel above gives master-1 its power back. Its Vault pod then waits, sealed, for people.
 # - Watch a real incident with `meshlab observe`, and explain its folder with `meshlab incident FOLDER`.
+# - After one that nobody watched: `meshlab incident collect`, then `meshlab triage` of all that you have.
 # - What a KMS seal would have changed is in [notebook 01](01-capacity-planning.ipynb).

@@ -13,7 +13,6 @@ import pytest
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.containers import Backoff
-from meshlab.emulate.pods.output import Output, Wish
 from meshlab.emulate.pods.pod_spec import (
     Kind,
     PodAddresses,
@@ -25,6 +24,7 @@ from meshlab.emulate.pods.pod_spec import (
 )
 from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.pods.probes import Timing, Verdict, http_status
+from meshlab.emulate.processes.output import Output, Wish
 from meshlab.emulate.processes.processes import Child, ProcessTable, leftovers
 from own_addresses import network
 from own_time import PATIENCE_S, HandClock

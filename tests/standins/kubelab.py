@@ -28,8 +28,8 @@ from meshlab.emulate.kubernetes.server.credentials import ControlPlaneTls, Pair
 from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods.commands import Ran
-from meshlab.emulate.pods.output import Wish
 from meshlab.emulate.processes.binaries import find
+from meshlab.emulate.processes.output import Wish
 from meshlab.emulate.processes.processes import ProcessTable
 from own_addresses import dialled, network
 from own_time import PATIENCE_S

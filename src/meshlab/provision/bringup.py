@@ -20,7 +20,7 @@ from meshlab.provision.systems.aws.reaching import insist_on_a_way
 from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
 from meshlab.provision.systems.table import SYSTEMS
-from meshlab.provision.systems.talos.recovering import copies
+from meshlab.provision.systems.talos.upkeep.recovering import copies
 
 
 @dataclass(frozen=True)

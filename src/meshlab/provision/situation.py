@@ -20,7 +20,7 @@ from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import Roll, roll
-from meshlab.provision.systems.talos.troubles import Troubles, troubles
+from meshlab.provision.systems.talos.upkeep.troubles import Troubles, troubles
 from meshlab.provision.systems.vault.operations import health
 
 TRIES = 3

@@ -39,8 +39,8 @@ from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import Roll
-from meshlab.provision.systems.talos.space import Room
-from meshlab.provision.systems.talos.troubles import Troubles
+from meshlab.provision.systems.talos.upkeep.space import Room
+from meshlab.provision.systems.talos.upkeep.troubles import Troubles
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from talos_site import shared_bundle
 

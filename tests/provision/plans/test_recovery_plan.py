@@ -20,7 +20,7 @@ from meshlab.provision.maintenance.saving import plan_save
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos import calls
-from meshlab.provision.systems.talos.recovering import copies
+from meshlab.provision.systems.talos.upkeep.recovering import copies
 
 
 @pytest.fixture

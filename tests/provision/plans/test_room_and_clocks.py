@@ -15,7 +15,7 @@ from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.situation import Situation
 from meshlab.provision.systems.talos.calls import Roll
-from meshlab.provision.systems.talos.troubles import Troubles
+from meshlab.provision.systems.talos.upkeep.troubles import Troubles
 
 MASTERS = ("10.20.1.11", "10.20.2.11", "10.20.3.11")
 FULL = Troubles({"/var": 0.95, "/var/mnt/vault": 0.1}, 0.0)

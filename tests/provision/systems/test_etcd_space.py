@@ -23,7 +23,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found
-from meshlab.provision.systems.talos.space import Room, room
+from meshlab.provision.systems.talos.upkeep.space import Room, room
 from one_master import told
 from own_time import PATIENCE_S, until
 from talos_site import Cluster, call

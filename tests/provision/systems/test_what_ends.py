@@ -13,7 +13,7 @@ from meshlab.commands.bringup.status import _how_to_rotate
 from meshlab.commands.bringup.troubles import told
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.provision.systems.talos.calls import Answer, not_heard
-from meshlab.provision.systems.talos.troubles import Troubles
+from meshlab.provision.systems.talos.upkeep.troubles import Troubles
 from talos_site import shared_bundle
 
 

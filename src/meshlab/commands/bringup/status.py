@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.systems.chains.following import Following
-    from meshlab.provision.systems.talos.troubles import Troubles
+    from meshlab.provision.systems.talos.upkeep.troubles import Troubles
 
 
 LAST_YEAR = timedelta(days=365)

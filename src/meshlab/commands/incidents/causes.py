@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
@@ -12,7 +11,6 @@ from meshlab.commands.incidents.told import Counting, found
 from meshlab.commands.output import Json, answer, ready, say, topology_of, working, write
 
 if TYPE_CHECKING:
-    from meshlab.incident.report.blocks import Page
     from meshlab.incident.report.known import Known
 
 
@@ -51,11 +49,13 @@ def explain(
     with Counting("candidates") as count:
         result = post_mortem(folder, seed=seed, progress=count)
     if report:
+        from meshlab.incident.report.html import html
+        from meshlab.incident.report.markdown import markdown
         from meshlab.views.plots.report_figures import report_figures
 
         with working("drawing the report"):
             figures = report_figures(result.report)
-        _write(report, result.report, figures)
+        _write(report, html(result.report, figures), markdown(result.report, at=report.parent))
     answer(result.to_dict(), as_json, "" if as_json else found(result, every))
 
 
@@ -64,24 +64,14 @@ def _say_what_is_known(folder: Path, known: Known, report: Path | None, as_json:
     from meshlab.commands.incidents.screen import document, screen
 
     if report:
-        from meshlab.incident.record import Incident
-        from meshlab.incident.report.facts import facts_page
-        from meshlab.incident.report.lines import lines
-        from meshlab.views.lines.closer import closer, script
-        from meshlab.views.plots.lanes import lanes_drawn
+        from meshlab.views.lines.page import facts_written
 
-        page = facts_page(Incident.load(folder), known)
-        said = lines(folder)
-        figures = {"lanes": lanes_drawn(page.lanes), "lines": closer(said) if said else ""}
-        _write(report, page, figures, script() if said else "")
+        _write(report, *facts_written(folder, known, report.parent))
     answer(document(known), as_json, "" if as_json else screen(known))
 
 
-def _write(file: Path, page: Page, figures: Mapping[str, bytes | str], script: str = "") -> None:
-    """Writes a page as HTML, and as Markdown beside it."""
-    from meshlab.incident.report.html import html
-    from meshlab.incident.report.markdown import markdown
-
-    write(file, html(page, figures, script))
-    write(file.with_suffix(".md"), markdown(page, at=file.parent))
+def _write(file: Path, html: str, markdown: str) -> None:
+    """Writes a page, and the same as Markdown beside it."""
+    write(file, html)
+    write(file.with_suffix(".md"), markdown)
     say(f"wrote {file} and {file.with_suffix('.md')}")

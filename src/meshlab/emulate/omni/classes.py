@@ -34,7 +34,7 @@ def chooses(selector: str, labels: Mapping[str, str]) -> bool:
 def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
     """Give a set the machines that it lacks; gives its nodes that are to go: forgotten ones, and those too many."""
     id, labels = machine_set.metadata.id, dict(machine_set.metadata.labels)
-    wish = store.spec(types.MACHINE_SET, id).machine_allocation
+    wish = types.MACHINE_SET.spec_class.FromString(machine_set.spec.proto_spec).machine_allocation
     chosen = store.spec(types.MACHINE_CLASS, wish.name) if wish.name else None
     if chosen is None or machine_set.metadata.phase != "running":
         return []

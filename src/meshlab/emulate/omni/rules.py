@@ -130,12 +130,10 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
 def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     yield from _of_cluster(store, metadata)
     wanted = metadata.labels.get(types.LABEL_MACHINE_SET, "")
-    machine_set = store.get(types.MACHINE_SET, wanted)
+    machine_set = store.spec(types.MACHINE_SET, wanted)
     if machine_set is None:
         yield f'adding machine set node to the machine set "{wanted}" is not allowed: the machine set does not exist'
-    elif store.spec(types.MACHINE_SET, wanted).machine_allocation.name and not store.get(
-        types.MACHINE_SET_NODE, metadata.id
-    ):
+    elif machine_set.machine_allocation.name and not store.get(types.MACHINE_SET_NODE, metadata.id):
         yield f'the machine set "{wanted}" is using automated machine allocation'
     if types.LOCKED in metadata.annotations and types.LABEL_CONTROL_PLANE in metadata.labels:
         yield "locking controlplanes is not allowed"

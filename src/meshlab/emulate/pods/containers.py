@@ -16,7 +16,6 @@ from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, vault_limits
 from meshlab.emulate.pods.commands import Ran, keeper_of
 from meshlab.emulate.pods.consensus import engine
-from meshlab.emulate.pods.output import Output
 from meshlab.emulate.pods.pod_spec import (
     RPC_PORTS,
     Kind,
@@ -33,6 +32,7 @@ from meshlab.emulate.pods.probes import Asked, Timing, Verdict, ask, http_status
 from meshlab.emulate.pods.programs import NoSuchProgram, refusal
 from meshlab.emulate.pods.vault import AS_VAULT, REGISTERS, local_config, localise
 from meshlab.emulate.processes import binaries
+from meshlab.emulate.processes.output import Output
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import end
 from meshlab.live import private_file

@@ -12,9 +12,9 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.commands import Ran, prepare
 from meshlab.emulate.pods.containers import Backoff, Container, Surroundings
-from meshlab.emulate.pods.output import Wish
 from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, below, environment, pod_key
 from meshlab.emulate.pods.vault import localise
+from meshlab.emulate.processes.output import Wish
 from meshlab.emulate.processes.processes import ProcessTable
 
 _LOG_POLL_S = 0.1

@@ -49,7 +49,7 @@ def patch(cluster: str, machine: str, text: str) -> Wanted:
 
 def as_yaml(wanted: Iterable[Wanted]) -> str:
     """Write such resources as ``omnictl apply`` takes them."""
-    return yaml_text.dump_all(
+    documents = [
         {
             "metadata": {
                 "namespace": item.kind.namespace,
@@ -64,7 +64,8 @@ def as_yaml(wanted: Iterable[Wanted]) -> str:
             },
         }
         for item in wanted
-    )
+    ]
+    return yaml_text.dump_all(documents)
 
 
 def ours(client: OmniClient, cluster: str) -> list[Resource]:

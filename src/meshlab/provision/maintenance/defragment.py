@@ -14,7 +14,7 @@ from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.talos.planned import VOTERS
-from meshlab.provision.systems.talos.space import FULL, Room, room
+from meshlab.provision.systems.talos.upkeep.space import FULL, Room, room
 
 DEFAULT_QUOTA = 2.0 * 2**30
 CALL = Takes(3.0, 0.6, 0.3)

@@ -16,7 +16,7 @@ from meshlab.provision.plan.step import Effect
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
 from meshlab.provision.systems.talos.planned import REBOOT
-from meshlab.provision.systems.talos.troubles import FULL, OF_THE_SYSTEM
+from meshlab.provision.systems.talos.upkeep.troubles import FULL, OF_THE_SYSTEM
 
 OF_A_WORKLOAD = (
     "what cannot write ends. Prune its data with its own program, or give it a larger disk; delete no file of a"

@@ -112,7 +112,8 @@ def for_others(plan: Plan, journal: Journal) -> str:
     titles = [plan[step].title for step, word in steps.items() if word not in (*SETTLED_WORDS, "waiting")]
     more = f" and {len(titles) - MOST_TOLD} more" if len(titles) > MOST_TOLD else ""
     how = "held" if journal.held else str(run.outcome) if run and run.outcome.final else ""
-    return ", ".join(filter(None, (told, how, titles and f"at: {' / '.join(titles[:MOST_TOLD])}{more}")))
+    at = f"at: {' / '.join(titles[:MOST_TOLD])}{more}" if titles else ""
+    return ", ".join(filter(None, (told, how, at)))
 
 
 def standing(target: Target, cluster: str) -> Standing | None:

@@ -24,7 +24,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.talos.recovering import copies
+from meshlab.provision.systems.talos.upkeep.recovering import copies
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.copying import FOR_A_MOMENT
 from meshlab.provision.systems.vault.operations import active

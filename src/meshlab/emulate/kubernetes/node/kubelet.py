@@ -28,8 +28,8 @@ from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.sockets import dialled, listening
 from meshlab.emulate.network.weather import Weather
-from meshlab.emulate.pods.output import Wish
 from meshlab.emulate.pods.vault import API_PORT
+from meshlab.emulate.processes.output import Wish
 from meshlab.live.key_pair import load_pair
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.pods.commands import Ran
-from meshlab.emulate.pods.output import Wish
+from meshlab.emulate.processes.output import Wish
 
 
 class ContainerRun(Protocol):

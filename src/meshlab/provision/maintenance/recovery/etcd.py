@@ -23,7 +23,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.planned import API, NODES_READY
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.talos.planned import REBOOT, VOTERS
-from meshlab.provision.systems.talos.recovering import copies, pieces_of
+from meshlab.provision.systems.talos.upkeep.recovering import copies, pieces_of
 
 SAVE = Takes(30.0, 0.6, 0.5)
 FOUND = Takes(40.0, 0.4, 3.0)

@@ -19,7 +19,7 @@ from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.planned import PODS
-from meshlab.provision.systems.talos.recovering import copies, pieces_of
+from meshlab.provision.systems.talos.upkeep.recovering import copies, pieces_of
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.changed import changed_since
 from meshlab.provision.systems.vault.operations import active, vault_errors

@@ -4,17 +4,9 @@ from __future__ import annotations
 
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.talos import (
-    claims,
-    configuration,
-    group,
-    images,
-    rebooting,
-    recovering,
-    space,
-    troubles,
-)
+from meshlab.provision.systems.talos import claims, configuration, group, images, rebooting
 from meshlab.provision.systems.talos.planned import talos_removal, talos_steps
+from meshlab.provision.systems.talos.upkeep import recovering, space, troubles
 
 
 def _claimed(draft: Draft) -> dict[str, str]:

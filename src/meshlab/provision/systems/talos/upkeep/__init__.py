@@ -1,0 +1,1 @@
+"""What keeps running machines well, and brings etcd back: room, clocks, recovery."""
