@@ -16,6 +16,7 @@ from meshlab.model.spec.load import data_file, parse
 from meshlab.provision import planner
 from meshlab.provision.export.files import AWS, KUBERNETES, OMNI, exported
 from meshlab.provision.plan.draft import CannotPlan
+from omni_site import in_a_class
 
 
 @pytest.fixture(autouse=True)
@@ -30,6 +31,20 @@ def test_what_is_read_back_gives_the_same_files(cluster: Topology, tmp_path: Pat
     back = import_design(tmp_path / OMNI, tmp_path / AWS)
     assert exported(back.topology, Target.live(), "omni")[AWS] == files[AWS]
     assert {machine.name for machine in back.topology.machines} == {m.name for m in cluster.machines}
+
+
+def test_workers_of_a_class_are_read_back_as_those_that_are_named(cluster: Topology, tmp_path: Path) -> None:
+    def back(given: Topology, folder: Path) -> Topology:
+        folder.mkdir()
+        for name, text in exported(given, Target.live(), "omni").items():
+            (folder / name).write_text(text)
+        return import_design(folder / OMNI, folder / AWS).topology
+
+    named, classed = back(cluster, tmp_path / "named"), back(in_a_class(cluster), tmp_path / "classed")
+    assert exported(classed, Target.live(), "omni") == exported(
+        named.with_component(classed["workers"]), Target.live(), "omni"
+    )
+    assert classed["workers"].machines == cluster["workers"].machines  # type: ignore[attr-defined]
 
 
 def test_in_direct_mode_each_machine_has_its_patch_and_no_file_a_key(cluster: Topology) -> None:

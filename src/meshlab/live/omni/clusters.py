@@ -146,10 +146,8 @@ def delete(client: OmniClient, name: str, wait: Wait) -> None:
 def release(client: OmniClient, cluster: str, machine: str) -> list[str]:
     """Take a machine one step nearer to leaving its cluster; gives what Omni still cleans up, its patches last."""
     labels = client.find(types.MACHINE_LABELS, machine)
-    if (
-        labels is not None and labels.labels.get(labelled.CLUSTER) == cluster
-    ):  # or its class would take it again
-        _put(client, labelled.taken_off(labels), labels)
+    if labels is not None and labels.labels.get(labelled.CLUSTER) == cluster:
+        _put(client, labelled.taken_off(labels), labels)  # or its class would take it again
     if client.find(types.MACHINE_SET_NODE, machine) and not client.remove(types.MACHINE_SET_NODE, machine):
         return [f"{types.MACHINE_SET_NODE.plural} {machine}"]
     patches = client.resources(

@@ -8,6 +8,7 @@ from meshlab.live import yaml_text
 from meshlab.live.omni import labelled
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.model.exchange.files.omni_template import CLASSES
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.aws import terraform
 from meshlab.provision.plan.draft import Mode
@@ -16,7 +17,6 @@ from meshlab.provision.systems.omni import rendering
 from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
 
 AWS, OMNI, KUBERNETES = "aws.tf.json", "omni-template.yaml", "kubernetes.yaml"
-CLASSES = "omni-classes.yaml"
 _APPLY = "# Before the template: omnictl apply -f FILE. It replaces the labels that these machines have.\n"
 _UUIDS = "# Omni knows machines by their UUIDs: put each in place of its name (omnictl get machines).\n"
 

@@ -2,13 +2,14 @@
 
 Its documents, read in siderolabs/omni b1ea5df (2026-08-18, after v1.10.4), `client/pkg/template/internal/models`: one
 Cluster, one ControlPlane, any number of Workers and Machines. Patches of the cluster come first, then those of the set,
-then the machine's own.
+then the machine's own. Who is in a class, a template does not say; `meshlab export` does, in a file beside it.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Mapping
+from itertools import product
 from typing import Any
 
 from meshlab.model.components import Discovery, MachineGroup, Orchestrator
@@ -19,12 +20,14 @@ from meshlab.model.exchange.files.talos.nodes import Node, stated
 from meshlab.model.exchange.files.talos.patches import Patches
 from meshlab.model.exchange.files.texts import name_of, version_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.reading import YAML, read_text
 from meshlab.model.units import go_duration
 
 _KIND = re.compile(r"^kind:\s*[\"']?(Cluster|ControlPlane|Workers|Machine)[\"']?\s*(?:#.*)?$", re.MULTILINE)
 _API = re.compile(r"^apiVersion:", re.MULTILINE)
 
 _PASSED_OVER = (r"\w+\.(kind|labels|annotations|name)",)
+CLASSES = "omni-classes.yaml"
 _MOST = 10_000
 """Machines of one class that are written out."""
 
@@ -94,15 +97,16 @@ class _Template:
         return self._patched(config, document)
 
     def _workers_at_once(self) -> int:
-        """How many go side by side, where there is one set of workers and it says so; else 0."""
+        """How many go side by side, where every set of workers says the same; else 0."""
         sets = [one for one in self.found if one.kind == "Workers"]
         places = [(f"{word}Strategy", "rolling", "maxParallelism") for word in ("update", "upgrade")]
-        if len(sets) != 1 or not all(sets[0].has(*place) for place in places):
+        if not all(one.has(*place) for one in sets for place in places):
             return 0
-        numbers = {sets[0].text(*place) for place in places}
-        for place in places:
-            sets[0].text(place[0], "type")
-        return min((int(number) for number in numbers if number.isdecimal()), default=0)
+        numbers = [{one.text(*place) for place in places} for one in sets]
+        for one, place in product(sets, places):
+            one.text(place[0], "type")
+        same = numbers[0] if numbers and all(one == numbers[0] for one in numbers) else set()
+        return min((int(number) for number in same if number.isdecimal()), default=0)
 
     def _patched(self, config: Config, document: Document) -> Config:
         for i in range(document.count("patches")):
@@ -140,11 +144,37 @@ class _Template:
         why = f"the template knows this machine as {uuid} and gives no name"
         return Node(config, where, makeshift=makeshift, unnamed=why, ids={"uuid": uuid})
 
+    def _labelled(self, config: Config, group: str) -> list[Node]:
+        """The machines that the file beside the template labels for a class, each with its patches."""
+        path = self.patches.folder / CLASSES
+        found = documents(read_text(path, YAML), CLASSES) if path.is_file() else []
+        patches: dict[str, list[Document]] = {}
+        for one in found:
+            patches.setdefault(one.text("metadata", "labels", "omni.sidero.dev/machine"), []).append(one)
+        nodes = []
+        for one in found:
+            uuid, name = (
+                one.text("metadata", "id"),
+                name_of(one.text("metadata", "labels", "meshlab/machine")),
+            )
+            if uuid and name and one.text("metadata", "labels", "meshlab/class") == group:
+                own = config.copy()
+                for patch in patches.get(uuid, ()):
+                    own = self.patches.text(
+                        own, patch.text("spec", "data"), CLASSES, patch.line("spec", "data")
+                    )
+                nodes.append(Node(own, one.at("metadata", "id"), makeshift=name, ids={"uuid": uuid}))
+        return nodes
+
     def _of_class(self, config: Config, document: Document, name: str) -> list[Node]:
         group = document.text("machineClass", "name")
         size = document.text("machineClass", "size")
         where = document.at("machineClass")
         doubts: tuple[str, ...] = ()
+        if known := self._labelled(config, group):
+            own = {"technology": "machine-class", "machines": tuple(node.makeshift for node in known)}
+            self.parts.append(Part(MachineGroup, name_of(group.removeprefix(f"{config.name}-")), own, where))
+            return known
         count = int(size) if size.isdecimal() else 1
         if not size.isdecimal():
             doubts = (f"machines: the template takes every machine of the class {group}; one is assumed",)

@@ -132,10 +132,8 @@ class Cluster(Operation):
         """Gives the machines that the spec has in a class and Omni not in that one, or the other way round."""
         from meshlab.live.omni import resources as types
 
-        names, classes = (
-            {one.id: one.spec.network.hostname for one in machines},
-            self.settings.get("classes", {}),
-        )
+        names = {one.id: one.spec.network.hostname for one in machines}
+        classes = self.settings.get("classes", {})
         wanted = {name: f"{cluster}-{set_of(group)}" for name, group in classes.items()}
         has = {
             names.get(node.id): node.labels[types.LABEL_MACHINE_SET]
