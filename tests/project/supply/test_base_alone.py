@@ -69,6 +69,7 @@ TAKING = {
         "emulate lose-disk": ["worker-1"],
         "emulate no-capacity": ["us-east-1a"],
         "emulate fill": ["etcd"],
+        "emulate skew": ["worker-1"],
         "emulate partition": ["us-east-1", "dc-1"],
         "emulate delay": ["us-east-1", "dc-1", "50ms"],
         "emulate heal": [],

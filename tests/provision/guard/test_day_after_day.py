@@ -44,7 +44,7 @@ from meshlab.provision.systems.talos.upkeep.troubles import Troubles
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 from talos_site import shared_bundle
 
-SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 250
+SEQUENCES = 5_000 if os.environ.get("MESHLAB_CRASHES") == "all" else 200
 """For each number of masters; `make crash-matrix` has the ten thousand."""
 BOTH, ETCD, VAULT = ("etcd", "vault"), ("etcd",), ("vault",)
 TAKES = {
@@ -173,8 +173,9 @@ def test_the_guard_keeps_every_quorum_that_brute_force_keeps_and_refuses_nothing
         guard = guard_of(cluster, states, stranger)
         for plan in chance.choices(plans, k=chance.randint(2, 5)):
             for step in plan:
-                by_chance(states, chance)
                 name, groups, wipes = taken_by(step, cluster)
+                for _ in range(5 if groups else 1):  # most of all right before the guard has to rule
+                    by_chance(states, chance)
                 may = all(
                     allowed(states[group], voters_of(states[group], stranger), frozenset({name}), wipes)
                     for group in groups
