@@ -138,12 +138,12 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
 def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
     from meshlab.provision.situation import situation_of
 
-    with (
-        situation_of(topology, where) as now,
-        suppress(MeshlabError),
-    ):  # who refuses us is named as unreachable
-        return now.troubles
-    return {}
+    with situation_of(topology, where) as now:
+        try:
+            return now.troubles
+        except MeshlabError as error:
+            say(f"clocks and volumes were not looked at: {error}")
+            return {}
 
 
 def _follow(topology: Topology, where: Target) -> None:

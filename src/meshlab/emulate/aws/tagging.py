@@ -15,7 +15,7 @@ async def get_resources(
     """What GetResources answers: tagged resources of every kind but IAM's, selected by tags and by type.
 
     Source: Resource Groups Tagging API reference, "all the tagged or previously tagged resources". What was deleted
-    stays listed: on AWS for an hour or more, here for ever (EC2's; of the others, what was listed once).
+    stays listed: on AWS for a while, here for ever (EC2's; of the others, what was listed once).
     """
     found = world.once_tagged
     rows = (await world.backend.ask("ec2", "DescribeTags")).get("Tags", [])

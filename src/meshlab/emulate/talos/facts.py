@@ -9,8 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS, cni_of
+from meshlab.emulate.kubespan.discovery import Affiliate
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
-from meshlab.emulate.kubespan.service import prefix_message
+from meshlab.emulate.kubespan.service import mesh_endpoint, prefix_message
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import ServiceTable
 from meshlab.emulate.talos.volumes import volumes
@@ -277,3 +278,38 @@ def mesh_settings(config: ConfigView) -> tuple[object, ...]:
     kubespan = dict(config.kubespan)
     announced = config.extra_announced_endpoints
     return (kubespan, config.cluster_id, config.discovery_enabled, config.role, config.hostname, announced)
+
+
+def affiliate_of(machine: Host, config: ConfigView, identity: KubeSpanIdentity | None) -> Affiliate:
+    """Give what a machine says of itself to the discovery service."""
+    hardware = machine.hardware
+    addresses = [hardware.address]
+    endpoints = [mesh_endpoint(hardware.address)]
+    if hardware.external_address is not None:
+        endpoints.append(mesh_endpoint(hardware.external_address))
+    filters = config.kubespan.get("filters") or {}
+    endpoints = filtered(endpoints, [str(entry) for entry in filters.get("endpoints") or []])
+    endpoints = list(dict.fromkeys([*endpoints, *config.extra_announced_endpoints]))
+    affiliate = Affiliate(
+        node_id=machine.node_id,
+        hostname=machine.hostname,
+        nodename=machine.hostname,
+        machine_type=config.role,
+        operating_system=f"Talos ({machine.talos_version})",
+        addresses=tuple(addresses),
+        api_server_port=6443 if config.is_control_plane else 0,
+    )
+    if identity is None:
+        return affiliate
+    return Affiliate(
+        **(
+            affiliate.__dict__
+            | {
+                "addresses": (*addresses, str(identity.address)),
+                "kubespan_public_key": identity.public_key,
+                "kubespan_address": str(identity.address),
+                "endpoints": tuple(endpoints),
+                "excluded_networks": tuple(filters.get("excludeAdvertisedNetworks") or ()),
+            }
+        )
+    )

@@ -15,9 +15,9 @@ from typing import Any
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.kubernetes.own_objects import CONTROL_PLANE_PODS
-from meshlab.emulate.kubespan.discovery import Affiliate, DiscoveryUnavailable
+from meshlab.emulate.kubespan.discovery import DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
-from meshlab.emulate.kubespan.service import MeshNode, mesh_endpoint
+from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.talos import facts as machine_facts
 from meshlab.emulate.talos import pki as machine_pki
@@ -389,22 +389,13 @@ class Machine:
             config = self.config
             authority = config.authority("machine.ca") if config is not None else None
             if config is not None and authority is None:
-                authority = self._trustd_of_a_control_plane(config)
+                authority = machine_pki.authority_by_trustd(self, config)
             if config is not None and authority is not None:
                 certificate = machine_pki.api_certificate(self, authority)
                 self.api.show(certificate, client_ca=config.trusted("machine"))
                 self.services.set("apid", "Running", "Service started", healthy=True)
                 return
             await asyncio.sleep(self.site.timings.trustd_retry_s)
-
-    def _trustd_of_a_control_plane(self, config: ConfigView) -> Any:
-        for other in sorted(self.site.machines.values(), key=lambda other: other.name):
-            trustd = other.services.get("trustd")
-            if trustd is None or trustd.state != "Running" or other.config is None:
-                continue
-            if machine_pki.trustd_serves(other.config, config) and self.site.both_ways(self.name, other.name):
-                return other.config.authority("machine.ca")
-        return None
 
     async def _join_mesh(self) -> None:
         config = self.config
@@ -421,7 +412,7 @@ class Machine:
         self.mesh = MeshNode(
             self.name,
             config.cluster_id,
-            self._affiliate(config, identity),
+            machine_facts.affiliate_of(self, config, identity),
             identity,
             store=self.store,
             discovery=self.site.discovery,
@@ -430,41 +421,6 @@ class Machine:
         )
         machine_facts.publish_addresses(self.store, self.hardware, identity)
         self.mesh.start()
-
-    def _affiliate(self, config: ConfigView, identity: KubeSpanIdentity | None) -> Affiliate:
-        hardware = self.hardware
-        addresses = [hardware.address]
-        endpoints = [mesh_endpoint(hardware.address)]
-        if hardware.external_address is not None:
-            endpoints.append(mesh_endpoint(hardware.external_address))
-        filters = config.kubespan.get("filters") or {}
-        endpoints = machine_facts.filtered(
-            endpoints, [str(entry) for entry in filters.get("endpoints") or []]
-        )
-        endpoints = list(dict.fromkeys([*endpoints, *config.extra_announced_endpoints]))
-        affiliate = Affiliate(
-            node_id=self.node_id,
-            hostname=self.hostname,
-            nodename=self.hostname,
-            machine_type=config.role,
-            operating_system=f"Talos ({self.talos_version})",
-            addresses=tuple(addresses),
-            api_server_port=6443 if config.is_control_plane else 0,
-        )
-        if identity is None:
-            return affiliate
-        return Affiliate(
-            **(
-                affiliate.__dict__
-                | {
-                    "addresses": (*addresses, str(identity.address)),
-                    "kubespan_public_key": identity.public_key,
-                    "kubespan_address": str(identity.address),
-                    "endpoints": tuple(endpoints),
-                    "excluded_networks": tuple(filters.get("excludeAdvertisedNetworks") or ()),
-                }
-            )
-        )
 
     async def _start_kubelet(self) -> None:
         await self.site.hooks.start_kubelet(self)
@@ -490,9 +446,8 @@ class Machine:
                 await self.restart_kubelet()
             places = CONTROL_PLANE_PODS.values()
             if self.etcd is not None and (others or any(before.at(at) != now.at(at) for at in places)):
-                await asyncio.sleep(
-                    self.site.timings.boot_s
-                )  # the former ones are ready until the kubelet notices
+                # The former ones are ready until the kubelet notices.
+                await asyncio.sleep(self.site.timings.boot_s)
                 machine_facts.withdraw_control_plane_pods(self)
                 await self.site.hooks.stop_control_plane(self)
                 await self._start_control_plane(self.etcd)

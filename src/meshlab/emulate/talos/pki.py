@@ -187,3 +187,14 @@ def _authority(machine: Host, path: str) -> CertificateAndKey:
     if authority is None:
         raise ValueError(f"{machine.name} does not hold the authority {path}")
     return authority
+
+
+def authority_by_trustd(machine: Host, config: ConfigView) -> CertificateAndKey | None:
+    """Give the authority of a control plane whose trustd a worker reaches and is served by."""
+    for other in sorted(machine.site.machines.values(), key=lambda other: other.name):
+        trustd = other.services.get("trustd")
+        if trustd is None or trustd.state != "Running" or other.config is None:
+            continue
+        if trustd_serves(other.config, config) and machine.site.both_ways(machine.name, other.name):
+            return other.config.authority("machine.ca")
+    return None

@@ -206,9 +206,8 @@ class Rejoin(Member):
             knows, found = self._member(context)
             if found is not None and not found.is_learner:  # promoted since the probe
                 return {"member": id_of(found)}
-            self._removed(
-                context, knows, found
-            )  # first: it must not be promoted between the look and the wipe
+            # First: it must not be promoted between the look and the wipe.
+            self._removed(context, knows, found)
             with talos_errors(self.step.title, changing=True), context.connections.talos(address) as client:
                 client.reset(graceful=False, reboot=True, wipe=("EPHEMERAL",))
         patience = context.target.patience.machine_running
