@@ -152,6 +152,15 @@ def no_capacity(
 
 
 @app.command()
+def weather(
+    seed: Annotated[int | None, typer.Argument(help="what strikes is drawn from it; none: fair")] = None,
+    as_json: Json = False,
+) -> None:
+    """Lets some calls to every system fail from now on, or none. Example: `meshlab emulate weather 7`"""
+    _fault({"fault": "weather", "seed": seed}, as_json)
+
+
+@app.command()
 def skew(
     machine: Annotated[str, typer.Argument(help="a machine")],
     seconds: Annotated[

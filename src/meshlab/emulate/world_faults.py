@@ -70,6 +70,8 @@ class Faults:
                 return self._skew(_named(body, "component"), body.get("seconds"))
             case "no-capacity":
                 return self._no_capacity(_named(body, "component"))
+            case "weather":
+                return self._weather(body.get("seed"))
             case "partition":
                 return self._link_fault("partition", body)
             case "degrade":
@@ -79,7 +81,7 @@ class Faults:
             case other:
                 raise MeshlabError(
                     f"there is no fault {other!r}; known: fail, restart, lose-disk, fill, skew, no-capacity,"
-                    " partition, degrade, heal"
+                    " weather, partition, degrade, heal"
                 )
 
     async def _fail(self, name: str) -> str:
@@ -184,6 +186,14 @@ class Faults:
             raise MeshlabError(f"{name} is no zone: it is zones that run out of machines")
         self.world.cloud.faults.insufficient_capacity(name)
         return self._enter("no-capacity", (name,), f"{name} launches and starts no instance")
+
+    def _weather(self, seed: object) -> str:
+        """Lets calls fail by a seed from now on, or none; healing leaves the weather as it is."""
+        if seed is not None and type(seed) is not int:
+            raise MeshlabError(f"the weather is drawn from a whole number, not from {seed!r}")
+        self.world.weather.change(seed)
+        said = "the weather is fair" if seed is None else f"some calls fail, by the seed {seed}"
+        return self._enter("weather", (), said, keep=False)
 
     async def _lose_disk(self, name: str) -> str:
         machine = self._machine(name)

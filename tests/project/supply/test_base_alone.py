@@ -70,6 +70,7 @@ TAKING = {
         "emulate no-capacity": ["us-east-1a"],
         "emulate fill": ["etcd"],
         "emulate skew": ["worker-1"],
+        "emulate weather": ["7"],
         "emulate partition": ["us-east-1", "dc-1"],
         "emulate delay": ["us-east-1", "dc-1", "50ms"],
         "emulate heal": [],

@@ -1,7 +1,7 @@
 """Every runbook on a cluster that was broken that way first, and every plan of day two, directly and through Omni.
 
 The runner of each plan is killed once for each step, between its effect and its record; `make crash-matrix` kills it
-before and after each intent too. After each story the cluster is as its spec says again, and nobody was asked.
+at all five moments, in bad weather. After each story the cluster is as its spec says again, and nobody was asked.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import Any
+from zlib import crc32
 
 import pytest
 
@@ -39,10 +40,9 @@ from own_time import until
 from whole_road import carried_through_kills, moved_reference, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(3600)]
+WHOLE_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
 KILLS = (
-    "before-intent after-intent after-effect"
-    if os.environ.get("MESHLAB_CRASHES") == "all"
-    else "after-effect"
+    "before-intent after-intent after-effect before-result after-result" if WHOLE_MATRIX else "after-effect"
 )
 PODS = ["vault-0", "vault-1", "vault-2"]
 APPLY = Asked()
@@ -65,6 +65,16 @@ class Day:
 
     def fault(self, fault: str, component: str) -> None:
         Control.of(self.target.directory).call("/fault", {"fault": fault, "component": component})
+
+    @contextmanager
+    def weather(self) -> Iterator[None]:
+        """Bad while the tool works, where the whole matrix is asked for; whoever breaks things has it fair."""
+        control, story = Control.of(self.target.directory), os.environ["PYTEST_CURRENT_TEST"]
+        control.call("/fault", {"fault": "weather", "seed": crc32(story.encode()) if WHOLE_MATRIX else None})
+        try:
+            yield
+        finally:
+            control.call("/fault", {"fault": "weather"})
 
     def end_instance(self, name: str) -> None:
         with self.by_hand() as context:
@@ -97,11 +107,12 @@ class Day:
             return bool(plans)
 
         try:
-            until(plannable, "a plan")
+            with self.weather():
+                until(plannable, "a plan")
         except AssertionError:
             raise refusals[0] from None
         marks = Path(tempfile.mkdtemp(dir=self.target.directory.parent))
-        with pytest.MonkeyPatch.context() as patched:
+        with self.weather(), pytest.MonkeyPatch.context() as patched:
             patched.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
             patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
             run = carried_through_kills(plans[0], self.spec, self.target, self.runner, marks, ask)

@@ -61,6 +61,11 @@ class Weather:
         """Whether nothing will go wrong."""
         return self.seed is None
 
+    def change(self, seed: int | None) -> None:
+        """Draws from another seed from now on, as a world does that began with it."""
+        self.seed = seed
+        self._chance.clear()
+
     def strikes(self, system: str) -> Trouble | None:
         """Gives what becomes of the next call to a system; mostly nothing."""
         if self.seed is None:
