@@ -19,7 +19,8 @@ from meshlab.emulate.kubernetes.client.client import BalancerTimes, KubeClient
 from meshlab.emulate.kubernetes.client.leader import ElectionTimes
 from meshlab.emulate.kubernetes.controllers.managers import Controllers, ManagerTimes
 from meshlab.emulate.kubernetes.controllers.nodelifecycle import NodeTimes
-from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTimes, KubeletTls, NodeFacts
+from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTimes, NodeFacts
+from meshlab.emulate.kubernetes.node.serving import KubeletTls
 from meshlab.emulate.kubernetes.real.managers import MANAGER, SCHEDULER, ManagerProcesses, beside
 from meshlab.emulate.kubernetes.real.server import ApiServerProcess, EtcdAccess, available
 from meshlab.emulate.kubernetes.real.static_pod import StaticPod

@@ -20,7 +20,8 @@ from meshlab.emulate.kubernetes.control_plane import (
     emulated_managers,
 )
 from meshlab.emulate.kubernetes.node.in_cluster import InCluster
-from meshlab.emulate.kubernetes.node.kubelet import Kubelet, KubeletTls, NodeFacts
+from meshlab.emulate.kubernetes.node.kubelet import Kubelet, NodeFacts
+from meshlab.emulate.kubernetes.node.serving import KubeletTls
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.kubernetes.own_objects import make_missing, manifests, static_pods

@@ -6,41 +6,30 @@ import asyncio
 import contextlib
 import logging
 import random
-import ssl
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.client.informer import Informer
 from meshlab.emulate.kubernetes.client.leader import LEASES
 from meshlab.emulate.kubernetes.controllers.base import Recorder
-from meshlab.emulate.kubernetes.node import mirror, spdy
+from meshlab.emulate.kubernetes.node import mirror
 from meshlab.emulate.kubernetes.node.mounts import Mounts, NotMountable
 from meshlab.emulate.kubernetes.node.podstatus import pod_status
 from meshlab.emulate.kubernetes.node.runtime import PodRuntime, RunState
-from meshlab.emulate.kubernetes.node.streaming import execute, forward
+from meshlab.emulate.kubernetes.node.serving import KubeletTls, Serving
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
 from meshlab.emulate.kubernetes.objects.status import Object
-from meshlab.emulate.network.addresses import loopback
-from meshlab.emulate.network.sockets import dialled, listening
 from meshlab.emulate.network.weather import Weather
-from meshlab.emulate.pods.vault import API_PORT
-from meshlab.emulate.processes.output import Wish
-from meshlab.live.key_pair import load_pair
-
-if TYPE_CHECKING:
-    from aiohttp import web
 
 log = logging.getLogger(__name__)
 
 NODES = BY_PATH[("", "v1", "nodes")]
 PODS = BY_PATH[("", "v1", "pods")]
 _LEASE_NAMESPACE = "kube-node-lease"
-CONNECT_S = 30.0
 
 
 @dataclass(frozen=True)
@@ -81,23 +70,6 @@ class KubeletTimes:
     """How often the files of ConfigMaps and Secrets are brought up to date; at once where an annotation changes."""
 
 
-@dataclass(frozen=True)
-class KubeletTls:
-    """Serving certificate of the kubelet and the CA of its clients, PEM."""
-
-    certificate: bytes
-    key: bytes = field(repr=False)
-    client_ca: bytes
-
-    def context(self) -> ssl.SSLContext:
-        """TLS for incoming connections; a client certificate is required."""
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        load_pair(context, self.certificate, self.key)
-        context.load_verify_locations(cadata=self.client_ca.decode())
-        context.verify_mode = ssl.CERT_REQUIRED
-        return context
-
-
 class Kubelet:
     """The kubelet of one machine.
 
@@ -131,12 +103,10 @@ class Kubelet:
         static: Callable[[], Sequence[Object]] = tuple,
     ) -> None:
         self._static = static
-        self._weather = weather or Weather()
         self.facts = facts
         self.port = port
         self._client = client
         self._runtime = runtime
-        self._tls = tls
         self._published_port = published_port
         self._times = times or KubeletTimes()
         self._mounts = Mounts(client, folder_of)
@@ -149,14 +119,14 @@ class Kubelet:
         self._tasks: list[asyncio.Task[None]] = []
         self._reported: dict[str, Object] = {}
         self._lease: Object | None = None
-        self._server: object | None = None
+        self._server = Serving(facts.address, runtime, tls, self._wake.__contains__, weather or Weather())
         self._labelled = False
 
     # --- life --------------------------------------------------------------------------------------------------
 
     async def start(self) -> None:
         """Starts the server and all loops; the node registers itself as soon as an API server answers."""
-        await self._serve()
+        self.port = await self._server.start(self.port)
         self._pods.start()
         self._tasks = [
             asyncio.create_task(self._register(), name=f"kubelet {self.facts.name}"),
@@ -179,94 +149,7 @@ class Kubelet:
         await asyncio.gather(*workers, return_exceptions=True)
         self._workers = {}
         await self._client.close()
-        from aiohttp import web
-
-        if isinstance(self._server, web.AppRunner):
-            await self._server.cleanup()
-            self._server = None
-
-    async def _serve(self) -> None:
-        from aiohttp import web
-
-        application = web.Application()
-        application.router.add_get("/healthz", self._healthz)
-        application.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
-        application.router.add_get("/exec/{namespace}/{pod}/{container}", self._exec)
-        application.router.add_get("/portForward/{namespace}/{pod}", self._forward)
-        runner = web.AppRunner(application, access_log=None, handler_cancellation=True, shutdown_timeout=0.5)
-        await runner.setup()
-        door = listening("127.0.0.1", self.port)
-        await web.SockSite(runner, door, ssl_context=self._tls.context()).start()
-        self._server = runner
-        self.port = runner.addresses[0][1]
-
-    async def _healthz(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
-
-        return web.Response(text="ok")
-
-    async def _logs(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
-
-        key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
-        container = request.match_info["container"]
-        if key not in self._wake:
-            return web.Response(status=404, text=f'pod "{key}" not found')
-        try:
-            wish = Wish.of(request.query)
-        except ValueError as error:
-            return web.Response(status=400, text=f"Unable to decode query: {error}")
-        response = web.StreamResponse(headers={"Content-Type": "text/plain"})
-        started = False
-        try:
-            async for chunk in self._runtime.logs(key, container, wish):
-                if not started:
-                    await response.prepare(request)
-                    started = True
-                await response.write(chunk)
-        except KeyError as error:
-            if not started:
-                text = f'container "{container}" in pod "{request.match_info["pod"]}" is waiting to start: {error}'
-                return web.Response(status=400, text=text)
-        except LookupError as error:
-            return web.Response(status=400, text=str(error))
-        except ConnectionError:
-            return response
-        if not started:
-            await response.prepare(request)
-        await response.write_eof()
-        return response
-
-    async def _exec(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
-
-        key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
-        if key not in self._wake:
-            return web.Response(status=404, text="pod does not exist")
-        command = request.query.getall("command", [])
-        try:
-            ran = await asyncio.to_thread(self._runtime.run, key, request.match_info["container"], command)
-        except KeyError as error:
-            return web.Response(status=500, text=f"container not found ({error})")
-        return await execute(request, ran)
-
-    async def _forward(self, request: web.Request) -> web.StreamResponse:
-        from aiohttp import web
-
-        key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
-        if key not in self._wake:
-            return web.Response(status=404, text="pod does not exist")
-        address, own = self._runtime.address(key), loopback(self.facts.address)
-
-        async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
-            async with asyncio.timeout(CONNECT_S):
-                return await asyncio.open_connection(sock=await dialled(loopback(address), port, own))
-
-        if spdy.wanted(request):
-            return await spdy.tunnel(request, connect)
-        ports = [int(port) for port in request.query.get("port", "").split(",")]
-        trouble = self._weather.strikes("vault") if ports == [API_PORT] else None
-        return await forward(request, ports, connect, trouble)
+        await self._server.stop()
 
     # --- node --------------------------------------------------------------------------------------------------
 

@@ -1,0 +1,145 @@
+"""A kubelet's own HTTPS server, by which an API server reads logs, runs commands and forwards ports."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+from meshlab.emulate.kubernetes.node import spdy
+from meshlab.emulate.kubernetes.node.runtime import PodRuntime
+from meshlab.emulate.kubernetes.node.streaming import execute, forward
+from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.sockets import dialled, listening
+from meshlab.emulate.network.weather import Weather
+from meshlab.emulate.pods.vault import API_PORT
+from meshlab.emulate.processes.output import Wish
+from meshlab.live.key_pair import load_pair
+
+if TYPE_CHECKING:
+    from aiohttp import web
+
+CONNECT_S = 30.0
+
+
+@dataclass(frozen=True)
+class KubeletTls:
+    """Serving certificate of the kubelet and the CA of its clients, PEM."""
+
+    certificate: bytes
+    key: bytes = field(repr=False)
+    client_ca: bytes
+
+    def context(self) -> ssl.SSLContext:
+        """TLS for incoming connections; a client certificate is required."""
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        load_pair(context, self.certificate, self.key)
+        context.load_verify_locations(cadata=self.client_ca.decode())
+        context.verify_mode = ssl.CERT_REQUIRED
+        return context
+
+
+class Serving:
+    """The server of the machine at `address`; `has` says whether a pod, by ``namespace/name``, is bound to it."""
+
+    def __init__(
+        self, address: str, runtime: PodRuntime, tls: KubeletTls, has: Callable[[str], bool], weather: Weather
+    ) -> None:
+        self._address = address
+        self._runtime = runtime
+        self._tls = tls
+        self._has = has
+        self._weather = weather
+        self._runner: web.AppRunner | None = None
+
+    async def start(self, port: int) -> int:
+        """Listens at a port of 127.0.0.1, and gives it; 0 takes a free one."""
+        from aiohttp import web
+
+        application = web.Application()
+        application.router.add_get("/healthz", self._healthz)
+        application.router.add_get("/containerLogs/{namespace}/{pod}/{container}", self._logs)
+        application.router.add_get("/exec/{namespace}/{pod}/{container}", self._exec)
+        application.router.add_get("/portForward/{namespace}/{pod}", self._forward)
+        runner = web.AppRunner(application, access_log=None, handler_cancellation=True, shutdown_timeout=0.5)
+        await runner.setup()
+        door = listening("127.0.0.1", port)
+        await web.SockSite(runner, door, ssl_context=self._tls.context()).start()
+        self._runner = runner
+        return int(runner.addresses[0][1])
+
+    async def stop(self) -> None:
+        """Listens no more."""
+        runner, self._runner = self._runner, None
+        if runner is not None:
+            await runner.cleanup()
+
+    async def _healthz(self, request: web.Request) -> web.StreamResponse:
+        from aiohttp import web
+
+        return web.Response(text="ok")
+
+    async def _logs(self, request: web.Request) -> web.StreamResponse:
+        from aiohttp import web
+
+        key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
+        container = request.match_info["container"]
+        if not self._has(key):
+            return web.Response(status=404, text=f'pod "{key}" not found')
+        try:
+            wish = Wish.of(request.query)
+        except ValueError as error:
+            return web.Response(status=400, text=f"Unable to decode query: {error}")
+        response = web.StreamResponse(headers={"Content-Type": "text/plain"})
+        started = False
+        try:
+            async for chunk in self._runtime.logs(key, container, wish):
+                if not started:
+                    await response.prepare(request)
+                    started = True
+                await response.write(chunk)
+        except KeyError as error:
+            if not started:
+                text = f'container "{container}" in pod "{request.match_info["pod"]}" is waiting to start: {error}'
+                return web.Response(status=400, text=text)
+        except LookupError as error:
+            return web.Response(status=400, text=str(error))
+        except ConnectionError:
+            return response
+        if not started:
+            await response.prepare(request)
+        await response.write_eof()
+        return response
+
+    async def _exec(self, request: web.Request) -> web.StreamResponse:
+        from aiohttp import web
+
+        key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
+        if not self._has(key):
+            return web.Response(status=404, text="pod does not exist")
+        command = request.query.getall("command", [])
+        try:
+            ran = await asyncio.to_thread(self._runtime.run, key, request.match_info["container"], command)
+        except KeyError as error:
+            return web.Response(status=500, text=f"container not found ({error})")
+        return await execute(request, ran)
+
+    async def _forward(self, request: web.Request) -> web.StreamResponse:
+        from aiohttp import web
+
+        key = f"{request.match_info['namespace']}/{request.match_info['pod']}"
+        if not self._has(key):
+            return web.Response(status=404, text="pod does not exist")
+        address, own = self._runtime.address(key), loopback(self._address)
+
+        async def connect(port: int) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+            async with asyncio.timeout(CONNECT_S):
+                return await asyncio.open_connection(sock=await dialled(loopback(address), port, own))
+
+        if spdy.wanted(request):
+            return await spdy.tunnel(request, connect)
+        ports = [int(port) for port in request.query.get("port", "").split(",")]
+        trouble = self._weather.strikes("vault") if ports == [API_PORT] else None
+        return await forward(request, ports, connect, trouble)
