@@ -15,8 +15,8 @@ from typing import Any
 import pytest
 
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.pods.chain_calls import answer
-from meshlab.emulate.pods.chain_head import CHAINS, Head, View
+from meshlab.emulate.pods.chain.calls import answer
+from meshlab.emulate.pods.chain.head import CHAINS, Head, View
 from own_addresses import dialled, network
 from own_time import PATIENCE_S, until
 
@@ -185,7 +185,7 @@ def test_a_tron_block_has_the_time_of_its_height() -> None:
 @contextmanager
 def node(chain: str, data: Path, speed: float = 600) -> Iterator[tuple[subprocess.Popen[str], str]]:
     port = free_port(HOST)
-    argv = [sys.executable, "-m", "meshlab.emulate.pods.chains", "--chain", chain, "--data", str(data)]
+    argv = [sys.executable, "-m", "meshlab.emulate.pods.chain.node", "--chain", chain, "--data", str(data)]
     argv += ["--listen", f"{HOST}:{port}", "--speed", str(speed)]
     with subprocess.Popen(argv, stdout=subprocess.PIPE, text=True) as process:
         try:
@@ -244,7 +244,7 @@ def test_a_bad_option_is_explained(argv: list[str], message: str, tmp_path: Path
     program = [
         sys.executable,
         "-m",
-        "meshlab.emulate.pods.chains",
+        "meshlab.emulate.pods.chain.node",
         "--chain",
         "tron",
         "--data",

@@ -84,6 +84,7 @@ def chain_pod(name: str, image: str, **container: Any) -> dict[str, Any]:
     spec = {
         "name": "node",
         "image": image,
+        "args": ["-d", "/ledger"],
         "volumeMounts": [{"name": "ledger", "mountPath": "/ledger"}],
     } | container
     return {
@@ -94,7 +95,10 @@ def chain_pod(name: str, image: str, **container: Any) -> dict[str, Any]:
 
 AGAVE = {
     "command": ["agave-validator"],
-    "args": ["--identity=/identity.json", "--entrypoint", "entrypoint.example:8001", "--no-xdp"],
+    "args": [
+        *("--identity=/identity.json", "--entrypoint", "entrypoint.example:8001", "--no-xdp"),
+        *("--ledger=/ledger", "--rpc-port=8899", "--rpc-bind-address=0.0.0.0"),
+    ],
 }
 SOLANA_READY = AGAVE | {"readinessProbe": {"httpGet": {"path": "/health", "port": 8899}, "periodSeconds": 1}}
 
@@ -247,9 +251,8 @@ def ethereum_pod(name: str, *, consensus: bool) -> dict[str, Any]:
         """geth attach --exec 'Date.now() / 1000 - eth.getBlock("latest").timestamp < 60' | grep -qx true"""
     )
     probe = {"exec": {"command": ["sh", "-c", young]}, "periodSeconds": 1, "timeoutSeconds": 60}
-    pod = chain_pod(
-        name, "ethereum/client-go:v1", args=["--authrpc.jwtsecret", "/jwt/jwt.hex"], readinessProbe=probe
-    )
+    args = ["--authrpc.jwtsecret", "/jwt/jwt.hex", "--datadir=/ledger", "--http", "--http.addr=0.0.0.0"]
+    pod = chain_pod(name, "ethereum/client-go:v1", args=args, readinessProbe=probe)
     (geth,) = pod["spec"]["containers"]
     geth["volumeMounts"].append({"name": "jwt", "mountPath": "/jwt"})
     pod["spec"]["volumes"].append({"name": "jwt"})
@@ -259,7 +262,7 @@ def ethereum_pod(name: str, *, consensus: bool) -> dict[str, Any]:
             "name": "consensus",
             "image": "sigp/lighthouse:v8",
             "command": ["lighthouse"],
-            "args": args,
+            "args": [*args, "--datadir=/ledger"],
         }
         pod["spec"]["containers"].append(lighthouse | {"volumeMounts": geth["volumeMounts"]})
     return pod

@@ -341,7 +341,8 @@ class DrawnEdge:
 class Versions:
     """The software the design names; where it is silent, Talos' reference release.
 
-    `etcd` is given where it is another than Talos' own, `omni` where one runs one's own.
+    `etcd` is given where it is another than Talos' own, `omni` where one runs one's own. With `flannel_policies`,
+    kube-network-policies runs beside flannel, which keeps no network policies by itself.
     """
 
     talos: str = "v1.13.9"
@@ -350,11 +351,12 @@ class Versions:
     vault: str = "openbao"
     etcd: str = ""
     omni: str = ""
+    flannel_policies: bool = False
 
     @property
     def keeps_policies(self) -> bool:
         """Whether the CNI is known to enforce Kubernetes' network policies."""
-        return self.cni in ("cilium", "calico")
+        return self.cni in ("cilium", "calico") or (self.cni == "flannel" and self.flannel_policies)
 
     @property
     def without_policies(self) -> str:

@@ -122,6 +122,11 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
             f"{manager.name} is not asked, and machines get their configuration directly{plain}; --mode omni goes"
             " through it"
         )
+    if topology.versions.cni != "flannel":
+        lines.append(
+            f"the network plugin (cni: {topology.versions.cni}) is not installed by this plan: once the Kubernetes API"
+            " answers, the run waits until you have done that"
+        )
     if topology.workloads and not topology.versions.keeps_policies:
         lines.append(f"no network policies are made: {topology.versions.without_policies}")
     lines += [

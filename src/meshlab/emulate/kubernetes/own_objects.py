@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from meshlab.emulate.kubernetes.client.client import KubeClient, KubeError
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.live.talos.accepted.minors import POLICIES
 from meshlab.live.talos.config_view import ConfigView
 
 NAMESPACE = "kube-system"
@@ -28,9 +29,11 @@ _REQUESTS = {
     "kube-controller-manager": {"cpu": "50m", "memory": "256Mi"},
     "kube-scheduler": {"cpu": "10m", "memory": "64Mi"},
     "kube-flannel": {"cpu": "100m", "memory": "50Mi"},
+    "kube-network-policies": {"cpu": "100m", "memory": "50Mi"},
     "coredns": {"cpu": "100m", "memory": "70Mi"},
 }
 _FLANNEL = "ghcr.io/siderolabs/flannel:0.28.8"
+_KEEPER = "registry.k8s.io/networking/kube-network-policies:v1.1.0"
 _COREDNS = "registry.k8s.io/coredns/coredns:v1.14.6"
 _ON_EVERY_NODE = {
     "hostNetwork": True,
@@ -67,6 +70,8 @@ def manifests(config: ConfigView) -> list[Object]:
         found += _workload("DaemonSet", "kube-proxy", pod)
     if cni_of(config) == "flannel":
         pod = _pod("kube-flannel", _FLANNEL, **_ON_EVERY_NODE, priorityClassName="system-node-critical")
+        if config.at(POLICIES):
+            pod["containers"] += _pod("kube-network-policies", _KEEPER)["containers"]
         found += _workload("DaemonSet", "flannel", pod)
     if not config.at("cluster.coreDNS.disabled"):
         masters = {

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Coroutine, Mapping
+from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from random import Random
 from typing import Any
@@ -22,7 +22,7 @@ from meshlab.emulate.network.sockets import Listener
 from meshlab.emulate.network.sources import owner_of
 from meshlab.model.errors import LiveError
 
-__all__ = ["OUTSIDE", "Fabric", "Flow", "LinkPolicy", "PortTaken", "Traffic"]
+__all__ = ["OUTSIDE", "Fabric", "Flow", "LinkPolicy", "Opening", "PortTaken", "Traffic"]
 
 OUTSIDE = "outside"
 """The source of whatever is no machine: the user's own programs."""
@@ -41,6 +41,20 @@ class Traffic:
     received: int = 0
 
 
+@dataclass(frozen=True)
+class Opening:
+    """A connection that is being opened: on which machine, by which process if that is known, and to what.
+
+    `host` is a loopback address of the machine `target`.
+    """
+
+    source: str
+    pid: int | None
+    target: str
+    host: str
+    port: int
+
+
 @dataclass
 class _Port:
     machine: str
@@ -57,6 +71,11 @@ class Fabric:
         Cluster address (10.x) of each machine by name.
     seed
         Of the draws for jitter and loss.
+
+    Attributes
+    ----------
+    filters
+        By machine, who says whether a connection from or to it may be opened; the packets of others are dropped.
     """
 
     def __init__(self, machines: Mapping[str, str], *, seed: int = 0) -> None:
@@ -74,6 +93,7 @@ class Fabric:
         self._traffic: dict[tuple[str, str, int], Traffic] = {}
         self._listeners: list[Listener] = []
         self._closed = False
+        self.filters: dict[str, Callable[[Opening], bool]] = {}
         for name, address in machines.items():
             self.add_machine(name, address)
 
@@ -169,9 +189,11 @@ class Fabric:
         for host, port in [key for key in self._ports if key[0] == address]:
             self._unlisten(self._ports.pop((host, port)))
 
-    def _crossed(self, host: str, source: str, target: str) -> tuple[Link, Link]:
-        """Gives the links there and back; from outside to a hidden machine's own address nothing leads."""
-        if source == OUTSIDE and target in self._hidden and host == self._hosts[target]:
+    def _crossed(self, opening: Opening) -> tuple[Link, Link]:
+        """Gives the links there and back; nothing leads past a filter, nor from outside to a hidden address."""
+        source, target = opening.source, opening.target
+        hidden = source == OUTSIDE and target in self._hidden and opening.host == self._hosts[target]
+        if hidden or not all(self.filters[one](opening) for one in (source, target) if one in self.filters):
             return self._nowhere, self._nowhere
         return self._link(source, target), self._link(target, source)
 
@@ -230,6 +252,15 @@ class Fabric:
                 return None
             return entry.target, self._hosts.get(source)
 
+        pid: int | None = None
+
+        def locate(client: tuple[str, int], server: tuple[str, int]) -> str:
+            nonlocal pid
+            if client[0] in self._places:
+                return self._places[client[0]]
+            pid = owner_of(client, server, self._owners)
+            return OUTSIDE if pid is None else self._owners[pid]
+
         def start(relay: Relay) -> None:
             self._relays[relay] = None
             key = (relay.source, machine, port)
@@ -239,8 +270,8 @@ class Fabric:
             machine,
             host,
             port,
-            locate=self._locate,
-            links=lambda source, target: self._crossed(host, source, target),
+            locate=locate,
+            links=lambda source, target: self._crossed(Opening(source, pid, target, host, port)),
             dial=dial,
             on_start=start,
             on_end=self._ended,
@@ -252,13 +283,6 @@ class Fabric:
         total = self._traffic[(relay.source, relay.target, relay.port)]
         total.sent += flow.sent
         total.received += flow.received
-
-    def _locate(self, client: tuple[str, int], server: tuple[str, int]) -> str:
-        place = self._places.get(client[0])
-        if place is not None:
-            return place
-        pid = owner_of(client, server, self._owners)
-        return OUTSIDE if pid is None else self._owners[pid]
 
     def _link(self, source: str, target: str) -> Link:
         link = self._links.get((source, target))

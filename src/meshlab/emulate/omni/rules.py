@@ -120,6 +120,12 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
         yield f'machine set of cluster "{cluster}" ID must have "{cluster}-" as prefix'
     if (types.LABEL_CONTROL_PLANE in metadata.labels) != (metadata.id == f"{cluster}-control-planes"):
         yield f'the machine set "{cluster}-control-planes" is the control plane, and no other is'
+    at_once = max(
+        spec.update_strategy_config.rolling.max_parallelism,
+        spec.upgrade_strategy_config.rolling.max_parallelism,
+    )
+    if types.LABEL_CONTROL_PLANE in metadata.labels and at_once > 1:
+        yield "this stand-in takes masters one at a time, and no strategy that says otherwise"
     chosen, before = spec.machine_allocation.name, store.spec(types.MACHINE_SET, metadata.id)
     if chosen and store.get(types.MACHINE_CLASS, chosen) is None:
         yield f'machine class with name "{chosen}" doesn\'t exist'

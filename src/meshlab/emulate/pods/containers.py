@@ -13,7 +13,7 @@ from pathlib import Path
 
 import meshlab
 from meshlab.emulate.network.ports import free_port
-from meshlab.emulate.pods import commands, vault_limits
+from meshlab.emulate.pods import commands, confinement, vault_limits
 from meshlab.emulate.pods.commands import Ran, keeper_of
 from meshlab.emulate.pods.consensus import engine
 from meshlab.emulate.pods.pod_spec import (
@@ -256,11 +256,14 @@ class Container:
             return self._vault(env | dict(self._around.cloud))
         if _SOURCES.name not in ("site-packages", "dist-packages"):  # there Python finds us by itself
             env["PYTHONPATH"] = str(_SOURCES)
+        confinement.insist_on_a_volume(self._spec)
         data = self._data_folder() / self.kind.value
         hidden = free_port()
-        declared = [port for _, port in declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
+        ports = confinement.served(self._spec, self._around.variables)
+        if ports is None:
+            ports = [port for _, port in declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
         # -P: nothing of where it runs is imported, only what this process itself was made of.
-        argv = [sys.executable, "-P", "-s", "-m", "meshlab.emulate.pods.chains"]
+        argv = [sys.executable, "-P", "-s", "-m", "meshlab.emulate.pods.chain.node"]
         argv += [f"--chain={_CHAINS[self.kind]}", f"--data={data}", f"--listen=127.0.0.1:{hidden}"]
         argv += [f"--speed={self._around.chain_speed}"]
         argv += engine(
@@ -269,7 +272,7 @@ class Container:
             self._mounted(),
             self._around.shared,
         )
-        return _Launch(argv, env, dict.fromkeys(declared, hidden), _NOWHERE)
+        return _Launch(argv, env, dict.fromkeys(ports, hidden), _NOWHERE)
 
     def run(self, command: Sequence[str]) -> Ran:
         """Runs a command in it; that may take seconds."""

@@ -11,6 +11,7 @@ from pathlib import Path
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.commands import Ran, prepare
+from meshlab.emulate.pods.confinement import insist_on_rights
 from meshlab.emulate.pods.containers import Backoff, Container, Surroundings
 from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, below, environment, pod_key
 from meshlab.emulate.pods.vault import localise
@@ -131,6 +132,8 @@ class Pods:
         self._pods[key] = entry
         try:
             folders = self._materialise(pod, folder, volumes, config)
+            for spec in (*pod["spec"].get("initContainers", []), *pod["spec"].get("containers", [])):
+                insist_on_rights(pod, spec)
             for spec in pod["spec"].get("initContainers", []):
                 variables = environment(pod, spec, address=address, host_address=host, config=config)
                 self._prepare(pod, spec, folders, variables, folder)
@@ -286,6 +289,22 @@ class Pods:
         """The pod's cluster address (10.x); it has one before it is started."""
         entry = self._pods.get(pod_key)
         return entry.address if entry is not None else self._addresses.of(pod_key)
+
+    def address_of_machine(self, machine: str) -> str:
+        """The cluster address of a machine; who is none of them is somewhere in a documentation's network."""
+        return self._machines.get(machine, "192.0.2.1")
+
+    def at(self, host: str) -> str | None:
+        """The pod with a network of its own that is served at a loopback address."""
+        return next((key for key, entry in self._pods.items() if entry.served_at == host), None)
+
+    def of_process(self, pid: int | None) -> str | None:
+        """The pod with a network of its own that a process belongs to."""
+        for key, entry in self._pods.items():
+            children = (self._processes.get(container.process_name) for container in entry.containers)
+            if entry.served_at and any(child is not None and child.pid == pid for child in children):
+                return key
+        return None
 
     async def logs(self, pod_key: str, container: str | None, wish: Wish) -> AsyncGenerator[bytes, None]:
         """The output of a container (the first one if not named), in whole lines; followed until the pod is stopped.

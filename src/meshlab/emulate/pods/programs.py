@@ -94,14 +94,25 @@ def refusal(container: Mapping[str, Any]) -> Refusal | None:
     image = image_of(str(container.get("image", "")))
     if image is None:
         return None
-    command = [
-        str(word) for word in container.get("command") or ([image.entrypoint] if image.entrypoint else [])
-    ]
-    words = command + [str(word) for word in container.get("args") or ()]
+    words = _words(container, image)
     if not words:
         raise NoSuchProgram("no command specified")
     program = insist(image, words[0])
     return check(program, words[1:])
+
+
+def given(container: Mapping[str, Any]) -> tuple[str, dict[str, str]]:
+    """Gives a container's program and the value of each option, by its first name; nothing of an unknown image."""
+    image = image_of(str(container.get("image", "")))
+    program, *rest = (_words(container, image) if image else []) or [""]
+    program, values = PurePosixPath(program).name, dict[str, str]()
+    _read(program, rest, values)
+    return program, values
+
+
+def _words(container: Mapping[str, Any], image: Image) -> list[str]:
+    command = container.get("command") or ([image.entrypoint] if image.entrypoint else [])
+    return [str(word) for word in (*command, *(container.get("args") or ()))]
 
 
 def insist(image: Image, program: str) -> str:
@@ -121,27 +132,31 @@ def insist(image: Image, program: str) -> str:
 
 def check(program: str, words: Sequence[str]) -> Refusal | None:
     """Gives how a program refuses its arguments; None where it takes them, or where its options are not known."""
+    return _read(program, words, {})
+
+
+def _read(program: str, words: Sequence[str], values: dict[str, str]) -> Refusal | None:
     options = _options().get(program)
     if options is None:
         return None
     says = _WORDS[program]
     known = {name: option for option in options for name in option.names}
-    given, rest = set(), list(words)
+    rest = list(words)
     while rest:
         word = rest.pop(0)
         name, _, value = word.partition("=") if word.startswith("-") else (word, "", "")
         option = known.get(name)
         if option is None:
             return Refusal(says.status, says.unknown.format(name))
-        given.add(option)
         has_value = bool(value) or "=" in word or bool(rest and not rest[0].startswith("--"))
         if option.value == "yes" and not has_value:
             return Refusal(says.status, says.no_value.format(name))
         if option.value == "yes" and "=" not in word:
-            rest.pop(0)
+            value = rest.pop(0)
         if option.value == "may" and "=" not in word and rest and not rest[0].startswith("-"):
-            rest.pop(0)
-    missing = [option.names[0] for option in options if option.required and option not in given]
+            value = rest.pop(0)
+        values[option.names[0]] = value
+    missing = [option.names[0] for option in options if option.required and option.names[0] not in values]
     return Refusal(says.status, says.missing.format(missing[0])) if missing else None
 
 

@@ -21,6 +21,7 @@ from meshlab.emulate.kubernetes.control_plane import (
 )
 from meshlab.emulate.kubernetes.node.in_cluster import InCluster
 from meshlab.emulate.kubernetes.node.kubelet import Kubelet, NodeFacts
+from meshlab.emulate.kubernetes.node.pod_network import PodNetwork
 from meshlab.emulate.kubernetes.node.serving import KubeletTls
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import Object
@@ -94,6 +95,7 @@ class ClusterHooks:
         self._making: dict[str, asyncio.Task[None]] = {}
         self._kubelets: dict[str, Kubelet] = {}
         self._in_cluster: dict[str, InCluster] = {}
+        self._networks: dict[str, PodNetwork] = {}
         self._node_settings: dict[str, NodeApply] = {}
         self._node_certificates: dict[str, CertificateAndKey] = {}
         self._real = real.available()  # once: real servers and stand-ins write etcd in different ways
@@ -332,6 +334,7 @@ class ClusterHooks:
             self._kubelet_tls(machine),
             weather=machine.site.weather,
             static=lambda: self._static.get(machine.name, ()),
+            network=self._network(machine),
         )
         self._kubelets[machine.name] = kubelet
         await kubelet.start()
@@ -344,6 +347,15 @@ class ClusterHooks:
         settings = NodeApply(client, machine.hostname, spec, machine.kernel.write)
         self._node_settings[machine.name] = settings
         settings.start()
+
+    def _network(self, machine: Host) -> PodNetwork:
+        """Gives the pod network of a machine, which outlives its kubelet."""
+        if machine.name not in self._networks:
+            folder, admin = folder_of(machine, "/etc/cni/net.d"), partial(self._admin, machine)
+            network = PodNetwork(machine.name, self._pods, folder, admin, partial(machine.node_is, True))
+            self._networks[machine.name], self._fabric.filters[machine.name] = network, network.admits
+            machine.node_is(network.configured)
+        return self._networks[machine.name]
 
     def _node_certificate(self, machine: Host) -> tuple[str, CertificateAndKey]:
         """Gives the kubelet's name and certificate: the one that it has, while an authority that counts made it.
@@ -399,6 +411,9 @@ class ClusterHooks:
     async def stop_kubelet(self, machine: Host) -> None:
         if (between := self._in_cluster.pop(machine.name, None)) is not None:
             await between.close()
+        if (network := self._networks.pop(machine.name, None)) is not None:
+            del self._fabric.filters[machine.name]
+            await network.close()
         if await self.end_kubelet(machine) and machine.powered:
             pods = self._pods.running(machine.name)
             await asyncio.gather(*(self._pods.stop(machine.name, key, SHUTDOWN_GRACE_S) for key in pods))

@@ -88,6 +88,7 @@ class Machine:
         self.mesh: MeshNode | None = None
         self.etcd: EtcdService | None = None
         self.ready = False
+        self._node_ready = True
         self.joined = ""
         self.problem = ""
         self.events = EventLog()
@@ -529,6 +530,11 @@ class Machine:
         self._status_changed(told=True)
         self._moved.set()
 
+    def node_is(self, ready: bool) -> None:
+        """Hear whether its node is Ready: without that the machine runs, and is not ready (``nodeReadyCheck``)."""
+        self._node_ready = ready
+        self._status_changed()
+
     def _status_changed(self, *, told: bool = False) -> None:
         unmet = machine_facts.unmet_conditions(self)
         if (
@@ -542,6 +548,8 @@ class Machine:
             self._sequence("boot", "STOP")
             told = True
             self._moved.set()
+        if self.config is not None and not self._node_ready:
+            unmet.append(("nodeReady", f'node "{self.hostname}" is not ready'))
         ready = self.stage in ("running", "booting") and not unmet
         if (
             machine_facts.publish_status(self.store, self.stage, STAGE_NUMBERS[self.stage], ready, unmet)

@@ -122,7 +122,7 @@ def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
         "controlPlane": {"endpoint": cluster.endpoint},
         "clusterName": cluster.name,
         "network": {
-            "cni": {"name": cluster.cni},
+            "cni": cluster.pod_network,
             "dnsDomain": cluster.dns_domain,
             "podSubnets": list(cluster.pod_subnets),
             "serviceSubnets": list(cluster.service_subnets),

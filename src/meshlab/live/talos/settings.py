@@ -62,6 +62,8 @@ class ClusterSettings:
         Flags for etcd (``heartbeat-interval``…).
     time_servers
         Where all machines ask for the time; none: Talos' own default.
+    flannel_policies
+        Whether kube-network-policies runs beside flannel; since Talos 1.13.
     """
 
     name: str
@@ -80,6 +82,13 @@ class ClusterSettings:
     etcd_extra_args: Mapping[str, str] = field(default_factory=dict)
     etcd_advertised_subnets: tuple[str, ...] = ()
     time_servers: tuple[str, ...] = ()
+    flannel_policies: bool = False
+
+    @property
+    def pod_network(self) -> dict[str, object]:
+        """``cluster.network.cni`` of the configuration."""
+        beside = {"flannel": {"kubeNetworkPoliciesEnabled": True}} if self.flannel_policies else {}
+        return {"name": self.cni, **beside}
 
 
 @dataclass(frozen=True)

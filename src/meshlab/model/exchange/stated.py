@@ -73,7 +73,7 @@ class Stated:
     """
 
     parts: tuple[Part, ...] = ()
-    versions: Mapping[str, str] = field(default_factory=dict)
+    versions: Mapping[str, Any] = field(default_factory=dict)
     networks: Mapping[str, Any] = field(default_factory=dict)
     settings: Mapping[str, Any] = field(default_factory=dict)
     absent: frozenset[type[Component]] = frozenset()

@@ -230,6 +230,9 @@ class VersionsSpec(Part):
     omni: str = Field(
         default="", description="where one runs one's own: what `review --to omni=…` begins from"
     )
+    flannel_policies: bool = Field(
+        default=False, description="kube-network-policies runs beside flannel; since Talos 1.13"
+    )
 
 
 class NetworksSpec(Part):

@@ -18,7 +18,7 @@ from meshlab.emulate.kubernetes.controllers.base import Recorder
 from meshlab.emulate.kubernetes.node import mirror
 from meshlab.emulate.kubernetes.node.mounts import Mounts, NotMountable
 from meshlab.emulate.kubernetes.node.podstatus import pod_status
-from meshlab.emulate.kubernetes.node.runtime import PodRuntime, RunState
+from meshlab.emulate.kubernetes.node.runtime import Network, PodRuntime, RunState
 from meshlab.emulate.kubernetes.node.serving import KubeletTls, Serving
 from meshlab.emulate.kubernetes.objects import meta
 from meshlab.emulate.kubernetes.objects.resources import BY_PATH
@@ -30,6 +30,10 @@ log = logging.getLogger(__name__)
 NODES = BY_PATH[("", "v1", "nodes")]
 PODS = BY_PATH[("", "v1", "pods")]
 _LEASE_NAMESPACE = "kube-node-lease"
+_NO_NETWORK = (
+    "container runtime network not ready: NetworkReady=false reason:NetworkPluginNotReady"
+    " message:Network plugin returns error: cni plugin not initialized"
+)
 
 
 @dataclass(frozen=True)
@@ -86,6 +90,8 @@ class Kubelet:
         Port that the node publishes for it; by default 10250, or the real one when ``published_port`` is 0.
     static
         Gives the pods that the machine runs by itself now.
+    network
+        None: pods need no plugin.
     """
 
     def __init__(
@@ -101,7 +107,9 @@ class Kubelet:
         times: KubeletTimes | None = None,
         weather: Weather | None = None,
         static: Callable[[], Sequence[Object]] = tuple,
+        network: Network | None = None,
     ) -> None:
+        self._network = network
         self._static = static
         self.facts = facts
         self.port = port
@@ -177,6 +185,10 @@ class Kubelet:
         }
         return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
 
+    @property
+    def _ready(self) -> bool:
+        return self._network is None or self._network.configured
+
     def _conditions(self, node: Object) -> list[Object]:
         now = meta.now()
         wanted = (
@@ -188,7 +200,9 @@ class Kubelet:
             ),
             ("DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
             ("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
-            ("Ready", "True", "KubeletReady", "kubelet is posting ready status"),
+            ("Ready", "True", "KubeletReady", "kubelet is posting ready status")
+            if self._ready
+            else ("Ready", "False", "KubeletNotReady", _NO_NETWORK),
         )
         found = []
         for kind, value, reason, message in wanted:
@@ -244,17 +258,21 @@ class Kubelet:
                     registered = True
                     await self._recorder.event(node, "Normal", "Starting", "Starting kubelet.")
                 ready = meta.condition(node, "Ready")
-                wrong = ready is None or ready["status"] != "True"
+                said = self._ready
+                wrong = ready is None or ready["status"] != str(said)
                 changed = self._status(node)["nodeInfo"] != node.get("status", {}).get("nodeInfo")
                 if wrong or changed or loop.time() - reported >= self._times.report_s:
                     await self._client.update(
                         NODES, {**node, "status": self._status(node)}, "status", timeout_s=10.0
                     )
                     reported = loop.time()
-                    if wrong:
+                    if wrong and said:
                         text = f"Node {self.facts.name} status is now: NodeReady"
                         await self._recorder.event(node, "Normal", "NodeReady", text)
-                await asyncio.sleep(self._times.status_s)
+                # As fastNodeStatusUpdate does, a node that has just become ready says so at once.
+                due = loop.time() + self._times.status_s
+                while self._ready == said and (left := due - loop.time()) > 0:  # noqa: ASYNC110
+                    await asyncio.sleep(left if said else min(left, 0.1))
             except KubeError as error:
                 log.debug("kubelet %s: %s", self.facts.name, error)
                 await asyncio.sleep(min(1.0, self._times.status_s))
@@ -387,6 +405,8 @@ class Kubelet:
         wake.clear()
 
     async def _begin(self, key: str, pod: Object, waiting: str) -> tuple[bool, str]:
+        if self._network is not None and not self._network.up and not pod["spec"].get("hostNetwork"):
+            return False, f"network is not ready: {_NO_NETWORK}"
         try:
             mounted = await self._mounts.of(pod)
         except NotMountable as error:

@@ -55,6 +55,16 @@ class RunState(Protocol):
     def containers(self) -> Mapping[str, ContainerRun]: ...
 
 
+class Network(Protocol):
+    """The pod network of a machine: whether a plugin was ever `configured`, and whether it is `up` now."""
+
+    @property
+    def configured(self) -> bool: ...
+
+    @property
+    def up(self) -> bool: ...
+
+
 class PodRuntime(Protocol):
     """Runs the containers of pods, with their probes and restarts."""
 

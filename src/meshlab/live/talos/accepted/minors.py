@@ -47,6 +47,7 @@ class Minor:
     lacking_services: frozenset[str] = frozenset()
 
 
+POLICIES = "cluster.network.cni.flannel.kubeNetworkPoliciesEnabled"
 MINORS: Mapping[Number, Minor] = {
     minor.number: minor
     for minor in (
@@ -68,7 +69,7 @@ MINORS: Mapping[Number, Minor] = {
             ),
             lacking_keys=frozenset(
                 {
-                    "cluster.network.cni.flannel.kubeNetworkPoliciesEnabled",
+                    POLICIES,
                     "UserVolumeConfig.mount",
                     "VolumeConfig.mount",
                 }

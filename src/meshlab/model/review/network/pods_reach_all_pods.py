@@ -25,6 +25,5 @@ def look(topology: Topology) -> Iterator[Finding]:
             "password, and to Vault's raft port. Policies that are applied all the same only look like a fence.",
             f"versions: cni {topology.versions.cni}",
             "A CNI that enforces them, with which a bring-up makes policies for Vault and the chain nodes (versions: "
-            "cni cilium or calico); or flannel with kube-network-policies beside it (Talos 1.13: "
-            "cluster.network.cni.flannel.kubeNetworkPoliciesEnabled).",
+            "flannel-policies true, since Talos 1.13; or cni cilium or calico).",
         )

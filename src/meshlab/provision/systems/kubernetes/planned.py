@@ -12,6 +12,7 @@ from meshlab.provision.plan.step import Effect
 
 API = Takes(120.0, 0.4, 3.0)
 NODES_READY = Takes(60.0, 0.4, 3.0)
+BY_HAND = Takes(600.0, 0.8, 30.0)
 APPLY = Takes(0.3, 0.4, 0.1)
 PODS = Takes(40.0, 0.5, 3.0)
 REMOVE = Takes(1.5, 0.5, 0.2)
@@ -43,6 +44,7 @@ def kubernetes_steps(draft: Draft) -> None:
         "talos/etcd-voters",
         settings={"control_plane": draft.control_plane},
     )
+    network = _pod_network(draft)
     draft.add(
         "kubernetes/nodes",
         "kubernetes.nodes",
@@ -50,6 +52,7 @@ def kubernetes_steps(draft: Draft) -> None:
         "A node is Ready when its kubelet reports, its network works and its pods may come.",
         NODES_READY,
         ANSWERS,
+        *network,
         settings={"machines": [m.name for m in draft.topology.machines]},
     )
     apply(
@@ -58,7 +61,27 @@ def kubernetes_steps(draft: Draft) -> None:
         storage.storage_class(),
         "Data stays on the machine's own disk; binding waits for the pod, so that the scheduler knows the machine.",
         ANSWERS,
+        *network,
     )
+
+
+def _pod_network(draft: Draft) -> list[str]:
+    """Adds the wait for a network plugin that a person installs; Talos brings flannel by itself."""
+    cni = draft.topology.versions.cni
+    if cni == "flannel":
+        return []
+    plugin = cni if cni in ("cilium", "calico") else "a network plugin"
+    return [
+        draft.add(
+            "kubernetes/pod-network",
+            "kubernetes.pod-network",
+            f"Wait until you have installed {plugin}",
+            "Talos brings flannel and no other. Without a plugin no node is Ready, and no pod gets an address.",
+            BY_HAND,
+            ANSWERS,
+            settings={"plugin": plugin},
+        )
+    ]
 
 
 def apply(draft: Draft, name: str, manifest: vault.Manifest, why: str, *needs: str, title: str = "") -> str:

@@ -46,6 +46,25 @@ class NodesReady(Waiting):
         return Absent(f"not ready yet: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
 
 
+class PodNetwork(Waiting):
+    """Somebody has installed the network plugin that Talos does not bring: no node is Ready without one."""
+
+    name = "kubernetes.pod-network"
+    patience = "machine_running"
+
+    def rights(self) -> set[Right]:
+        return on_kubernetes("list", "nodes")
+
+    def look(self, context: Context) -> Probe:
+        with kubernetes_errors(self.step.title):
+            nodes = context.connections.kubernetes.list("v1", "Node")
+        if any(is_true(node, "Ready") for node in nodes):
+            return Found()
+        return Absent(
+            f"no node is Ready: install {self.settings['plugin']} now; `meshlab credentials` gives the kubeconfig"
+        )
+
+
 class PodsRunning(Waiting):
     """The pods of a StatefulSet run, each on the machine that it belongs on."""
 
@@ -98,5 +117,6 @@ def unplaced(pod: Mapping[str, Any] | None) -> str:
 OPERATIONS = (
     ApiReady,
     NodesReady,
+    PodNetwork,
     PodsRunning,
 )

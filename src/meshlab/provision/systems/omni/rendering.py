@@ -114,7 +114,7 @@ def of_all(cluster: ClusterSettings) -> list[Document]:
     first = ({"machine": machine} if machine else {}) | {
         "cluster": {
             "network": {
-                "cni": {"name": cluster.cni},
+                "cni": cluster.pod_network,
                 "podSubnets": list(cluster.pod_subnets),
                 "serviceSubnets": list(cluster.service_subnets),
             },

@@ -6,6 +6,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from meshlab.model import Machine, Topology, Workload
+from meshlab.model.components import Versions
 from meshlab.provision.plan.draft import MIB, CannotPlan, Draft
 
 KUBESPAN_PORT = 51820
@@ -28,6 +29,7 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
         "etcd_extra_args": _etcd_flags(topology),
         "time_servers": list(topology.networks.time_servers),
+        "flannel_policies": _flannel_policies(topology.versions),
     }
     return {
         "name": topology.name,
@@ -47,6 +49,16 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
             **({"endpoint_filters": list(filters)} if filters else {}),
         },
     } | {setting: value for setting, value in said.items() if value}
+
+
+def _flannel_policies(versions: Versions) -> bool:
+    from meshlab.live.talos.accepted.minors import POLICIES, minor
+
+    if versions.flannel_policies and versions.cni != "flannel":
+        raise CannotPlan(f"versions: flannel-policies is for flannel, and the cni is {versions.cni}")
+    if versions.flannel_policies and POLICIES in minor(versions.talos).lacking_keys:
+        raise CannotPlan(f"versions: flannel-policies needs Talos 1.13 or later, not {versions.talos}")
+    return versions.flannel_policies
 
 
 def _etcd_flags(topology: Topology) -> dict[str, str]:

@@ -76,7 +76,7 @@ class Config:
     reachable: bool = False
     blocks: bool = False
     rules: dict[str, tuple[FirewallRule, ...]] = field(default_factory=dict)
-    versions: dict[str, str] = field(default_factory=dict)
+    versions: dict[str, Any] = field(default_factory=dict)
     networks: dict[str, Any] = field(default_factory=dict)
     settings: dict[str, Any] = field(default_factory=dict)
     places: dict[str, str] = field(default_factory=dict)
@@ -247,6 +247,8 @@ def cni(config: Config, document: Document, *keys: str) -> None:
         urls = " ".join(document.texts(*keys, "urls"))
         config.versions["cni"] = _known_cni(urls, found)
         config.place(document, *keys, cni=found)
+    if document.flag(*keys, "flannel", "kubeNetworkPoliciesEnabled"):
+        config.versions["flannel_policies"] = True
 
 
 def _known_cni(text: str, otherwise: str) -> str:
@@ -335,6 +337,8 @@ def _api_server(config: Config, document: Document) -> None:
 
 def _flannel(config: Config, document: Document) -> None:
     config.versions["cni"] = "flannel"
+    if document.flag("kubeNetworkPoliciesEnabled"):
+        config.versions["flannel_policies"] = True
     if (mtu := document.text("backendMTU")).isdecimal() and int(mtu) <= 9216:
         config.networks["pod_mtu"] = int(mtu)
 

@@ -1,7 +1,7 @@
 """A small real chain node: a process with a data directory, a head that follows its network, and the usual
 calls.
 
-``python -m meshlab.emulate.pods.chains --chain solana --data DIR --listen 127.0.0.1:8899``
+``python -m meshlab.emulate.pods.chain.node --chain solana --data DIR --listen 127.0.0.1:8899``
 """
 
 from __future__ import annotations
@@ -17,8 +17,8 @@ from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 from meshlab.emulate.network.sockets import listening
-from meshlab.emulate.pods.chain_calls import answer
-from meshlab.emulate.pods.chain_head import CHAINS, Head
+from meshlab.emulate.pods.chain.calls import answer
+from meshlab.emulate.pods.chain.head import CHAINS, Head
 
 _SAVE_S = 0.5
 """How often the head is written to disk, seconds."""
@@ -147,7 +147,7 @@ def run(
 
 def main(argv: list[str] | None = None) -> int:
     """The command line of a node."""
-    parser = argparse.ArgumentParser(prog="python -m meshlab.emulate.pods.chains", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m meshlab.emulate.pods.chain.node", description=__doc__)
     parser.add_argument("--chain", choices=sorted(CHAINS), required=True)
     parser.add_argument("--data", type=Path, required=True, help="data directory; made if absent")
     parser.add_argument("--listen", default="127.0.0.1:0", metavar="HOST:PORT")

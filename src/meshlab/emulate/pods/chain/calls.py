@@ -10,7 +10,7 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-from meshlab.emulate.pods.chain_head import View
+from meshlab.emulate.pods.chain.head import View
 
 Answer = tuple[int, str, bytes]
 """HTTP status, content type, body."""

@@ -1,0 +1,118 @@
+"""The pod network of one machine: there only where a plugin's pod runs, and fenced only where one keeps policies.
+
+A node is not Ready until a plugin has left its configuration in ``/etc/cni/net.d``, which Talos 1.13 keeps over a
+reboot (v1.13.9 ``pkg/machinery/constants``, Overlays); a pod with its own network starts only while the plugin runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Callable
+from pathlib import Path
+
+from meshlab.emulate.kubernetes.client.client import KubeClient
+from meshlab.emulate.kubernetes.client.informer import Informer, Informers
+from meshlab.emulate.kubernetes.node.policies import Direction, End, allowed
+from meshlab.emulate.network.fabric import Opening
+from meshlab.emulate.pods.pods import Pods
+from meshlab.emulate.processes.tasks import again_and_again, end
+
+_PLUGINS = ("siderolabs/flannel", "flannel-io/flannel", "flannel/flannel", "cilium/cilium", "calico/node")
+_KEEPERS = ("networking/kube-network-policies", "cilium/cilium", "calico/node")
+"""How the names of images end that give pods a network, and of those that keep policies."""
+LOOK_S = 0.2
+
+
+class PodNetwork:
+    """Follows which plugin runs on a machine.
+
+    Parameters
+    ----------
+    folder
+        The machine's ``/etc/cni/net.d``.
+    client
+        Gives a new client that may read pods, namespaces and policies.
+    on_configured
+        Called when a plugin has first left its configuration.
+    """
+
+    def __init__(
+        self,
+        machine: str,
+        pods: Pods,
+        folder: Path,
+        client: Callable[[], KubeClient],
+        on_configured: Callable[[], None],
+    ) -> None:
+        self._machine, self._pods, self._client, self._on_configured = machine, pods, client, on_configured
+        self._file = folder / "10-pods.conflist"
+        self.configured = self._file.exists()
+        self._known: Informers | None = None
+        self._looking = asyncio.create_task(again_and_again(self._look, LOOK_S), name=f"network of {machine}")
+
+    @property
+    def up(self) -> bool:
+        """Whether a pod gets a network now. Stricter than the real ones: not before its policies are known."""
+        if self._runs(_KEEPERS) and not (self._known and all(one.synced.is_set() for one in self._read())):
+            return False
+        return self.configured and self._runs(_PLUGINS)
+
+    def admits(self, opening: Opening) -> bool:
+        """Whether a connection from or to this machine passes; a machine itself always reaches its pods."""
+        if self._known is None:
+            return True
+        source = self._end(self._pods.of_process(opening.pid), opening.source)
+        target = self._end(self._pods.at(opening.host), opening.target)
+        if opening.source == opening.target and (source.pod is None or source.address == target.address):
+            return True
+        places: dict[Direction, str] = {"Ingress": opening.target, "Egress": opening.source}
+        policies = self._read()[0].items.values()
+        return all(
+            allowed(policies, direction, source, target, opening.port)
+            for direction, place in places.items()
+            if place == self._machine
+        )
+
+    async def close(self) -> None:
+        """Ends it, as the machine's pods end."""
+        await end(self._looking)
+        await self._forget()
+
+    async def _look(self) -> None:
+        if not self.configured and self._runs(_PLUGINS):
+            self._file.parent.mkdir(parents=True, exist_ok=True)
+            self._file.write_text("{}\n")
+            self.configured = True
+            self._on_configured()
+        if not self._runs(_KEEPERS):
+            await self._forget()
+        elif self._known is None:
+            self._known = Informers(self._client())
+            self._read()
+
+    async def _forget(self) -> None:
+        known, self._known = self._known, None
+        if known is not None:
+            await known.stop()
+            await known.client.close()
+
+    def _runs(self, images: tuple[str, ...]) -> bool:
+        running = (one.image.partition("@")[0] for _, one in self._pods.containers(self._machine))
+        return any(name.rsplit(":", 1)[0].endswith(images) for name in running)
+
+    def _read(self) -> tuple[Informer, Informer, Informer]:
+        assert self._known is not None
+        of = self._known.of
+        return of("networkpolicies", "networking.k8s.io"), of("pods"), of("namespaces")
+
+    def _end(self, key: str | None, machine: str) -> End:
+        if key is None:
+            return End(self._pods.address_of_machine(machine))
+        _, pods, namespaces = self._read()
+        namespace, _, name = key.partition("/")
+        pod = pods.items.get(key) or {
+            "metadata": {"name": name, "namespace": namespace},
+            "spec": {"containers": []},
+        }
+        labels = (namespaces.items.get(namespace) or {}).get("metadata", {}).get("labels") or {}
+        return End(self._pods.address(key), pod, labels)
