@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from meshlab.live.target import Target
@@ -155,17 +156,19 @@ def left_out(plan: Plan, topology: Topology) -> list[str]:
 
 def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift:
     """Gives where the live systems differ from the topology, and what could not be looked at."""
-    plan = plan_bringup(topology, target, mode, fresh=True)
+    with situation_of(topology, target) as situation, ThreadPoolExecutor(1) as beside:
+        context = situation.context
+        nodes = beside.submit(strangers, context, [machine.name for machine in topology.machines])
+        members = beside.submit(lambda: situation.etcd)
+        plan = plan_bringup(topology, target, mode, fresh=True)
+        differs = [step for step in plan if plan.actions[step.id] in CHANGING]
+        by = {step.id: last_change(context, step.id) for step in differs if step.system == "aws"}
+        extra = nodes.result()
+        roll = members.result() if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
 
     def of(step: Step, text: str) -> Difference:
         return Difference(step.id, step.title, str(plan.actions[step.id]), text)
 
-    differs = [step for step in plan if plan.actions[step.id] in CHANGING]
-    with situation_of(topology, target) as situation:
-        context = situation.context
-        by = {step.id: last_change(context, step.id) for step in differs if step.system == "aws"}
-        extra = strangers(context, [machine.name for machine in topology.machines])
-        roll = situation.etcd if plan.actions.get("talos/etcd-voters") is not Action.UNREACHABLE else None
     hidden = [
         of(s, f"not looked at: it needs {plan.below[s.id]}, which is not there")
         for s in differs

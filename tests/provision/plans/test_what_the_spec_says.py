@@ -21,6 +21,7 @@ from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.manifests import vault
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.omni.rendering import template
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.configuration import wanted_config
@@ -164,6 +165,27 @@ def test_vault_has_the_raft_times_and_the_patience_that_were_simulated(
     odd = replace(next(g for g in distant.raft_groups if g.engine == "hashicorp"), election=1.0)
     with pytest.raises(CannotPlan, match="a heartbeat of 8 s, an election of 1 s"):
         plan_bringup(distant.with_component(odd), target, looked=False)
+
+
+def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topology, target: Target) -> None:
+    def plan_with(**more: str) -> Plan:
+        versions = replace(cluster.versions, flannel_policies=True, **more)
+        return plan_bringup(replace(cluster, versions=versions), target, looked=False)
+
+    assert plan_with()["talos/master-1-config"].settings["cluster"]["flannel_policies"]
+    assert "kubernetes/vault-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
+    with pytest.raises(CannotPlan, match=r"needs Talos 1\.13"):
+        plan_with(talos="v1.12.11", kubernetes="v1.35.0")
+    with pytest.raises(CannotPlan, match="is for flannel"):
+        plan_with(cni="cilium")
+
+
+def test_no_pod_is_made_before_a_plugin_that_talos_does_not_bring(cluster: Topology, target: Target) -> None:
+    cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
+    plan = plan_bringup(cluster, target, looked=False)
+    sets = [step.id for step in plan if step.id.endswith("statefulset")]
+    assert sets and all("kubernetes/pod-network" in plan.ancestors(one) for one in sets)
+    assert any("is not installed by this plan" in line for line in passed_over(plan, cluster))
 
 
 def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_that_nobody_does(
