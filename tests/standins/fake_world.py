@@ -285,11 +285,16 @@ def lose_power(folder: Path) -> None:
         os.close(descriptor)
 
 
+def mark_of(marks: Path, boundary: str, step: str) -> Path:
+    """Gives the file that says that a runner was killed there already."""
+    return marks / f"{boundary} {step.replace('/', ' ')}"
+
+
 def boundary(name: str, step: str) -> None:
     """Kills (or stops) this process, once, at the boundary that the test names in the environment."""
     wanted, mark = os.environ.get("MESHLAB_TEST_KILL"), os.environ.get("MESHLAB_TEST_KILL_MARK")
     if mark and name in os.environ.get("MESHLAB_TEST_KILL_EACH", "").split():  # once for each step
-        wanted, mark = f"{name}:{step}", str(Path(mark, f"{name} {step.replace('/', ' ')}"))
+        wanted, mark = f"{name}:{step}", str(mark_of(Path(mark), name, step))
     if wanted == f"{name}:{step}" and mark and not Path(mark).exists():
         Path(mark).touch()
         if disk := os.environ.get("MESHLAB_TEST_POWER"):

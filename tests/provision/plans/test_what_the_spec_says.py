@@ -173,7 +173,7 @@ def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topol
         return plan_bringup(replace(cluster, versions=versions), target, looked=False)
 
     assert plan_with()["talos/master-1-config"].settings["cluster"]["flannel_policies"]
-    assert "kubernetes/vault-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
+    assert "kubernetes/vault-server-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
     with pytest.raises(CannotPlan, match=r"needs Talos 1\.13"):
         plan_with(talos="v1.12.11", kubernetes="v1.35.0")
     with pytest.raises(CannotPlan, match="is for flannel"):

@@ -1,7 +1,8 @@
 """Every runbook on a cluster that was broken that way first, and every plan of day two, directly and through Omni.
 
 The runner of each plan is killed once for each step, between its effect and its record; `make crash-matrix` kills it
-at all five moments, in bad weather. After each story the cluster is as its spec says again, and nobody was asked.
+at all five moments around an effect, in bad weather. A step that only looks is killed once. After each story the
+cluster is as its spec says again, and nobody was asked.
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from zlib import crc32
 
 import pytest
 
+from fake_world import mark_of
 from meshlab.commands.bringup.asked import Asked
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
@@ -26,6 +28,7 @@ from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import Drift, drift
 from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.compare import waits
 from meshlab.provision.maintenance.reboot import rebooted
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
@@ -112,11 +115,21 @@ class Day:
         except AssertionError:
             raise refusals[0] from None
         marks = Path(tempfile.mkdtemp(dir=self.target.directory.parent))
+        spared = [
+            mark_of(marks, moment, step.id)
+            for step in plans[0]
+            for moment in KILLS.split()
+            if (waits(step) or step.intent == "check")
+            and moment != ("after-intent" if WHOLE_MATRIX else KILLS)
+        ]
+        for mark in spared:
+            mark.touch()
         with self.weather(), pytest.MonkeyPatch.context() as patched:
             patched.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
             patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
             run = carried_through_kills(plans[0], self.spec, self.target, self.runner, marks, ask)
-        print(f"{len(list(marks.iterdir()))} kills in {run.plan.name} ({self.target.mode or 'direct'})")
+        kills = len(list(marks.iterdir())) - len(spared)
+        print(f"{kills} kills in {run.plan.name} ({self.target.mode or 'direct'})")
         return run
 
     def whole(self) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, date, datetime, timedelta
 from typing import Any
@@ -16,6 +17,9 @@ from meshlab.model.errors import LiveError
 
 LOST = ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED", "UNKNOWN", "INTERNAL")
 """gRPC codes after which nobody knows whether a call had its effect."""
+
+AGAIN_S = (0.05, 0.2)
+"""Pauses before a read is asked again."""
 
 
 class OmniError(LiveError):
@@ -77,6 +81,17 @@ class OmniClient:
         self._channel.close()
 
     def _call(self, service: str, method: str, request: Any, metadata: Sequence[tuple[str, str]] = ()) -> Any:
+        """Make a call. A plan's look is dozens of reads: one that is lost or throttled is asked again at once."""
+        for pause_s in AGAIN_S if method in ("Get", "List") else ():
+            try:
+                return self._once(service, method, request, metadata)
+            except OmniError as error:
+                if error.code not in ("UNAVAILABLE", "RESOURCE_EXHAUSTED"):
+                    raise
+            time.sleep(pause_s)
+        return self._once(service, method, request, metadata)
+
+    def _once(self, service: str, method: str, request: Any, metadata: Sequence[tuple[str, str]]) -> Any:
         import grpc
 
         permission.insist()

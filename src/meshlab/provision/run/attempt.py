@@ -175,8 +175,8 @@ class Attempt:
         deadline = time.monotonic() + self._context.target.patience.retries
         pause = BACKOFF_S
         while True:
-            self._check_preconditions()
             try:
+                self._check_preconditions()
                 with self._admitted():
                     return self._once()
             except StepFailed as error:
