@@ -112,7 +112,7 @@ tables.causes(found.explanation)
 # %% tags=["varies"]
 from meshlab.views.panels.incident import IncidentPanel
 
-incident = IncidentPanel(cluster, found.incident.timeline, found.replay.predicted)
+incident = IncidentPanel(cluster, found.report.observed, found.replay.predicted)
 incident
 
 # %% [markdown]
@@ -178,7 +178,15 @@ known = gather([incident_folder / "logs"], saved, topology=cluster).to_dict()
 tables.Prose([read(known), *clock_lines(known["clocks"]), *cause_lines(known["ranking"]), *missing(known)])
 
 # %% [markdown]
-# Each fact with its lines, and every line in lanes to zoom into and to search:
+# Every line in lanes: drag over a stretch to see it closer, point at a bar for its lines, search for words.
+
+# %% tags=["varies"]
+from meshlab.views.panels.lines import LinesPanel
+
+LinesPanel(saved)
+
+# %% [markdown]
+# And each fact with its lines, on a page to send to somebody:
 
 # %%
 from meshlab.views.lines.page import facts_written

@@ -147,7 +147,9 @@ def _predict(topology: Topology, incident: Incident, killed_at: float) -> Replay
     scenario = Scenario(
         f"{VICTIM} loses power", incident.timeline.horizon, (Fault.fail(VICTIM, at=killed_at),)
     )
-    return replay(topology, incident.timeline, scenario, replicates=300, parameters=Parameters.embedded())
+    return replay(
+        topology, incident.timeline.shifted(0.0), scenario, replicates=300, parameters=Parameters.embedded()
+    )
 
 
 def _result(
@@ -167,7 +169,7 @@ def _result(
     named = result.explanation.known and best.fault is not None and VICTIM in best.components
     write_report(result.report, output)
     seen = result.incident
-    panel = IncidentPanel(seen.topology, seen.timeline, result.replay.predicted)
+    panel = IncidentPanel(seen.topology, result.report.observed, result.replay.predicted)
     said = f"Recorded on the embedded cluster of a demo; {answer_line(result.explanation)}."
     write_page(panel, output / "incident.html", f"{VICTIM} loses its power", said)
     names = ("report.html", "incident.html", "topology.png", "timeline.png", "summary.json")

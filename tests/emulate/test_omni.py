@@ -72,8 +72,8 @@ def test_bad_weather_strikes_calls_to_omni_before_and_after_they_are_carried_out
                     await call(here.client.create_join_token, "struck", timedelta(days=1))
                 assert len(await call(here.client.resources, types.JOIN_TOKEN)) == before + more
             storm.trouble = Trouble.FAILED
-            with pytest.raises(OmniError):
-                await call(here.client.machines)
+            assert await call(here.client.machines)  # a read is asked again
+            assert storm.trouble is None
 
     asyncio.run(story())
 

@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 import json
-from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from meshlab.incident.evidence.kept.events import events
-from meshlab.incident.gathered import GATHERED, gather, gathered_in
+from meshlab.incident.gathered import GATHERED, gather, gathered_in, read_incident
 from meshlab.incident.post_mortem import post_mortem
-from meshlab.incident.record import SAMPLES, Incident
+from meshlab.incident.record import SAMPLES, Incident, begin
 from meshlab.model import InputError
+from meshlab.model.spec import reference
+from watching import raw_folder
 
 TABLE = """\
 +----------------+------------------+---------+---------+-----------+-------------------------------+
@@ -84,9 +85,10 @@ def test_what_was_watched_is_not_written_over(saved: Path, tmp_path: Path) -> No
 def test_a_watch_in_the_folder_of_files_is_a_watch(saved: Path, tmp_path: Path) -> None:
     """`observe` and `ingest` write to the same folder where nobody names one."""
     gather([saved], tmp_path / "incident")
-    watched = Incident.load(tmp_path / "incident")
-    replace(watched, about={"target": "embedded"}).save(tmp_path / "incident")
-    assert gathered_in(tmp_path / "incident") is None
+    begin(tmp_path / "incident", reference(), "night", {})
+    incident = read_incident(raw_folder(tmp_path / "incident"))
+    assert incident.watched is not None
+    assert {row.source for row in incident.rows} == {"logs/etcd-master-2.log"}
 
 
 def test_what_is_known_and_was_spoiled_is_said_to_be(saved: Path, tmp_path: Path) -> None:

@@ -7,8 +7,9 @@ from dataclasses import replace
 
 import pytest
 
+from meshlab.incident.gathered import of_watch, read_incident
 from meshlab.incident.observe.connections import Connections
-from meshlab.incident.record import Incident, begin, from_samples, ingest
+from meshlab.incident.record import Incident, begin, from_samples
 from meshlab.incident.watch import watch_through
 from meshlab.model import InputError
 from watching import master_1_dies, raw_folder
@@ -24,7 +25,7 @@ def test_an_incident_comes_back_as_it_was_saved(tmp_path, cluster):
 
 
 def test_raw_files_become_an_incident_with_the_logs_in_its_timeline(tmp_path, cluster):
-    incident = ingest(raw_folder(tmp_path), cluster, "raw")
+    incident = of_watch(raw_folder(tmp_path), cluster, "raw")
     assert incident.timeline.downtime("vault") > 5
     assert [row.evidence for row in incident.rows] == ["logs/etcd-master-2.log:1"]
     assert incident.timeline.of("master-1")[1].evidence[0].startswith("samples.jsonl:")
@@ -44,11 +45,11 @@ def test_ctrl_c_ends_a_watch_and_what_was_seen_is_kept(tmp_path, cluster):
 def test_a_watch_that_was_killed_is_read_from_its_samples(tmp_path, cluster):
     folder = raw_folder(tmp_path)
     with pytest.raises(InputError, match=r"cut short.*--spec SPEC"):
-        Incident.load(folder)
+        read_incident(folder)
     begin(folder, cluster, "night", {"profile": "embedded"})
-    incident = Incident.load(folder)
-    assert incident.timeline == ingest(folder, cluster).timeline
-    assert (incident.name, incident.about) == ("night", {"profile": "embedded"})
+    incident = read_incident(folder)
+    assert incident.timeline == of_watch(folder, cluster).timeline
+    assert (incident.name, incident.about["profile"]) == ("night", "embedded")
     assert "cut short" in incident.not_collected[0]
 
 

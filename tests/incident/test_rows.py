@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.evidence.logs import read_logs
 from meshlab.incident.evidence.rows import Row, events, ordered, read_rows, write_rows
+from meshlab.incident.gathered import gather
 
 MEMBERS = {"8e9e05c52164694d": "master-1", "3b9c6f21d07e5a84": "master-2"}
 
@@ -18,6 +18,10 @@ def line(msg: str) -> str:
     return (
         json.dumps({"level": "info", "ts": "2026-11-23T19:00:00.250Z", "logger": "raft", "msg": msg}) + "\n"
     )
+
+
+def read_logs(logs: Path) -> tuple[Row, ...]:
+    return gather([logs], logs.parent / "incident", given=MEMBERS).incident.rows
 
 
 @pytest.fixture
@@ -31,23 +35,18 @@ def logs(tmp_path: Path) -> Path:
 
 
 def test_a_row_names_machines_and_its_own_line(logs: Path) -> None:
-    [row] = read_logs(logs, MEMBERS)
+    [row] = read_logs(logs)
     assert (row.kind, row.component, row.keys["term"]) == ("leader-known", "master-2", 3)
     assert row.text == "raft.node: master-2 elected leader master-1 at term 3"
-    assert row.evidence == "logs/etcd-master-2.log:2"
+    assert row.evidence == "etcd-master-2.log:2"
     assert row.t_lo <= 1795460400.25 <= row.t_hi
 
 
-def test_a_folder_without_files_says_nothing(tmp_path: Path) -> None:
-    (tmp_path / "logs").mkdir()
-    assert read_logs(tmp_path / "logs") == read_logs(tmp_path / "none") == ()
-
-
 def test_rows_become_events_that_say_how_surely_they_are_dated(logs: Path, tmp_path: Path) -> None:
-    rows = read_logs(logs, MEMBERS)
-    (event,) = events(rows, 1795460390.0, 60.0)
+    rows = read_logs(logs)
+    (event,) = events(rows, 1795460390.0)
     assert event.time == pytest.approx(10.25, abs=0.01)
-    assert "±1 s" in event.text
+    assert event.span == pytest.approx((rows[0].t_lo - 1795460390.0, rows[0].t_hi - 1795460390.0))
     write_rows(rows, tmp_path / "rows.jsonl")
     assert read_rows(tmp_path / "rows.jsonl") == rows == ordered(rows)
 
@@ -56,4 +55,4 @@ def test_what_has_no_time_is_kept_as_such(tmp_path: Path) -> None:
     row = Row(-math.inf, math.inf, "", "etcd", "nospace", "alarm NOSPACE", "status.txt", 4)
     write_rows([row], tmp_path / "rows.jsonl")
     assert read_rows(tmp_path / "rows.jsonl") == (row,)
-    assert (row.dated, events([row], 0.0, 60.0)) == (False, ())
+    assert (row.dated, events([row], 0.0)) == (False, ())

@@ -220,7 +220,14 @@ class Caller(_Fake):
 
 @operation("fake.flaky")
 class Flaky(_Fake):
-    """Says `retry` twice before it works."""
+    """Says `retry` twice before it works, and once as it is asked whether it can begin."""
+
+    def unmet(self, context: Context) -> tuple[str, ...]:
+        asked = self.world.path / "asked"
+        if not asked.exists():
+            asked.touch()
+            raise StepFailed("the answer was lost", "retry")
+        return ()
 
     def perform(self, context: Context) -> Result:
         tries = self.world.path / "tries"

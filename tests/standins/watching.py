@@ -90,16 +90,70 @@ def master_1_dies(at: float = 10.0, end: float = 30.0, election: float = 1.5) ->
 
 def raw_folder(folder: Path) -> Path:
     """Writes what a watch of `master_1_dies` leaves: samples, a log that has a reader and one that has none."""
-    samples = master_1_dies()
+    led = {"level": "info", "ts": "2026-09-21T14:13:32.000Z", "msg": "ab became leader at term 3"}
+    logs = {"etcd-master-2.log": json.dumps(led) + "\n", "notes-of-somebody.txt": "unread"}
+    return kept(master_1_dies(), folder, logs)
+
+
+MASTERS = ("master-1", "master-2", "master-3")
+MACHINES = (*MASTERS, "worker-1", "worker-2", "worker-3")
+IDS = dict(zip(MASTERS, ("8e9e05c52164694d", "3b9c6f21d07e5a84", "51c2a7e0b3d94f68"), strict=True))
+BEGINS_S, END_S = 20.0, 90.0
+REFUSES: Answer = ("refused", {}, 0.01)
+Other = Mapping[str, Any] | Answer
+"""What is otherwise in an answer, or another answer altogether."""
+Changes = Mapping[tuple[str, str], Other | Callable[[float], Other]]
+"""By probe and component: what is answered from `BEGINS_S` on."""
+
+
+def _well(probe: str, name: str, time: float) -> dict[str, Any]:
+    if probe == "etcd":
+        listed = {"voters": sorted(IDS.values()), "learners": []} if int(2 * time) % 10 == 0 else {}
+        return {
+            "member_id": IDS[name],
+            "leader": IDS["master-1"],
+            "term": 2,
+            "index": int(10 * time),
+            **listed,
+        }
+    answers: dict[str, dict[str, Any]] = {
+        "machine": {"stage": "running", "ready": True, "boot_id": "22b62ae3-11f5-43e0-b85d-e269ef75497e"},
+        "vault": {"initialized": True, "sealed": False, "standby": name != "master-1"},
+        "mesh": {"peers": {other: "up" for other in MACHINES if other != name}},
+        "chain": {"healthy": True, "syncing": False, "lag": 0.0},
+        "kubernetes-api": {"endpoint": "master-1"},
+    }
+    return answers[probe]
+
+
+def situation(changes: Changes) -> Samples:
+    """Gives a watch of the reference cluster in which everything is well, but for some answers."""
+
+    def says(probe: str, name: str) -> Callable[[float], Answer]:
+        def answer(time: float) -> Answer:
+            other = changes.get((probe, name), {}) if time >= BEGINS_S else {}
+            other = other(time) if callable(other) else other
+            return (
+                other
+                if isinstance(other, tuple)
+                else ("answered", {**_well(probe, name, time), **other}, 0.01)
+            )
+
+        return answer
+
+    of = {"machine": MACHINES, "mesh": MACHINES, "etcd": MASTERS, "vault": MASTERS}
+    of |= {"chain": ("solana", "ethereum", "tron"), "kubernetes-api": ("kubernetes-api",)}
+    runs = (asked(probe, name, END_S, says(probe, name)) for probe, names in of.items() for name in names)
+    return written(*runs, end=END_S)
+
+
+def kept(samples: Samples, folder: Path, logs: Mapping[str, str] | None = None) -> Path:
+    """Writes what a watch leaves: its samples, and files in ``logs/``."""
     with SampleLog(folder / "samples.jsonl", epoch=samples.epoch, interval=samples.interval) as log:
         for sample in samples.items:
             log.append(sample)
         log.close(samples.ended)
-    logs = folder / "logs"
-    logs.mkdir()
-    (logs / "etcd-master-2.log").write_text(
-        json.dumps({"level": "info", "ts": "2026-09-21T14:13:32.000Z", "msg": "ab became leader at term 3"})
-        + "\n"
-    )
-    (logs / "notes-of-somebody.txt").write_text("unread")
+    (folder / "logs").mkdir()
+    for name, text in (logs or {}).items():
+        (folder / "logs" / name).write_text(text)
     return folder

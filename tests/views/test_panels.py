@@ -25,6 +25,7 @@ from meshlab.provision.cluster.approval import NotApproved, phrase
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.run import others
 from meshlab.views.panels.breaking import BreakPanel
 from meshlab.views.panels.bringup import BringUpPanel
 from meshlab.views.panels.failures import FailurePanel
@@ -319,6 +320,27 @@ def test_a_failed_step_is_told_and_no_secret_is_in_any_trait(
     state = repr([w.get_state() for w in Widget._instances.values()] if hasattr(Widget, "_instances") else "")
     shown = state + panel.log_html() + panel.status() + panel.advice() + repr(panel)
     assert CANARY not in shown
+
+
+def test_a_panel_whose_run_has_failed_follows_who_works_on_the_cluster_from_elsewhere(
+    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    shown: list[str] = []
+
+    def following(*_: object) -> Iterator[str]:
+        for done in (1, 2):
+            yield f"ana@laptop works on this cluster: Upgrade Talos ({done} of 2 steps)"
+            shown.append(panel._status.value)
+
+    monkeypatch.setattr(others, "at_work", lambda *_: "ana@laptop")
+    monkeypatch.setattr(others, "following", following)
+    plan = plan_of(step(world.path, "vpc", "secret"))
+    panel = panel_of(plan, cluster, target)
+    panel.widget()
+    panel.apply(phrase(plan))
+
+    until(lambda: len(shown) == 2, "both words of the other")
+    assert "(1 of 2 steps)" in shown[0] and "(2 of 2 steps)" in shown[1]
 
 
 def test_a_preview_says_what_the_simulator_makes_of_a_step(world: World, cluster: Topology) -> None:

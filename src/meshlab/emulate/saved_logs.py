@@ -9,6 +9,7 @@ from datetime import datetime
 
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.incident.evidence.kept.events import rfc3339, rows, speakers
+from meshlab.incident.evidence.kept.store import FILE
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.record import Incident
 from meshlab.model.plain_text import plain
@@ -19,14 +20,14 @@ NO_TIME = "0001-01-01T00:00:00.000000Z"
 
 def who_spoke(incident: Incident) -> set[tuple[str, str]]:
     """Gives machine and program of all that said anything, whether or not it was of note."""
-    if incident.folder is not None and incident.about.get("gathered"):
+    if incident.folder is not None and (incident.folder / FILE).exists():
         return speakers(incident.folder)
     return {(row.component, row.actor) for row in incident.rows}
 
 
 def said(incident: Incident, whose: tuple[str, str]) -> list[Row]:
     """Gives what a program of a machine said: each source in its own order, the one that begins first before others."""
-    if incident.folder is not None and incident.about.get("gathered"):
+    if incident.folder is not None and (incident.folder / FILE).exists():
         own = list(rows(incident.folder, of_note=False, whose=whose))
     else:
         own = [row for row in incident.rows if (row.component, row.actor) == whose]

@@ -9,8 +9,7 @@ from typing import NamedTuple
 
 from meshlab.incident.causes.faults.interface import Fault
 from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.observe.observed import away_at_the_end, sealed_at_the_end
-from meshlab.incident.record import Incident
+from meshlab.incident.observe.observed import away_at_the_end, sealed_at_the_end, so_at_the_end
 from meshlab.model import RaftGroup, State, Timeline, Topology
 from meshlab.planning.advise import Advice, advise
 
@@ -38,6 +37,7 @@ STATES = {
     "no-kubelet": Costs(FAULTS["kubelet-away"], ()),
 }
 """What a part may be that runs and is not well."""
+_NO_VOTERS = ("removed", "learner")
 _AWAY = (State.DOWN, State.UNREACHABLE, State.BOOTING)
 
 
@@ -60,24 +60,23 @@ def costs(told: Condition, group: RaftGroup) -> set[str]:
 
 def at_the_end(folder: Path, topology: Topology) -> Condition:
     """Gives how the parts of a design stood when an incident's evidence ended; of the rest nothing is said."""
-    from meshlab.incident.gathered import gathered_in
+    from meshlab.incident.gathered import read_incident
 
-    known = gathered_in(folder)
-    if known is None:
-        incident = Incident.load(folder)
-        return watched(incident.timeline, incident.topology)
+    incident = read_incident(folder)
+    if (seen := incident.watched) is not None:
+        return watched(seen, incident.topology)
     words = {one.fault: word for word, one in STATES.items() if one.alone} | {FAULTS["lost-log"]: "diskless"}
     down, states = [], {}
-    for one in known["findings"]:
-        if one["ended"] is not None or one["component"] not in topology:
+    for one in incident.findings:
+        if one.end is not None or one.component not in topology:
             continue
-        fault = FAULTS.get(one["fault"] or one["kind"])
+        fault = FAULTS.get(one.fault or one.kind)
         if fault in words:
-            states[one["component"]] = words[fault]
-        elif one["state"] == State.SEALED.value:  # whatever keeps it sealed
-            states[one["component"]] = "sealed"
-        elif one["state"] in (State.DOWN.value, State.UNREACHABLE.value):
-            down.append(one["component"])
+            states[one.component] = words[fault]
+        elif one.state is State.SEALED:  # whatever keeps it sealed
+            states[one.component] = "sealed"
+        elif one.state in (State.DOWN, State.UNREACHABLE):
+            down.append(one.component)
     return Condition(tuple(dict.fromkeys(down)), states)
 
 
@@ -91,6 +90,9 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
     said = dict.fromkeys(away_at_the_end(observed, "kubelet"), "no-kubelet")
     said |= dict.fromkeys(sealed_at_the_end(observed), "sealed")
     said |= dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
+    for state, ends in (("learner", "voter"), ("removed", "member")):
+        said |= dict.fromkeys(so_at_the_end(observed, state, ends), state)
+    said |= dict.fromkeys(so_at_the_end(observed, "alarm", "disarm"), "nospace")
     states = {name: state for name, state in said.items() if name not in machines}
     known = Condition(machines, states)
     groups = tuple(
@@ -99,6 +101,7 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
         if (now := observed.state_at(one.name, end)) is not None
         and not now.serving
         and costs(known, one).isdisjoint(one.voters)
+        and one.name not in states
     )
     return Condition((*machines, *groups), states)
 
@@ -107,7 +110,11 @@ def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, str], 
     """Gives what to do about parts that run and are not well, and the advice for each raft group."""
     groups = []
     for group in topology.raft_groups:
-        advice = next(one for one in advise(topology, costs(told, group)) if one.group == group.name)
+        # Who is no voter any more counts for no quorum: the last one of three is a group of one, and serves.
+        others = {name for name, what in told.states.items() if what in _NO_VOTERS and group.engine == ETCD}
+        voters = tuple(name for name in group.voters if name not in others)
+        now = topology.with_component(replace(group, voters=voters)) if voters else topology
+        advice = next(one for one in advise(now, costs(told, group)) if one.group == group.name)
         if advice.now.lost.keys() & told.states.keys() - set(told.down):
             # Who runs is not brought back: what to do about its state is said by itself.
             away = tuple(action for action in advice.actions if action.component in told.down)

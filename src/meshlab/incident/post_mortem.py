@@ -7,10 +7,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from meshlab.incident.causes.joined import explained
 from meshlab.incident.causes.watched import document
-from meshlab.incident.explain.explain import Explanation, explain
+from meshlab.incident.explain.explain import Explanation
 from meshlab.incident.explain.hypotheses import Progress
 from meshlab.incident.explain.replay import Replay, replay
+from meshlab.incident.gathered import read_incident
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
 from meshlab.model import InputError
@@ -62,17 +64,18 @@ def post_mortem(
         The incident was read from files: of most parts nothing is known in most of the time, which is not a watch in
         which nothing failed.
     """
-    found = Incident.load(incident) if isinstance(incident, Path) else incident
-    if found.about.get("gathered"):
+    found = read_incident(incident) if isinstance(incident, Path) else incident
+    watched = found.watched
+    if watched is None:
         where = found.folder or found.name
         what = "was read from files: only what somebody watched can be held against a simulation"
         raise InputError.single(where, what, f"what its lines say of the cause: meshlab incident {where}")
     if parameters is None and found.about.get("profile") == "embedded":
         parameters = Parameters.embedded()
-    explanation = explain(found.topology, found.timeline, parameters=parameters, seed=seed, progress=progress)
+    explanation = explained(found, parameters=parameters, seed=seed, progress=progress)
     again = replay(
         found.topology,
-        found.timeline,
+        watched,
         explanation.best,
         replicates=replicates,
         seed=seed,

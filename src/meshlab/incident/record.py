@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.evidence.logs import read_logs
-from meshlab.incident.evidence.rows import Row, events, ordered, read_rows, write_rows
+from meshlab.incident.evidence.findings.interface import Finding
+from meshlab.incident.evidence.findings.table import in_order
+from meshlab.incident.evidence.rows import Row, read_rows, write_rows
+from meshlab.incident.observe.facts import facts
 from meshlab.incident.observe.observed import observed
-from meshlab.incident.observe.samples import Samples, read_samples
+from meshlab.incident.observe.samples import Samples
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.reading import read_json, read_text
 from meshlab.model.spec import dump, load
 
 FORMAT = "meshlab-incident-1"
-CUT_SHORT = "logs and events: the watch was cut short before they were collected"
+FINDINGS = "findings.json"
 SAMPLES, TIMELINE, TOPOLOGY, NOTES, ROWS, ABOUT = (
     "samples.jsonl",
     "timeline.json",
@@ -35,7 +37,8 @@ _AGAIN = "is this an incident's folder? `meshlab observe` writes one"
 class Incident:
     """Everything known of one incident.
 
-    `rows` are what logs and events add to what the observer saw; `not_collected` what could not be had, and why.
+    `rows` are the lines of note, `findings` the facts in them and in what an observer saw; `not_collected` is what
+    could not be had, and why.
     """
 
     name: str
@@ -46,6 +49,26 @@ class Incident:
     folder: Path | None = None
     not_collected: tuple[str, ...] = ()
     about: Mapping[str, Any] = field(default_factory=dict, hash=False)
+    findings: tuple[Finding, ...] = ()
+
+    @property
+    def samples(self) -> str:
+        """How evidence names the file of the watch; nothing where nobody watched."""
+        return "" if self.about.get("gathered") else str(self.about.get("watch", SAMPLES))
+
+    @property
+    def watched(self) -> Timeline | None:
+        """What the observer saw, and nothing else: only there is it known that what is not told did not happen."""
+        if not self.samples:
+            return None
+        seen = self.timeline.shifted(0.0)
+        return replace(
+            seen, events=tuple(one for one in seen.events if all(map(self.is_sample, one.evidence)))
+        )
+
+    def is_sample(self, place: str) -> bool:
+        """Says whether a place of the evidence is one of the watch."""
+        return bool(self.samples) and place.rpartition(":")[0] == self.samples
 
     def save(self, folder: Path) -> Incident:
         """Writes the incident to a folder and gives it back with that folder; samples and logs stay as they are."""
@@ -60,27 +83,26 @@ class Incident:
         _write(folder / TOPOLOGY, dump(self.topology))
         _write(folder / NOTES, self.notes)
         write_rows(self.rows, folder / ROWS)
+        _write(
+            folder / FINDINGS, json.dumps({"findings": [one.to_dict() for one in self.findings]}, indent=2)
+        )
         _write(folder / ABOUT, json.dumps(about, indent=2))
         return replace(self, folder=folder)
 
     @classmethod
     def load(cls, folder: Path) -> Incident:
-        """Reads an incident's folder; of a watch that was cut short, it makes the incident from the samples.
+        """Reads an incident's folder as it was saved; `gathered.read_incident` also reads what came into it since.
 
         Raises
         ------
         InputError
             It is no such folder, or a part of it cannot be read; says which.
         """
-        if not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
-            raise InputError.single(
-                folder,
-                "has samples, but not what was watched: the watch was cut short",
-                "say the design: meshlab incident FOLDER --spec SPEC",
-            )
-        about = _json(folder / ABOUT)
+        about = head(folder)
         if about.get("unfinished"):
-            return finished(folder, about)
+            raise InputError.single(
+                folder, "is of a watch that was cut short", f"meshlab incident {folder} reads it"
+            )
         if about.get("format") != FORMAT:
             raise InputError.single(
                 folder / ABOUT, "this is not an incident", f"its format must be {FORMAT!r}"
@@ -105,58 +127,49 @@ class Incident:
             folder,
             tuple(str(part) for part in missing),
             told,
+            _findings(folder / FINDINGS),
         )
-
-    def with_rows(self, rows: Iterable[Row]) -> Incident:
-        """Gives the incident with more rows, which become events of its timeline."""
-        added = tuple(rows)
-        epoch = self.timeline.epoch or 0.0
-        timeline = replace(
-            self.timeline,
-            events=(*self.timeline.events, *events(added, epoch, self.timeline.horizon)),
-        )
-        return replace(self, rows=ordered((*self.rows, *added)), timeline=timeline)
 
 
 def begin(folder: Path, topology: Topology, name: str, about: Mapping[str, Any]) -> None:
     """Writes down what is watched before the watch begins, so that its samples can be read whatever becomes of it."""
     folder.mkdir(parents=True, exist_ok=True)
     _write(folder / TOPOLOGY, dump(topology))
-    head = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
-    _write(folder / ABOUT, json.dumps(head, indent=2))
+    first = {"format": FORMAT, "name": name, "unfinished": True, "about": dict(about)}
+    _write(folder / ABOUT, json.dumps(first, indent=2))
 
 
-def finished(folder: Path, about: Mapping[str, Any]) -> Incident:
-    """Gives the incident of a watch that was cut short: its samples, and the logs that are there already."""
-    incident = ingest(folder, load(folder / TOPOLOGY), str(about.get("name", folder.name)))
-    return replace(incident, not_collected=(CUT_SHORT,), about=about.get("about", {}))
+def head(folder: Path) -> dict[str, Any]:
+    """Gives what a folder says of itself: format, name, and whether it is `unfinished`.
+
+    Raises
+    ------
+    InputError
+        It says nothing.
+    """
+    if not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
+        raise InputError.single(
+            folder,
+            "has samples, but not what was watched: the watch was cut short",
+            "say the design: meshlab incident FOLDER --spec SPEC",
+        )
+    return _json(folder / ABOUT)
 
 
 def from_samples(samples: Samples, topology: Topology, name: str, *, notes: str = "") -> Incident:
-    """Gives the incident that a watch saw."""
-    return Incident(name, topology, observed(samples, topology), (), notes)
+    """Gives the incident that a watch saw, without a folder."""
+    seen = observed(samples, topology)
+    about = {"watch": samples.source}
+    return Incident(name, topology, seen, (), notes, about=about, findings=in_order(facts(seen, topology)))
 
 
-def ingest(folder: Path, topology: Topology, name: str = "") -> Incident:
-    """Makes an incident of a folder of raw files: ``samples.jsonl``, and ``logs/`` beside it.
-
-    Logs are whatever lies there: each line is read by the reader that knows it.
-    """
-    samples = folder / SAMPLES
-    incident = from_samples(read_samples(samples), topology, name or folder.name)
-    return replace(
-        incident.with_rows(read_logs(folder / "logs", members(read_samples(samples)), topology)),
-        folder=folder,
-    )
-
-
-def members(samples: Samples) -> dict[str, str]:
-    """Gives the machine of each etcd member id that answered."""
-    return {
-        str(s.answer["member_id"]): s.component
-        for s in samples.items
-        if s.probe == "etcd" and s.answered and s.answer.get("member_id")
-    }
+def _findings(path: Path) -> tuple[Finding, ...]:
+    try:
+        return tuple(map(Finding.from_dict, _json(path)["findings"])) if path.exists() else ()
+    except (KeyError, TypeError, ValueError) as error:
+        raise InputError.single(
+            path, f"not a list of findings: {error!r}", "read the evidence again"
+        ) from None
 
 
 def _json(path: Path) -> dict[str, Any]:

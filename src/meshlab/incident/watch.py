@@ -4,16 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 from meshlab.incident.evidence.collect import collect
 from meshlab.incident.evidence.collectors.interface import Sources
+from meshlab.incident.evidence.sources.store import LOGS
+from meshlab.incident.gathered import of_watch
 from meshlab.incident.observe.connections import Connections, connect
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.observe.observer import Observer, Progress
-from meshlab.incident.record import SAMPLES, Incident, begin, ingest
+from meshlab.incident.record import SAMPLES, Incident, begin
 from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
 from meshlab.provision.cluster.strongbox import Strongbox
@@ -91,7 +92,7 @@ def watch_through(
     """Watches a live cluster, collects the logs of what still answers, and keeps all of it in a folder.
 
     An interrupt (Ctrl-C) ends the watch; what was seen is written all the same. A watch that is killed leaves its
-    samples, of which `Incident.load` still makes an incident.
+    samples, of which `read_incident` still makes an incident.
 
     Parameters
     ----------
@@ -112,21 +113,17 @@ def watch_through(
     )
     with observer, suppress(KeyboardInterrupt):
         observer.watch(seconds, progress, _asked_now_and_then(observer, connections, until))
-    incident = ingest(folder, connections.topology, name or folder.name)
     missing: tuple[str, ...] = ()
     if gather:
-        end = incident.timeline.horizon - 1e-6
+        seen = observed(observer.samples(), connections.topology)
+        end = seen.horizon - 1e-6
         quiet = frozenset(
-            m.name
-            for m in connections.topology.machines
-            if incident.timeline.state_at(m.name, end) is State.UNREACHABLE
+            m.name for m in connections.topology.machines if seen.state_at(m.name, end) is State.UNREACHABLE
         )
-        begun = incident.timeline.epoch or 0.0
-        sources = _held(connections, begun - BEFORE_S, quiet, journal)
-        missing = collect(sources, folder / "logs").missing
-        incident = ingest(folder, connections.topology, name or folder.name)
-    missing = (*connections.notes, *missing)
-    return replace(incident, notes=notes, not_collected=missing, about=dict(about or {})).save(folder)
+        sources = _held(connections, (seen.epoch or 0.0) - BEFORE_S, quiet, journal)
+        missing = collect(sources, folder / LOGS).missing
+    lacking = (*connections.notes, *missing)
+    return of_watch(folder, connections.topology, name, notes=notes, not_collected=lacking, about=about)
 
 
 def _held(connections: Connections, since: float, quiet: frozenset[str], journal: Path | None) -> Sources:

@@ -16,6 +16,8 @@ if TYPE_CHECKING:
     import pandas as pd
 
 Origin = Literal["predicted", "planned", "executed", "observed"]
+Span = tuple[float, float]
+"""An instant as far as it is known: the earliest and the latest, in seconds from a timeline's zero."""
 LAST_EPOCH = 253402300799.0
 """The last second of the year 9999, the last that a date can be made of."""
 
@@ -29,7 +31,8 @@ class Interval:
     """A stretch of one state: from `start` (included) to `end` (not), in seconds from the timeline's zero.
 
     `cause` is why the state began, in words a person reads; `evidence` points at what proves it (a log line,
-    a journal row); `uncertainty` is the half-width in seconds within which start and end are known.
+    a journal row); `uncertainty` is the half-width in seconds within which its start is known, `end_uncertainty` that
+    of its end.
     """
 
     component: str
@@ -39,6 +42,7 @@ class Interval:
     cause: str = ""
     evidence: tuple[str, ...] = ()
     uncertainty: float = 0.0
+    end_uncertainty: float = 0.0
 
     def __post_init__(self) -> None:
         if self.end < self.start:
@@ -48,27 +52,48 @@ class Interval:
     def length(self) -> float:
         return self.end - self.start
 
+    @property
+    def began(self) -> Span:
+        return self.start - self.uncertainty, self.start + self.uncertainty
+
+    @property
+    def ended(self) -> Span:
+        return self.end - self.end_uncertainty, self.end + self.end_uncertainty
+
 
 @dataclass(frozen=True)
 class Event:
-    """Something that happened at one instant: a fault, an election, a step's start."""
+    """Something that happened at one instant: a fault, an election, a step's start.
+
+    It may have been up to `earlier` seconds before `time`, and up to `later` after it.
+    """
 
     time: float
     component: str
     text: str
     kind: str = "event"
     evidence: tuple[str, ...] = ()
+    earlier: float = 0.0
+    later: float = 0.0
+
+    @property
+    def span(self) -> Span:
+        return self.time - self.earlier, self.time + self.later
 
 
 @dataclass(frozen=True)
 class Series:
-    """A measured or simulated quantity over time: `times` in seconds, one value for each."""
+    """A measured or simulated quantity over time: `times` in seconds, one value for each.
+
+    `evidence` is where each value stands; nothing where they were not measured.
+    """
 
     component: str
     quantity: str
     unit: str
     times: tuple[float, ...]
     values: tuple[float, ...]
+    evidence: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -83,7 +108,7 @@ class Timeline:
     origin
         What kind of history this is.
     horizon
-        How many seconds it covers, from 0.
+        How many seconds it covers, from 0. What logs tell of the time before a watch lies before 0 (`begins`).
     epoch
         Unix time of its zero, where it has one (observed and executed histories).
     """
@@ -116,6 +141,11 @@ class Timeline:
     @property
     def components(self) -> tuple[str, ...]:
         return tuple(self._by_component)
+
+    @property
+    def begins(self) -> float:
+        """The earliest that it tells of; zero where that is nothing before its zero."""
+        return min((0.0, *(i.start for i in self.intervals), *(e.time for e in self.events[:1])))
 
     def of(self, component: str) -> tuple[Interval, ...]:
         """Gives a component's intervals, in time order; none where the timeline does not know it."""
@@ -210,6 +240,7 @@ class Timeline:
                     "text": e.text,
                     "kind": e.kind,
                     "evidence": list(e.evidence),
+                    **_given(earlier_s=e.earlier, later_s=e.later),
                 }
                 for e in self.events
             ],
@@ -220,6 +251,7 @@ class Timeline:
                     "unit": s.unit,
                     "times_s": list(s.times),
                     "values": list(s.values),
+                    **_given(evidence=list(s.evidence)),
                 }
                 for s in self.series
             ],
@@ -258,6 +290,7 @@ class Timeline:
                     _word(i.get("cause", ""), "cause"),
                     _words(i.get("evidence", ()), "evidence"),
                     _number(i.get("uncertainty_s", 0.0), "uncertainty_s"),
+                    _number(i.get("end_uncertainty_s", 0.0), "end_uncertainty_s"),
                 )
                 for i in data["intervals"]
             ),
@@ -268,6 +301,8 @@ class Timeline:
                     _word(e["text"], "text"),
                     _word(e.get("kind", "event"), "kind"),
                     _words(e.get("evidence", ()), "evidence"),
+                    _number(e.get("earlier_s", 0.0), "earlier_s"),
+                    _number(e.get("later_s", 0.0), "later_s"),
                 )
                 for e in data.get("events", ())
             ),
@@ -278,6 +313,7 @@ class Timeline:
                     _word(s["unit"], "unit"),
                     tuple(_number(t, "times_s") for t in s["times_s"]),
                     tuple(_number(v, "values") for v in s["values"]),
+                    _words(s.get("evidence", ()), "evidence"),
                 )
                 for s in data.get("series", ())
             ),
@@ -334,18 +370,22 @@ def _differences(a: Timeline, b: Timeline) -> Iterator[Difference]:
 
 
 def _interval_dict(interval: Interval) -> dict[str, Any]:
-    row: dict[str, Any] = {
+    return {
         "component": interval.component,
         "state": str(interval.state),
         "start_s": interval.start,
         "end_s": interval.end,
         "cause": interval.cause,
+        **_given(
+            evidence=list(interval.evidence),
+            uncertainty_s=interval.uncertainty,
+            end_uncertainty_s=interval.end_uncertainty,
+        ),
     }
-    if interval.evidence:
-        row["evidence"] = list(interval.evidence)
-    if interval.uncertainty:
-        row["uncertainty_s"] = interval.uncertainty
-    return row
+
+
+def _given(**said: object) -> dict[str, object]:
+    return {name: value for name, value in said.items() if value}
 
 
 class Lane:

@@ -257,13 +257,18 @@ def causes(explanation: Explanation, most: int = 6) -> Sheet:
     """Gives the likeliest causes in order; those that would have looked the same stand beside each other."""
     rows = [
         {
-            "cause": cause.name,
+            "cause": cause.name + (f", because {cause.behind.name}" if cause.behind else ""),
             "probability": percent(cause.probability),
             "looks the same": ", ".join(cause.alike),
             "why": str(cause.why),
         }
         for cause in explanation.causes[:most]
     ]
+    named = [
+        {"cause": one.name, "probability": percent(one.probability), "looks the same": "", "why": one.text}
+        for one in explanation.named[:most]
+    ]
+    rows = [*named, *rows] if explanation.first_named else [*rows, *named]
     if none := unknown_share(explanation):
         rows.append({"cause": UNKNOWN_CAUSE, "probability": none, "looks the same": "", "why": ""})
     return _frame(rows, "cause")

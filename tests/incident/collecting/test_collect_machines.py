@@ -14,8 +14,8 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.incident.evidence.collect import collect
 from meshlab.incident.evidence.collectors.interface import Sources
 from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.logs import read_logs
 from meshlab.incident.evidence.sources.places import about
+from meshlab.incident.gathered import gather
 from meshlab.live.talos.client import TalosClient
 from meshlab.model import Topology
 from own_addresses import network
@@ -99,7 +99,7 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
         assert read.tallies.keys() == files
         assert {name: tally.listed for name, tally in read.tallies.items() if tally.not_understood} == {}
 
-        rows = read_logs(folder, ids)
+        rows = gather([folder], tmp_path / "read", given=ids).incident.rows
         (election,) = [row for row in rows if row.kind == "election" and row.keys["term"] == term]
         assert election.component == new
         assert election.text == f"{new} became leader at term {term}"

@@ -15,9 +15,10 @@ from meshlab.incident.causes.watched import kind_of
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.replay import Outage
+from meshlab.incident.gathered import of_watch
 from meshlab.incident.observe.margin import margins
 from meshlab.incident.post_mortem import post_mortem
-from meshlab.incident.record import from_samples, ingest
+from meshlab.incident.record import from_samples
 from meshlab.incident.report import sections
 from meshlab.incident.report.blocks import Page, Section, Statement, Table
 from meshlab.incident.report.logs import bursts
@@ -36,7 +37,7 @@ HOSTILE = 'night <script>alert("x")</script> | *bold* [link](http://evil)'
 def judged(tmp_path_factory, cluster):
     folder = raw_folder(tmp_path_factory.mktemp("incident"))
     incident = replace(
-        ingest(folder, cluster, HOSTILE), notes="<b>paged</b>", not_collected=("dmesg of master-1: silent",)
+        of_watch(folder, cluster, HOSTILE), notes="<b>paged</b>", not_collected=("dmesg of master-1: silent",)
     )
     return post_mortem(incident, parameters=Parameters.embedded(), replicates=60)
 
@@ -89,7 +90,9 @@ def test_the_report_has_the_sections_that_readers_ask_for(judged):
         "How near it was",
         "What to do later",
         "What another design would have made of it",
+        "Before the watch",
         "What the logs say",
+        "Every line",
         "What this rests on, and what it does not know",
     ]
 
@@ -97,7 +100,7 @@ def test_the_report_has_the_sections_that_readers_ask_for(judged):
 def test_the_page_asks_for_nothing_outside_itself(page):
     assert page.asked and all(source.startswith("data:image/png;base64,") for source in page.asked)
     assert all(link.startswith("#") for link in page.links)
-    assert "script" not in page.tags and "link" not in page.tags
+    assert page.tags.count("script") == 2 and "link" not in page.tags  # the lines, and what zooms into them
 
 
 def test_every_link_to_evidence_leads_to_the_line_itself(page, judged):
@@ -109,7 +112,7 @@ def test_every_link_to_evidence_leads_to_the_line_itself(page, judged):
 
 def test_what_people_typed_is_shown_and_not_obeyed(files):
     html, markdown = files.html.read_text(), files.markdown.read_text()
-    assert "<script>" not in html and "&lt;script&gt;" in html
+    assert html.count("<script>") == 1 and "script-src 'sha256-" in html and "&lt;script&gt;" in html
     assert "<b>paged" not in html and "&lt;b&gt;paged" in html
     assert "<script>" not in markdown and "](http://evil)" not in markdown.replace("\\]", "x")
 

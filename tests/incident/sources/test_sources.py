@@ -214,7 +214,7 @@ def test_what_was_collected_for_an_incident_is_read_where_it_is_named_by_itself(
     (case / "samples.jsonl").write_text("{}\n")
     (case / "logs").mkdir()
     (case / "logs" / "etcd-master-1.log").write_bytes(LINE)
-    assert list(read(case).texts) == ["logs/etcd-master-1.log"]
+    assert list(read(case).texts) == ["samples.jsonl", "logs/etcd-master-1.log"]
 
 
 def test_the_folder_may_lie_in_what_is_named(case: Path) -> None:

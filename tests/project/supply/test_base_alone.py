@@ -102,10 +102,10 @@ def every_command() -> set[str]:
 @pytest.fixture(scope="module")
 def incident(tmp_path_factory: pytest.TempPathFactory) -> Path:
     from meshlab import reference
-    from meshlab.incident.record import ingest
+    from meshlab.incident.gathered import of_watch
 
     folder = raw_folder(tmp_path_factory.mktemp("incident"))
-    ingest(folder, reference(), "night").save(folder)
+    of_watch(folder, reference(), "night")
     return folder
 
 

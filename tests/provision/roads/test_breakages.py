@@ -29,6 +29,7 @@ from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import Drift, drift
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.compare import waits
+from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import rebooted
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
@@ -97,6 +98,15 @@ class Day:
         )
 
     def do(self, asked: Asked = APPLY) -> Attached:
+        """Gives a command. In bad weather the guard may not hear of a voter, and refuses: then nothing was begun."""
+        for _ in range(3 if WHOLE_MATRIX else 0):
+            try:
+                return self._carry(asked)
+            except Refused as refused:
+                print(f"given again after: {refused}")
+        return self._carry(asked)
+
+    def _carry(self, asked: Asked) -> Attached:
         """Gives a command, as soon as there is a plan for it, and again after each death of its runner."""
         refusals: list[MeshlabError] = []
         plans: list[Plan] = []

@@ -48,16 +48,18 @@ def status(
     as_json: Json = False,
 ) -> None:
     """Says how the run stands, who holds it and what is up. Example: `meshlab status data/reference.yaml`"""
+    from meshlab.provision.run import others
     from meshlab.provision.run.standing import standing
 
     topology = topology_of(spec)
     where = target_of(target, topology)
     if follow:
-        _follow(topology, where)
+        for line in others.following(topology, where):
+            say(line)
     now = standing(where, topology.name)
     with working(f"asking the machines of {topology.name}"):
         up, alarms = _up(topology, where)
-        chains, other = _chains(topology, where), _other(topology, where)
+        chains, other = _chains(topology, where), others.at_work(topology, where)
         troubles = _troubles(topology, where) if up else {}
     rooted = authorities(topology, where)
     certificate, ours = vault_certificate(topology, where), access(topology, where)
@@ -144,27 +146,6 @@ def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
         except MeshlabError as error:
             say(f"clocks and volumes were not looked at: {error}")
             return {}
-
-
-def _follow(topology: Topology, where: Target) -> None:
-    from meshlab.provision.run.keepers import to_ask
-    from meshlab.provision.run.turn import followed
-    from meshlab.provision.systems.session import opened
-
-    with opened(where, topology.name) as context:
-        for line in followed(to_ask(topology, context.connections)):
-            say(line)
-
-
-def _other(topology: Topology, where: Target) -> str:
-    """Says who works on the cluster from elsewhere, as the cluster knows it or else its account; nothing if neither."""
-    from meshlab.provision.cluster.workspace import Workspace
-    from meshlab.provision.run.keepers import to_ask
-    from meshlab.provision.run.turn import other_at_work
-    from meshlab.provision.systems.session import opened
-
-    with opened(where, topology.name) as context:
-        return other_at_work(to_ask(topology, context.connections), Workspace.of(where, topology.name))
 
 
 def _chains(topology: Topology, where: Target) -> dict[str, Following]:

@@ -33,29 +33,30 @@ def explain(
 
     For one that was read from files causes are ranked by what its lines say, without a simulation.
     """
-    from meshlab.incident.gathered import gathered_in
+    from meshlab.incident.gathered import gathered_in, read_incident
     from meshlab.incident.post_mortem import post_mortem
     from meshlab.incident.record import ABOUT, SAMPLES, begin
 
     ready(report)
-    known = gathered_in(folder)
-    if known is not None:
-        if spec:
-            say("--spec is taken when files are read: meshlab incident ingest PATH… --spec SPEC")
-        _say_what_is_known(folder, known, report, as_json)
-        return
     if spec and not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
         begin(folder, topology_of(spec), folder.name, {})
+    incident = read_incident(folder)
+    if not incident.samples:
+        if spec:
+            say("--spec is taken when files are read: meshlab incident ingest PATH… --spec SPEC")
+        known = gathered_in(folder)
+        assert known is not None
+        _say_what_is_known(folder, known, report, as_json)
+        return
     with Counting("candidates") as count:
-        result = post_mortem(folder, seed=seed, progress=count)
+        result = post_mortem(incident, seed=seed, progress=count)
     if report:
-        from meshlab.incident.report.html import html
         from meshlab.incident.report.markdown import markdown
-        from meshlab.views.plots.report_figures import report_figures
+        from meshlab.views.plots.report_figures import report_figures, report_page
 
         with working("drawing the report"):
-            figures = report_figures(result.report)
-        _write(report, html(result.report, figures), markdown(result.report, at=report.parent))
+            page = report_page(result.report, report_figures(result.report))
+        _write(report, page, markdown(result.report, at=report.parent))
     answer(result.to_dict(), as_json, "" if as_json else found(result, every))
 
 

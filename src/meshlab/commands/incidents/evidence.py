@@ -43,16 +43,9 @@ def triage(
     """
     from meshlab.commands.incidents.screen import document, screen
     from meshlab.incident.gathered import gather, gathered_in
-    from meshlab.incident.record import SAMPLES, TOPOLOGY
 
     folder = Path(paths[0])
     alone = len(paths) == 1 and folder.is_dir()
-    watched, elsewhere = alone and (folder / SAMPLES).exists(), ""
-    if watched:
-        elsewhere = (
-            f"causes are ranked by meshlab incident {folder}: it was watched; this is what its logs say"
-        )
-        spec = spec or (folder / TOPOLOGY if (folder / TOPOLOGY).exists() else None)
     known = gathered_in(folder) if alone and not (spec or given or zone or year) else None
     if known is None:
         names, topology = _named(given or ()), topology_of(spec) if spec else None
@@ -67,7 +60,7 @@ def triage(
                 name=folder.name,
                 progress=say,
             ).to_dict()
-    answer(document(known, elsewhere), as_json, "" if as_json else screen(known, elsewhere))
+    answer(document(known), as_json, "" if as_json else screen(known))
 
 
 @contextmanager
@@ -123,7 +116,11 @@ def events(
     import json
 
     from meshlab.incident.evidence.kept.events import events as said
+    from meshlab.incident.gathered import read_incident
+    from meshlab.incident.record import SAMPLES
 
+    if (folder / SAMPLES).exists():
+        read_incident(folder)
     for event in said(folder):
         if as_json:
             print(json.dumps(event, ensure_ascii=False))

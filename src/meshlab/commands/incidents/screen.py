@@ -36,14 +36,21 @@ COMPLAINTS, UNEXPLAINED = "what the files complain of", "what else the files com
 NOTHING = f"{'found':{LABEL}}no fact that the rules know; that does not mean that nothing happened"
 
 
-def document(known: Known, elsewhere: str = "") -> dict[str, Any]:
+ELSEWHERE = "causes are ranked by `meshlab incident FOLDER`, which holds what was watched against simulations"
+
+
+def document(known: Known) -> dict[str, Any]:
     """Gives the same for programs: what is known, with the causes; or none, where they are ranked elsewhere."""
     told = {name: part for name, part in known.items() if name != "ranking"}
-    return {**told, **({"causes": [], "why_no_causes": elsewhere} if elsewhere else known["ranking"])}
+    return {
+        **told,
+        **({"causes": [], "why_no_causes": ELSEWHERE} if known.get("watched") else known["ranking"]),
+    }
 
 
-def screen(known: Known, elsewhere: str = "") -> str:
-    """Gives the screen of what `Gathered.to_dict` gives; `elsewhere` says who ranks the causes, where this does not."""
+def screen(known: Known) -> str:
+    """Gives the screen of what `Gathered.to_dict` gives."""
+    elsewhere = ELSEWHERE if known.get("watched") else ""
     times = Times(known)
     found, changed = parted(known["findings"])
     first = first_sign(known)

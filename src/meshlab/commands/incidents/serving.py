@@ -25,12 +25,15 @@ def serve(
     port: Annotated[int, typer.Option(min=0, max=65535, help="0: any that is free")] = 0,
 ) -> None:
     """Answers kubectl, k9s and stern from what was saved, until Ctrl-C. Example: `meshlab incident serve incident`"""
-    from meshlab.incident.record import Incident
+    from meshlab.incident.evidence.kept.events import insist_unchanged
+    from meshlab.incident.gathered import read_incident
 
     if output.exists() or output.is_symlink():
         raise InputError.single(output, "is there already, and would be gone afterwards", "name a new file")
     ready(output)
-    incident = Incident.load(folder)
+    incident = read_incident(folder)
+    if (folder / "sources.json").exists():
+        insist_unchanged(folder)
     require("aiohttp")
     from meshlab.emulate.saved_cluster import SavedCluster
 

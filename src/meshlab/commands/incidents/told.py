@@ -80,12 +80,17 @@ def found(result: PostMortem, every: bool) -> str:
     causes = result.explanation.causes
     notable = [cause for cause in causes[:SHOWN] if cause.probability >= NOTABLE]
     shown = causes if every else notable or causes[:1]
-    rows = [[c.name, percent(c.probability), f"{c.score:.1f}", ", ".join(c.alike)] for c in shown]
+    ranked = [
+        (c.probability, [c.name, percent(c.probability), f"{c.score:.1f}", ", ".join(c.alike)]) for c in shown
+    ]
+    named = [one for one in result.explanation.named if every or one.probability >= NOTABLE]
+    ranked += [(one.probability, [one.name, percent(one.probability), "not simulated", ""]) for one in named]
+    rows = [row for _, row in sorted(ranked, key=lambda one: -one[0])]
     if none := unknown_share(result.explanation):
         rows.append([UNKNOWN_CAUSE, none, "", ""])
     lines = [
         answer_line(result.explanation),
-        *outage_lines(result.replay.outages),
+        *outage_lines(result.replay.outages, foreseen=result.explanation.known),
         *(f"{action.kind}: {action.text} ({action.why})" for action in urgent(result.report.actions)),
         "",
         table(

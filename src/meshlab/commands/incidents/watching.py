@@ -102,7 +102,7 @@ def _watched(
             omni=management_call(where),
             anyway=anyway,
             progress=shown,
-        ).timeline
+        ).timeline.shifted(0.0)
     except KeyboardInterrupt:
         # The second one, while logs are collected; or the first, before anything was seen.
         if (output / SAMPLES).exists():

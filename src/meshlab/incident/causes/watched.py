@@ -8,7 +8,7 @@ from typing import Any
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.ranking import MOST_PROOF, SURE
 from meshlab.incident.evidence.kept.events import rfc3339
-from meshlab.incident.explain.explain import Cause, Explanation
+from meshlab.incident.explain.explain import Cause, Explanation, Named
 from meshlab.incident.explain.together import machines_of
 from meshlab.model import Interval, Timeline, Topology
 from meshlab.simulate import Fault as Simulated
@@ -52,17 +52,15 @@ def kind_of(fault: Simulated, topology: Topology) -> str:
 
 def document(found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
     """Gives the causes for JSON, each with the samples that speak for it and against it."""
-    causes = [
-        (one, [kind_of(fault, topology) for fault in one.scenario.faults])
-        for one in found.causes
-        if one.fault
-    ]
-    best, row = (causes[0][0], FAULTS[causes[0][1][0]]) if causes and found.known else (None, None)
-    where = best.components[0] if best else ""
-    close = best is not None and best.probability < SURE
-    between = [one.name for one, _ in causes[:2]]
+    causes = [_cause(one, found, observed, topology) for one in found.causes if one.fault]
+    causes += [_named(one, observed) for one in found.named]
+    causes.sort(key=lambda one: -one["probability"])
+    best = causes[0] if causes and (found.known or found.first_named) else None
+    row, where = (FAULTS[best["kind"]], best["components"][0]) if best else (None, "")
+    close = best is not None and best["probability"] < SURE
+    between = [one["name"] for one in causes[:2]]
     return {
-        "causes": [_cause(one, kinds, found, observed, topology) for one, kinds in causes],
+        "causes": causes,
         "none_of_these": found.none_of_these,
         "nothing_failed": sum(one.probability for one in found.causes if one.fault is None),
         "decide_by": [{"between": between, "command": row.look.format(where)}] if row and close else [],
@@ -71,20 +69,49 @@ def document(found: Explanation, observed: Timeline, topology: Topology) -> dict
     }
 
 
-def _cause(
-    cause: Cause, kinds: Sequence[str], found: Explanation, observed: Timeline, topology: Topology
-) -> dict[str, Any]:
+def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
+    """Gives a fault that was simulated; where a line names its reason, that is the cause, and the fault follows."""
+    kinds = [kind_of(fault, topology) for fault in cause.scenario.faults]
     told = [one for one in found.deviations if _told(one, cause)]
-    at = observed.epoch + cause.fault.at if observed.epoch is not None and cause.fault else None
-    return {
+    said = {
         **cause.to_dict(),
         "kind": kinds[0],
-        "kinds": list(kinds),
-        "at": rfc3339(at) if at is not None else None,
+        "kinds": kinds,
+        "at": _instant(cause.fault.at if cause.fault else None, observed),
         "chain": _chain(cause, kinds, told, topology),
         "for": _lines(told),
         "against": _lines(one for one in found.deviations if one not in told),
     }
+    if cause.behind is None:
+        return said
+    reason, (first, *rest) = _named(cause.behind, observed), said["chain"]
+    return said | {
+        **{key: reason[key] for key in ("kind", "name", "components")},
+        "kinds": [reason["kind"], *kinds],
+        "chain": [*reason["chain"], first | {"caused_by": reason["kind"]}, *rest],
+        "for": [*reason["for"], *said["for"]],
+    }
+
+
+def _named(one: Named, observed: Timeline) -> dict[str, Any]:
+    chain = [{"kind": one.kind, "components": list(one.components), "caused_by": None}]
+    chain += [{"kind": kind, "components": of.split("--"), "caused_by": one.kind} for kind, of in one.follows]
+    return {
+        "kind": one.kind,
+        "kinds": [one.kind],
+        "name": one.name,
+        "components": list(one.components),
+        "probability": one.probability,
+        "at": _instant(one.at, observed),
+        "chain": chain,
+        "for": [_line(place, one.text) for place in one.proof[:MOST_PROOF]],
+        "against": [],
+        "alike": [],
+    }
+
+
+def _instant(time: float | None, observed: Timeline) -> str | None:
+    return None if time is None or observed.epoch is None else rfc3339(observed.epoch + time)
 
 
 def _chain(
@@ -124,10 +151,14 @@ def _told(one: Interval, cause: Cause) -> bool:
 
 def _lines(deviations: Iterable[Interval]) -> list[dict[str, Any]]:
     """Gives the first samples that showed trouble, by file and line."""
-    found = []
-    for one in deviations:
-        for place in one.evidence[:1]:
-            file, _, line = place.rpartition(":")
-            text = f"{one.component} {one.state}" + (f": {one.cause}" if one.cause else "")
-            found.append({"file": file, "line": int(line), "text": text})
-    return found[:MOST_PROOF]
+    return [
+        _line(place, f"{one.component} {one.state}" + (f": {one.cause}" if one.cause else ""))
+        for one in deviations
+        for place in one.evidence[:1]
+    ][:MOST_PROOF]
+
+
+def _line(place: str, text: str) -> dict[str, Any]:
+    file, _, line = place.rpartition(":")
+    numbered = line.isdecimal()
+    return {"file": file if numbered else place, "line": int(line) if numbered else None, "text": text}

@@ -14,7 +14,7 @@ from meshlab.incident.evidence.kept.store import FILE, Entry, Writer, entries, e
 from meshlab.incident.evidence.names import Names
 from meshlab.incident.evidence.pieces import Piece, Pieces, Run, Tally
 from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.evidence.sources import NotRead, opened
+from meshlab.incident.evidence.sources import NotRead, Source, opened
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -28,7 +28,7 @@ class Ingested:
     """What was made of a person's files.
 
     `tallies` says per file what became of its lines, `not_read` which files were not read and why, `clocks` what is
-    known of each clock, `names` which machine goes by which names.
+    known of each clock, `names` which machine goes by which names; `sources` are the copies.
     """
 
     folder: Path
@@ -36,6 +36,7 @@ class Ingested:
     not_read: Sequence[NotRead]
     clocks: Sequence[Mapping[str, Any]]
     names: Names = field(repr=False)
+    sources: Sequence[Source] = field(default=(), repr=False)
 
 
 def ingest(
@@ -88,7 +89,7 @@ def ingest(
     names.settle()
     settled = clocks.settled(lambda name: names.meant(name).component)
     conclude(folder, names, settled)
-    return Ingested(folder, tallies, tuple(sources.not_read), settled.told(), names)
+    return Ingested(folder, tallies, tuple(sources.not_read), settled.told(), names, tuple(sources.kept))
 
 
 def _machine(piece: Piece) -> str:

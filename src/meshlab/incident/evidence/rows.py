@@ -114,19 +114,13 @@ def ordered(rows: Iterable[Row]) -> tuple[Row, ...]:
     return tuple(sorted(rows, key=lambda r: (not r.dated, r.time if r.dated else 0.0, r.source, r.line)))
 
 
-def events(rows: Iterable[Row], epoch: float, horizon: float) -> tuple[Event, ...]:
-    """Gives rows as events of a timeline whose zero is at `epoch`; what lies outside of it is left out."""
-    found = []
-    for row in rows:
-        time = row.time - epoch
-        if -row.uncertainty <= time <= horizon + row.uncertainty:
-            about = f" (±{row.uncertainty:.2g} s)" if row.uncertainty > 0.05 else ""
-            found.append(
-                Event(
-                    min(max(time, 0.0), horizon), row.component, row.text + about, row.kind, (row.evidence,)
-                )
-            )
-    return tuple(found)
+def events(rows: Iterable[Row], epoch: float) -> tuple[Event, ...]:
+    """Gives the rows that have a time as events of a timeline whose zero is at `epoch`."""
+    return tuple(
+        Event(row.time - epoch, row.component, row.text, row.kind, (row.evidence,), *2 * (row.uncertainty,))
+        for row in rows
+        if row.dated
+    )
 
 
 def write_rows(rows: Iterable[Row], path: Path) -> None:

@@ -6,39 +6,53 @@ import itertools
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 
-from meshlab.incident.evidence.findings.interface import Finding
-from meshlab.incident.evidence.rows import Row
+from meshlab.incident.evidence.findings.interface import Finding, Moment
+from meshlab.incident.evidence.rows import Row, events
 from meshlab.model import Event, Interval, Timeline
 from meshlab.model.states import worse
 
 
-def timeline(rows: Sequence[Row], findings: Iterable[Finding]) -> Timeline:
+def timeline(rows: Sequence[Row], findings: Sequence[Finding], watch: Timeline | None = None) -> Timeline:
     """Gives the observed timeline of evidence.
 
-    Its zero is the earliest thing that has a time. Where nothing was found of a component the timeline is silent:
-    not seen is not known, neither up nor down. A finding whose end the evidence does not show lasts until its end.
+    Where nothing was found of a component the timeline is silent: not seen is not known, neither up nor down. A finding
+    whose end the evidence does not show lasts until its end.
+
+    Parameters
+    ----------
+    watch
+        What somebody saw who asked all the time. It gives the zero and the end, and the states between them; lines
+        give those before. Without one the zero is the earliest thing that has a time.
     """
-    dated = [row for row in rows if row.dated]
     found = [one for one in findings if one.start[0] > -math.inf]
-    begins = [row.t_lo for row in dated] + [one.start[0] for one in found]
-    ends = [row.t_hi for row in dated] + [(one.end or one.start)[1] for one in found]
-    epoch, last = (min(begins), max(ends)) if begins else (0.0, 0.0)
-    horizon = last - epoch
-    events = [
-        Event(max(row.time - epoch, 0.0), row.component, row.text, row.kind, (row.evidence,)) for row in dated
-    ]
-    events += [
-        Event(sum(one.start) / 2 - epoch, one.component, one.text, one.kind, one.proof) for one in found
-    ]
-    return Timeline(
-        "observed",
-        horizon,
-        tuple(_intervals(found, epoch, horizon)),
-        tuple(events),
-        epoch=epoch,
-        notes=tuple(one.text for one in findings if one.start[0] == -math.inf),
+    undated = tuple(one.text for one in findings if one.start[0] == -math.inf)
+    if watch is None:
+        dated = [row for row in rows if row.dated]
+        begins = [row.t_lo for row in dated] + [one.start[0] for one in found]
+        ends = [row.t_hi for row in dated] + [(one.end or one.start)[1] for one in found]
+        first, last = (min(begins), max(ends)) if begins else (0.0, 0.0)
+        known, until = Timeline("observed", last - first, epoch=first), last - first
+    else:
+        known, until = watch, 0.0
+    epoch = known.epoch or 0.0
+    told = (*events(rows, epoch), *(_event(one, epoch) for one in found))
+    return replace(
+        known,
+        intervals=(*known.intervals, *_intervals(found, epoch, until)),
+        events=(*known.events, *(one for one in told if watch is None or one.span[0] <= known.horizon)),
+        notes=(*known.notes, *undated),
     )
+
+
+def _event(one: Finding, epoch: float) -> Event:
+    unsure = _unsure(one.start)
+    return Event(sum(one.start) / 2 - epoch, one.component, one.text, one.kind, one.proof, unsure, unsure)
+
+
+def _unsure(moment: Moment | None) -> float:
+    return (moment[1] - moment[0]) / 2 if moment else 0.0
 
 
 def _intervals(findings: Iterable[Finding], epoch: float, horizon: float) -> list[Interval]:
@@ -52,7 +66,8 @@ def _intervals(findings: Iterable[Finding], epoch: float, horizon: float) -> lis
         if one.state is not None:
             start = sum(one.start) / 2 - epoch
             end = sum(one.end) / 2 - epoch if one.end else horizon
-            of[one.component].append((start, max(start, end), one))
+            if start <= horizon:
+                of[one.component].append((start, max(start, min(end, horizon)), one))
     made = []
     for component, spans in of.items():
         cuts = sorted({time for start, end, _ in spans for time in (start, end)})
@@ -65,8 +80,8 @@ def _intervals(findings: Iterable[Finding], epoch: float, horizon: float) -> lis
                 if state is not None and one.state is not None:
                     state = worse(state, one.state)
             assert state is not None
-            unsure = max((one.start[1] - one.start[0]) / 2 for one in there)
+            unsure = max(_unsure(one.start) for one in there), max(_unsure(one.end) for one in there)
             proof = tuple(dict.fromkeys(line for one in there for line in one.proof))
             cause = "; ".join(dict.fromkeys(one.text for one in there))
-            made.append(Interval(component, state, start, end, cause, proof, unsure))
+            made.append(Interval(component, state, start, end, cause, proof, *unsure))
     return made

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 import time as clock
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
@@ -13,7 +13,15 @@ from meshlab.incident.explain.hypotheses import Memory, Progress, scenario_of
 from meshlab.incident.explain.ranking import Ranked
 from meshlab.incident.explain.reasons import Reasons, reasons
 from meshlab.incident.explain.search import Search
-from meshlab.incident.explain.window import BLIP_S, Window, all_silent, check, deviating, incident_in
+from meshlab.incident.explain.window import (
+    BLIP_S,
+    Window,
+    all_silent,
+    by_state,
+    check,
+    deviating,
+    incident_in,
+)
 from meshlab.model import Interval, Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.simulate.scenario.scenario import Fault, Scenario
@@ -26,6 +34,24 @@ TELLS = 2.0
 ALIKE = 1.0
 """Two causes whose log likelihoods differ by less than this in every component, and by less than 1.5 in all,
 cannot be told apart."""
+
+
+@dataclass(frozen=True)
+class Named:
+    """A fault that a line or an answer names: its `kind` in the vocabulary, and the fact with its `proof`.
+
+    `at` is when it began, in seconds from the watch's zero; None where nobody says. `follows` are kind and component of
+    the facts that come of it.
+    """
+
+    kind: str
+    name: str
+    components: tuple[str, ...]
+    text: str
+    proof: tuple[str, ...]
+    at: float | None
+    probability: float = 0.0
+    follows: tuple[tuple[str, str], ...] = ()
 
 
 @dataclass(frozen=True)
@@ -46,6 +72,8 @@ class Cause:
         What a person would look at: the names of what broke.
     parts
         Of two faults at once, each as it would be alone, in the order in which they came.
+    behind
+        What a line says that it came of: a machine is lost because its Auto Scaling group ended it.
     """
 
     name: str
@@ -59,6 +87,7 @@ class Cause:
     alike: tuple[str, ...] = ()
     components: tuple[str, ...] = ()
     parts: tuple[Cause, ...] = ()
+    behind: Named | None = None
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -81,8 +110,9 @@ class Cause:
 class Explanation:
     """Causes ranked, most likely first.
 
-    `none_of_these` is the probability that it was a fault which is no candidate; with those of all causes it adds up to
-    one. `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
+    `named` are faults that no simulation plays and that the evidence names, the likeliest first. `none_of_these` is the
+    probability that it was yet another; with those of all the others it adds up to one.
+    `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
     them worked, which nothing that it saw can tell.
     """
 
@@ -95,11 +125,18 @@ class Explanation:
     notes: tuple[str, ...] = field(default=())
     none_of_these: float = 0.0
     all_silent: bool = False
+    named: tuple[Named, ...] = ()
 
     @property
     def known(self) -> bool:
-        """Whether one of the candidates is likelier than that it was none of them."""
-        return self.best.probability >= self.none_of_these
+        """Whether one of the candidates is likelier than any other fault, and than that it was none of them."""
+        return self.best.probability >= self.none_of_these and self.first_named is None
+
+    @property
+    def first_named(self) -> Named | None:
+        """The likeliest of all, where that is one which the evidence names and no simulation plays."""
+        first = next(iter(self.named), None)
+        return first if first and first.probability > max(self.best.probability, self.none_of_these) else None
 
     @property
     def best(self) -> Cause:
@@ -152,6 +189,7 @@ def explain(
     parameters: Parameters | None = None,
     seed: int = 0,
     among: Sequence[Candidate] | None = None,
+    favoured: Mapping[str, float] | None = None,
     progress: Progress | None = None,
     memory: Memory | None = None,
 ) -> Explanation:
@@ -168,6 +206,8 @@ def explain(
         How parts behave there: `Parameters.embedded()` for the embedded cluster.
     among
         Candidates to choose from; by default all single faults.
+    favoured
+        By the name of a candidate, how many times likelier other evidence makes it.
     progress
         Called with (done, of, what).
     memory
@@ -183,11 +223,12 @@ def explain(
     known = tuple(among) if among is not None else candidates(topology)
     if NOTHING not in known:
         known = (NOTHING, *known)
+    observed = by_state(observed)
     deviations = deviating(observed, topology)
     if not deviations:
         return _quiet(observed, len(known), clock.monotonic() - started)
     window = incident_in(deviations, observed.horizon)
-    search = Search(topology, observed, window, known, parameters, seed, progress, memory)
+    search = Search(topology, observed, window, known, parameters, seed, progress, memory, favoured or {})
     ranked = search.ranked()
     return Explanation(
         _grouped(ranked, search),
@@ -221,7 +262,9 @@ def _grouped(ranked: Sequence[Ranked], search: Search) -> tuple[Cause, ...]:
     while left:
         head, *left = left
         tells = not head.quiet and head.score.total > quiet + TELLS
-        alike = [entry for entry in left if _look_alike(head, entry)] if tells else []
+        favoured = search.favoured.get(head.name, 1.0)  # other evidence may tell them apart
+        as_likely = (entry for entry in left if search.favoured.get(entry.name, 1.0) == favoured)
+        alike = [entry for entry in as_likely if _look_alike(head, entry)] if tells else []
         left = [entry for entry in left if entry not in alike]
         causes.append(_cause(head, alike, search))
     return tuple(sorted(causes, key=lambda c: (-c.probability, c.name)))

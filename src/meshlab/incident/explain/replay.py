@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.explain import Cause
+from meshlab.incident.explain.window import by_state
 from meshlab.incident.observe.observed import initial_leaders
 from meshlab.model import Estimate, State, Timeline, Topology
 from meshlab.simulate import Prediction, simulate
@@ -105,7 +106,7 @@ def outages(prediction: Prediction, observed: Timeline) -> tuple[Outage, ...]:
     for service, outlook in prediction.services.items():
         method = f"{prediction.replicates} replicates, seed {prediction.seed}"
         estimate = Estimate(outlook.p05, outlook.p50, outlook.p95, 0.9, method)
-        known = observed.of(service)
+        known = by_state(observed).of(service)
         if not known:
             found.append(
                 Outage(service, estimate, outlook.mean, None, 0.0, observed.horizon, None, "not looked at")

@@ -52,8 +52,9 @@ class Search:
         seed: int,
         progress: Progress | None,
         memory: Memory | None,
+        favoured: Mapping[str, float],
     ) -> None:
-        self.topology, self.window = topology, window
+        self.topology, self.window, self.favoured = topology, window, favoured
         troubled = {i.component for i in window.deviations}
         self.known = [one for one in known if not one.shows or troubled.intersection(one.shows)]
         self.observed = without_blips(observed, window, topology)
@@ -154,6 +155,7 @@ class Search:
         if candidate.fault is None:
             return Ranked(score, math.log(QUIET), evidence, beside)
         share = math.log((1 - QUIET) * max(candidate.rate, 1e-15) / self.rates)
+        share += math.log(self.favoured.get(candidate.name, 1.0))
         prior = share + candidate.log_length(part.lasts, self.window.end - score.time)
         return Ranked(score, prior, evidence, beside, float(beside.by_component[own].sum()))
 

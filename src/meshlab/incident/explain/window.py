@@ -59,6 +59,21 @@ def check(observed: Timeline, topology: Topology) -> None:
         )
 
 
+def by_state(observed: Timeline) -> Timeline:
+    """Gives the timeline with one interval for each stretch of one state, whatever its reasons were."""
+    kept: list[Interval] = []
+    for one in observed.intervals:
+        if kept and (kept[-1].component, kept[-1].state, kept[-1].end) == (
+            one.component,
+            one.state,
+            one.start,
+        ):
+            kept[-1] = replace(kept[-1], end=one.end, end_uncertainty=one.end_uncertainty)
+        else:
+            kept.append(one)
+    return replace(observed, intervals=tuple(kept))
+
+
 def deviating(observed: Timeline, topology: Topology) -> tuple[Interval, ...]:
     """Gives the stretches in which a component did not look well, by the time they began."""
     odd = (i for i in observed.intervals if deviates(i.state, i.component, topology))

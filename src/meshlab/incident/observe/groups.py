@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 
 from meshlab.incident.observe.pieces import Piece
 from meshlab.incident.observe.readings import SILENT, EtcdAnswer, VaultAnswer
@@ -55,10 +55,41 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
     if any(not answer.leader for answer in talking.values()):
         alone = sorted(name for name, answer in talking.items() if not answer.leader)
         return State.DEGRADED, f"{leader} leads; {', '.join(alone)} knows no leader"
+    learners = sorted(name for name, answer in talking.items() if answer.learner)
+    if learners:
+        return State.DEGRADED, f"{leader} leads; {', '.join(learners)} is a learner, and has no vote"
     still = sorted(name for name, answer in talking.items() if answer.stands)
     if still:
         return State.DEGRADED, f"{leader} leads; the log of {', '.join(still)} stands still"
     return State.UP, f"{leader} leads in term {term}"
+
+
+def spare_of_etcd(voters: Collection[str], seen: EtcdSeen, silent: Collection[str]) -> int:
+    """Gives how many more voters etcd may lose; below zero it has no quorum.
+
+    A learner is no voter, and one that is silent, stands still, or knows no leader while others do, votes for nothing.
+    Of a member that could not be asked its machine tells: it is among the `silent`, or not.
+    """
+    answers = {name: piece.value for name, piece in seen.items() if piece is not None}
+    voters = [name for name in voters if name not in answers or not answers[name].learner]
+    led = any(answer.leader for answer in answers.values())
+    there = {
+        name: one != SILENT and not one.stands and bool(one.leader or not led)
+        for name, one in answers.items()
+    }
+    return _spare([there.get(name, name not in silent) for name in voters])
+
+
+def spare_of_vault(voters: Collection[str], seen: VaultSeen, silent: Collection[str]) -> int:
+    """Gives the same of Vault, whose sealed pods do not vote."""
+    there = {
+        name: piece.value.role in ("active", "standby") for name, piece in seen.items() if piece is not None
+    }
+    return _spare([there.get(name, name not in silent) for name in voters])
+
+
+def _spare(voting: list[bool]) -> int:
+    return sum(voting) - (len(voting) // 2 + 1)
 
 
 def judge_vault(group: RaftGroup, seen: VaultSeen) -> tuple[State | None, str]:

@@ -17,6 +17,8 @@ from meshlab.live.no_way import NoWay
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
+MEMBERS_EVERY = 10
+"""Of so many questions to a member of etcd one asks for its list of members too."""
 BOOT_EVERY = 4
 """The boot id is read with every fourth answer, and with the first after a silence."""
 
@@ -94,13 +96,14 @@ class MachineProbe:
 
 
 class EtcdProbe:
-    """What one member of etcd says of its group, through its machine."""
+    """What one member of etcd says of its group, through its machine; now and then, whom it has as members."""
 
     kind = "etcd"
 
     def __init__(self, machine: str, line: TalosLine) -> None:
         self.component = machine
         self._line = line
+        self._asked = 0
 
     def ask(self) -> Mapping[str, Any]:
         status = self._line.ask(lambda client: client.etcd_status())
@@ -112,6 +115,21 @@ class EtcdProbe:
             "applied": int(status.raft_applied_index),
             "learner": bool(status.is_learner),
             "errors": [str(error) for error in status.errors],
+            **(self._members() if status.leader else {}),
+        }
+
+    def _members(self) -> dict[str, list[str]]:
+        """Gives the ids of voters and learners; that a member does not list them says nothing against it."""
+        self._asked += 1
+        if self._asked % MEMBERS_EVERY != 1:
+            return {}
+        try:
+            listed = self._line.ask(lambda client: client.etcd_member_list(query_local=True))
+        except (Silent, Refused, NoPath):
+            return {}
+        return {
+            "voters": sorted(f"{one.id:x}" for one in listed if not one.is_learner),
+            "learners": sorted(f"{one.id:x}" for one in listed if one.is_learner),
         }
 
 

@@ -2,18 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
-from itertools import pairwise
-from typing import TypeVar
+from itertools import pairwise, zip_longest
+from typing import Any, TypeVar
 
 from meshlab.incident.observe import readings
-from meshlab.incident.observe.groups import judge_etcd, judge_mesh, judge_vault
+from meshlab.incident.observe.changes import Changes, listed
+from meshlab.incident.observe.groups import judge_etcd, judge_mesh, judge_vault, spare_of_etcd, spare_of_vault
 from meshlab.incident.observe.pieces import Mark, Piece, at, fuse, pieces, without_blips
 from meshlab.incident.observe.samples import Sample, Samples
-from meshlab.model import Event, Interval, RaftGroup, Series, State, Timeline, Topology
+from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
 
 V = TypeVar("V")
+LAG, SPARE = "lag", "spare voters"
+"""Quantities that others go by: how far a chain node is behind, how many more voters a group may lose."""
 
 
 def observed(samples: Samples, topology: Topology) -> Timeline:
@@ -31,8 +35,8 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
         origin="observed",
         horizon=end,
         intervals=tuple(intervals),
-        events=tuple(view.events()),
-        series=tuple(view.series()),
+        events=tuple(Changes(samples, topology, view.member_names, view.silent_at).events()),
+        series=(*view.series(), *view.spare()),
         epoch=samples.epoch,
         notes=(
             f"seen by asking every {samples.interval:g} s; a change lies midway between the two answers that show it",
@@ -48,15 +52,16 @@ def initial_leaders(timeline: Timeline) -> dict[str, str]:
 
 def sealed_at_the_end(timeline: Timeline) -> tuple[str, ...]:
     """Gives the machines whose pod of Vault was sealed when it was last heard of."""
-    return _begun(timeline, "seal", "unseal")
+    return so_at_the_end(timeline, "seal", "unseal")
 
 
 def away_at_the_end(timeline: Timeline, service: str) -> tuple[str, ...]:
     """Gives the machines that last said that their `service` (etcd, kubelet) is away."""
-    return _begun(timeline, f"{service}-away", f"{service}-back")
+    return so_at_the_end(timeline, f"{service}-away", f"{service}-back")
 
 
-def _begun(timeline: Timeline, begins: str, ends: str) -> tuple[str, ...]:
+def so_at_the_end(timeline: Timeline, begins: str, ends: str) -> tuple[str, ...]:
+    """Gives the components whose last event of two kinds is of the first."""
     last = {e.component: e.kind for e in timeline.events if e.kind in (begins, ends)}
     return tuple(sorted(name for name, kind in last.items() if kind == begins))
 
@@ -100,6 +105,9 @@ class _View:
             name: self._pieces(readings.etcd_marks(asked, heard, _others(grown, name)))
             for name, asked in samples.of("etcd").items()
         }
+        self.pods = {
+            name: self._pieces(readings.vault_marks(asked)) for name, asked in samples.of("vault").items()
+        }
         self.member_names = {
             str(sample.answer["member_id"]): name
             for name, asked in samples.of("etcd").items()
@@ -132,32 +140,31 @@ class _View:
             found = fuse(self.members, lambda _, seen: judge_etcd(group, seen, self.member_names))
             yield from self._intervals("etcd", without_blips(found, self.samples.interval / 2))
         vault = self._group("vault")
-        asked_vault = self.samples.of("vault")
-        if asked_vault and vault:
-            pods = {name: self._pieces(readings.vault_marks(asked)) for name, asked in asked_vault.items()}
-            found = fuse(pods, lambda _, seen: judge_vault(vault, seen))
+        if self.pods and vault:
+            found = fuse(self.pods, lambda _, seen: judge_vault(vault, seen))
             yield from self._intervals("vault", without_blips(found, self.samples.interval / 2))
         asked_mesh = self.samples.of("mesh")
         if asked_mesh:
             views = {name: self._pieces(readings.mesh_marks(asked)) for name, asked in asked_mesh.items()}
             found = fuse(
-                views, lambda time, seen: judge_mesh(self.topology, seen, frozenset(self._silent_at(time)))
+                views, lambda time, seen: judge_mesh(self.topology, seen, frozenset(self.silent_at(time)))
             )
             yield from self._intervals("mesh", without_blips(found, self.samples.interval / 2))
 
     def _group(self, name: str) -> RaftGroup | None:
         return next((group for group in self.topology.raft_groups if group.name == name), None)
 
-    def _silent_at(self, time: float) -> Iterator[str]:
+    def silent_at(self, time: float) -> Iterator[str]:
         for name, found in self.machines.items():
             piece = at(found, time)
             if piece is None or piece.value in (State.UNREACHABLE, State.BOOTING, State.DOWN):
                 yield name
 
     def _intervals(self, component: str, found: Iterable[Piece[State]]) -> Iterator[Interval]:
-        for piece in found:
-            if piece.start >= self.end:  # an answer that came after the watch had ended
-                continue
+        kept = [
+            piece for piece in found if piece.start < self.end
+        ]  # answers may come after the watch has ended
+        for piece, after in zip_longest(kept, kept[1:]):
             yield Interval(
                 component,
                 piece.value,
@@ -166,110 +173,86 @@ class _View:
                 piece.why,
                 tuple(self.samples.evidence(sample) for sample in piece.samples if sample.line),
                 piece.uncertainty,
+                after.uncertainty if after and after.start == piece.end else self.unheard(piece),
             )
 
-    def events(self) -> Iterator[Event]:
-        yield from self._elections()
-        yield from self._restarts()
-        yield from self._activations()
-        yield from self._seals()
-        yield from self._services()
+    def unheard(self, piece: Piece[State]) -> float:
+        """Gives how little is known of an end after which nothing was seen; the watch's own is exact."""
+        return 0.0 if piece.end >= self.end else self.stale / 2
 
-    def _elections(self) -> Iterator[Event]:
-        """Who led etcd at the start, and each change of leader since, from the highest term anyone reports."""
-        known: tuple[int, str] = (0, "")
-        for sample in sorted(self._answered("etcd"), key=lambda s: s.got):
-            term, leader = int(sample.answer.get("term", 0)), str(sample.answer.get("leader") or "0")
-            if leader == "0" or (term, leader) == known or term < known[0]:
-                continue
-            name = self.member_names.get(leader, f"member {leader}")
-            kind = "election" if known[0] else "leader"
-            time = min(sample.got, self.end) if known[0] else 0.0
-            known = (term, leader)
-            yield Event(time, "etcd", f"{name} leads in term {term}", kind, self._lines(sample))
+    def spare(self) -> Iterator[Series]:
+        """How many more voters each raft group may lose, from each instant on."""
+        etcd, vault = self._group("etcd"), self._group("vault")
+        if etcd and self.members:
+            lists = [(sample.got, names) for sample, names in listed(self.samples, self.member_names)]
 
-    def _activations(self) -> Iterator[Event]:
-        active = ""
-        for sample in sorted(self._answered("vault"), key=lambda s: s.got):
-            answer = sample.answer
-            if answer.get("sealed") or answer.get("standby", True) or not answer.get("initialized", True):
-                continue
-            if sample.component != active:
-                kind, time = ("election", min(sample.got, self.end)) if active else ("leader", 0.0)
-                active = sample.component
-                yield Event(time, "vault", f"{active} is active", kind, self._lines(sample))
+            def voters(time: float) -> Collection[str]:
+                return next((names for at, names in reversed(lists) if at <= time), etcd.voters)
 
-    def _seals(self) -> Iterator[Event]:
-        """When each pod of Vault was found sealed, at zero where it was when the watch began, and when open again."""
-        for name, asked in self.samples.of("vault").items():
-            sealed = False
-            for number, sample in enumerate(asked):
-                answer = sample.answer
-                if not sample.answered or not answer.get("initialized", True):
-                    continue
-                if bool(answer.get("sealed")) is not sealed:
-                    sealed = not sealed
-                    kind, word = ("seal", "sealed") if sealed else ("unseal", "unsealed")
-                    time = min(sample.got, self.end) if number else 0.0
-                    yield Event(time, name, f"Vault on {name} is {word}", kind, self._lines(sample))
+            yield from self._spare(
+                "etcd", self.members, lambda at, seen, silent: spare_of_etcd(voters(at), seen, silent), lists
+            )
+        if vault and self.pods:
+            yield from self._spare(
+                "vault", self.pods, lambda _, seen, silent: spare_of_vault(vault.voters, seen, silent)
+            )
 
-    def _services(self) -> Iterator[Event]:
-        """When each machine began to say that its etcd or its kubelet is away, and when it no longer did."""
-        for name, asked in self.samples.of("machine").items():
-            before: frozenset[str] = frozenset()
-            for number, sample in enumerate(asked):
-                if not sample.answered:
-                    continue
-                now = readings.services_away(sample)
-                for service in sorted(now ^ before):
-                    kind = "away" if service in now else "back"
-                    time = min(sample.got, self.end) if number else 0.0
-                    text = f"{service} on {name} is {kind}"
-                    yield Event(time, name, text, f"{service}-{kind}", self._lines(sample))
-                before = now
-
-    def _restarts(self) -> Iterator[Event]:
-        for name, asked in self.samples.of("machine").items():
-            boots = [(s, str(s.answer["boot_id"])) for s in asked if s.answered and s.answer.get("boot_id")]
-            for (_, before), (sample, after) in pairwise(boots):
-                if before != after:
-                    yield Event(
-                        min(sample.got, self.end),
-                        name,
-                        f"{name} has booted anew",
-                        "restart",
-                        self._lines(sample),
-                    )
-
-    def _answered(self, kind: str) -> Iterator[Sample]:
-        for asked in self.samples.of(kind).values():
-            yield from (sample for sample in asked if sample.answered)
-
-    def _lines(self, sample: Sample) -> tuple[str, ...]:
-        return (self.samples.evidence(sample),) if sample.line else ()
+    def _spare(
+        self,
+        group: str,
+        members: Mapping[str, Sequence[Piece[V]]],
+        count: Callable[[float, Mapping[str, Piece[V] | None], Collection[str]], int],
+        lists: Iterable[tuple[float, object]] = (),
+    ) -> Iterator[Series]:
+        everything: tuple[Sequence[Piece[Any]], ...] = (*members.values(), *self.machines.values())
+        cuts = {
+            0.0,
+            self.end,
+            *(time for found in everything for one in found for time in (one.start, one.end)),
+        }
+        found: list[Piece[int]] = []
+        for start, end in pairwise(sorted(cuts | {time for time, _ in lists if time < self.end})):
+            middle = (start + end) / 2
+            seen = {name: at(own, middle) for name, own in members.items()}
+            silent = [name for name in self.silent_at(middle) if at(self.machines[name], middle)]
+            spare = count(middle, seen, silent)
+            if found and found[-1].value == spare:
+                found[-1] = replace(found[-1], end=end)
+            else:
+                newest = sorted(filter(None, seen.values()), key=lambda piece: piece.start)[-1:]
+                found.append(Piece(start, end, spare, 0.0, tuple(piece.samples[0] for piece in newest)))
+        points = [(one.start, one.value, one.samples) for one in without_blips(found, self.samples.interval)]
+        yield from self._series(group, SPARE, "", points)
 
     def series(self) -> Iterator[Series]:
         for name, asked in self.samples.of("kubernetes-api").items():
-            yield from _series(name, "write latency", "s", [(s.sent, s.latency) for s in asked if s.answered])
+            waits = [(s.sent, s.latency, (s,)) for s in asked if s.answered]
+            yield from self._series(name, "write latency", "s", waits)
         for name, asked in self.samples.of("chain").items():
             lags = [
-                (s.got, float(s.answer["lag"]))
+                (s.got, s.answer["lag"], (s,))
                 for s in asked
                 if s.answered and s.answer.get("lag") is not None
             ]
-            yield from _series(name, "lag", "blocks", lags)
+            yield from self._series(name, LAG, "blocks", lags)
         for name, asked in self.samples.of("etcd").items():
-            terms = [(s.got, float(s.answer.get("term", 0))) for s in asked if s.answered]
-            yield from _series(name, "raft term", "", terms)
+            terms = [(s.got, s.answer.get("term", 0), (s,)) for s in asked if s.answered]
+            yield from self._series(name, "raft term", "", terms)
+
+    def _series(
+        self,
+        component: str,
+        quantity: str,
+        unit: str,
+        points: Sequence[tuple[float, float, Sequence[Sample]]],
+    ) -> Iterator[Series]:
+        """Gives a series of time, value and the sample that shows it, if there is one."""
+        if points:
+            times, values, shown = zip(*points, strict=True)
+            lines = tuple(self.samples.evidence(one[0]) if one else "" for one in shown)
+            yield Series(component, quantity, unit, times, tuple(map(float, values)), lines)
 
 
 def _others(times: Mapping[str, Sequence[float]], name: str) -> list[float]:
     """Gives the times of all but one, sorted."""
     return sorted(time for other, own in times.items() if other != name for time in own)
-
-
-def _series(
-    component: str, quantity: str, unit: str, points: Sequence[tuple[float, float]]
-) -> Iterator[Series]:
-    if points:
-        yield Series(component, quantity, unit, tuple(t for t, _ in points), tuple(v for _, v in points))

@@ -111,7 +111,8 @@ def fuse(
     """Gives the pieces of a value judged from several sources, cut wherever any of them changes.
 
     `judge` gets the middle of a stretch and what each source says then (None: nothing), and gives the value
-    with the reason, or None where it cannot tell.
+    with the reason, or None where it cannot tell. Another reason begins another piece: a second loss must not hide
+    behind the first.
     """
     edges: dict[float, float] = {}
     for found in sources.values():
@@ -130,7 +131,7 @@ def fuse(
         shown = changed or [piece for piece in seen.values() if piece]
         evidence = tuple(dict.fromkeys(piece.samples[0] for piece in shown))
         last = fused[-1] if fused else None
-        if last and last.value == value and last.end == start:
+        if last and (last.value, last.why, last.end) == (value, why, start):
             fused[-1] = replace(last, end=end)
         else:
             fused.append(Piece(start, end, value, edges[start], evidence, why))
@@ -146,7 +147,8 @@ def without_blips(found: Iterable[Piece[V]], shorter_than: float) -> list[Piece[
     kept: list[Piece[V]] = []
     for piece in found:
         joined = bool(kept) and kept[-1].end == piece.start
-        if joined and (piece.end - piece.start <= shorter_than or kept[-1].value == piece.value):
+        same = joined and (kept[-1].value, kept[-1].why) == (piece.value, piece.why)
+        if same or (joined and piece.end - piece.start <= shorter_than):
             kept[-1] = replace(kept[-1], end=piece.end)
         else:
             kept.append(piece)

@@ -75,6 +75,11 @@ class EtcdAnswer:
 SILENT = EtcdAnswer("", "", 0, False)
 
 
+def is_full(sample: Sample) -> bool:
+    """Says whether a member names the alarm NOSPACE; etcd writes each as ``memberID:1 alarm:NOSPACE``."""
+    return any("alarm:NOSPACE" in str(error).split() for error in sample.answer.get("errors", ()))
+
+
 def growth(samples: Sequence[Sample]) -> list[float]:
     """Gives when a member's answers showed a longer log than the ones before, in seconds."""
     found: list[float] = []
@@ -137,7 +142,7 @@ def etcd_marks(
                 int(answer.get("term", 0)),
                 False,
                 bool(answer.get("learner", False)),
-                full=any("NOSPACE" in str(error) for error in answer.get("errors", ())),
+                full=is_full(sample),
             )
         )
         height = int(answer.get("index", 0))

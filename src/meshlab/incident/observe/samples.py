@@ -155,6 +155,12 @@ class SampleLog:
         self.close()
 
 
+def is_of_samples(path: Path) -> bool:
+    """Says whether a file begins as a watch writes it."""
+    with path.open("rb") as file:
+        return FORMAT.encode() in file.readline(200)
+
+
 def read_samples(path: Path, source: str = "") -> Samples:
     """Reads a samples file; a last line torn by a crash is left out.
 

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
+from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation
 from meshlab.incident.explain.replay import Outage
@@ -47,15 +48,25 @@ def actions(
     """Gives the proposals, most urgent first."""
     found = [
         *([OWN_WAY] if explanation.all_silent else []),
+        *_of_the_named(explanation),
         *_now(incident, explanation),
         *_tell_apart(incident.topology, explanation),
         *_prevent(incident),
-        *_model(table),
-        *what_if(incident, explanation.best, parameters),
     ]
+    if explanation.known:  # else what was simulated is not what happened
+        found += [*_model(table), *what_if(incident, explanation.best, parameters)]
     return tuple(found) or (
         Action("detect", "keep watching", "nothing that was seen calls for anything else"),
     )
+
+
+def _of_the_named(explanation: Explanation) -> list[Action]:
+    """What the vocabulary advises, where the evidence names the cause."""
+    named = explanation.best.behind if explanation.known else explanation.first_named
+    if named is None:
+        return []
+    advice = FAULTS[named.kind].advice.of(named.components[0])
+    return [Action("now", "; but ".join(filter(None, (advice["do"], advice["never"]))), advice["why"])]
 
 
 def _now(incident: Incident, explanation: Explanation) -> list[Action]:
@@ -108,7 +119,7 @@ OF_A_PLACE = "the provider's health page for the place and the status checks of 
 
 def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
     names = explanation.cannot_tell
-    if len(names) < 2:
+    if len(names) < 2 or not explanation.known or explanation.best.behind:
         return []
     faults = [one.fault for one in candidates(topology) if one.name in names and one.fault]
     kinds = {fault.kind for fault in faults if not fault.machine}

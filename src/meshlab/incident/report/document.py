@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime
-from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.incident.evidence.kept.store import FILE
+from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.explain.explain import Explanation
 from meshlab.incident.explain.replay import Outage, Replay, outages
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise, sections
 from meshlab.incident.report.actions import Action, actions
 from meshlab.incident.report.blocks import Page, Section
+from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
-from meshlab.model import Estimate, InputError, Timeline, Topology
-from meshlab.model.reading import file_lines
+from meshlab.model import Estimate, Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.simulate import Prediction
 
@@ -71,6 +72,7 @@ def build_report(
     parameters
         Those of the replay, for the "what would have been" section; without them that uses the defaults.
     """
+    incident = replace(incident, timeline=incident.timeline.shifted(0.0))
     if isinstance(prediction, Replay):
         table, predicted = prediction.outages, prediction.predicted
         how = f"{prediction.prediction.replicates} replicates, seed {prediction.prediction.seed}"
@@ -94,7 +96,9 @@ def build_report(
                 "What to do later", [action for action in found if action not in urgent(found)], "Nothing."
             ),
             *_otherwise(incident, explanation, parameters),
+            sections.before(incident),
             sections.logs(incident),
+            *([sections.closer()] if incident.folder and (incident.folder / FILE).exists() else []),
             sections.limits(incident, explanation),
         ),
         incident.timeline,
@@ -103,7 +107,10 @@ def build_report(
         incident.topology,
         found,
     )
-    return replace(report, quotes=_quotes(incident, report), evidence=incident.folder)
+    if incident.folder is None:
+        return report
+    sources = incident.folder / SOURCES
+    return replace(report, quotes=quoted(incident.folder, sources, report.places()), evidence=sources)
 
 
 def _otherwise(
@@ -118,10 +125,12 @@ def _otherwise(
 def _title(incident: Incident, explanation: Explanation) -> str:
     if explanation.first_deviation is None:
         happened = "nothing deviated"
+    elif explanation.first_named:
+        happened = explanation.first_named.name
     elif not explanation.known:
         happened = f"the cause is {UNKNOWN_CAUSE}"
     else:
-        happened = explanation.best.name
+        happened = (explanation.best.behind or explanation.best).name
     return f"Post-mortem of {incident.topology.name}: {happened}"
 
 
@@ -134,31 +143,3 @@ def _subtitle(incident: Incident, author: str) -> str:
         start = datetime.fromtimestamp(observed.epoch, UTC)
         watched = f"{start:%Y-%m-%d %H:%M:%S} UTC, {watched}"
     return " · ".join(part for part in (watched, given, author) if part)
-
-
-def _quotes(incident: Incident, page: Page) -> dict[str, str]:
-    """The text of every line that the report cites, where the incident's folder still has it."""
-    cited: dict[str, set[int]] = {}
-    for place in page.places():
-        name, _, line = place.rpartition(":")
-        if line.isdigit():
-            cited.setdefault(name, set()).add(int(line))
-    quotes: dict[str, str] = {}
-    for name, lines in sorted(cited.items()):
-        if incident.folder is None or not _inside(incident.folder, name):
-            continue
-        try:
-            told = file_lines(incident.folder / name)
-        except InputError:  # too large, or not ours to read: the place alone is cited
-            continue
-        quotes |= {f"{name}:{number}": text.strip()[:400] for number, text in told if number in lines}
-    return quotes
-
-
-def _inside(folder: Path, name: str) -> bool:
-    """Whether evidence names a file of the incident that can be quoted."""
-    path = folder / name
-    try:
-        return path.is_file() and folder.resolve() in path.resolve().parents
-    except (OSError, ValueError):
-        return False

@@ -8,8 +8,8 @@ from dataclasses import dataclass, replace
 from meshlab.incident.evidence.findings.changes import LANE
 from meshlab.incident.evidence.findings.words import counted, joined
 from meshlab.incident.evidence.findings.words import first as first_few
-from meshlab.incident.evidence.kept.events import SOURCES
 from meshlab.incident.evidence.rows import Row
+from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import Block, Fact, Figure, Page, Section, Statement, Table
 from meshlab.incident.report.known import (
@@ -29,6 +29,7 @@ from meshlab.incident.report.known import (
     seal_line,
 )
 from meshlab.incident.report.lanes import Lane, lanes
+from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import percent
@@ -125,14 +126,8 @@ def _picture(drawn: Iterable[Lane]) -> Section:
         " A thin line goes from the first line that tells of a part to the last."
         " Where nothing is drawn, nothing is known.",
     )
-    every = Figure(
-        "lines",
-        "All that was said, on one clock",
-        "Bars say how much each part said; amber ones are warnings, red ones errors. Drag over a stretch to see it"
-        " closer. `meshlab incident events` prints every line.",
-    )
     some = any(lane.heard or lane.marks for lane in drawn)
-    return Section("When it was", (found, every) if some else (every,))
+    return Section("When it was", (found, EVERY_LINE) if some else (EVERY_LINE,))
 
 
 def _facts(title: str, numbered: Iterable[tuple[int, Known]], times: Times, otherwise: str) -> Section:

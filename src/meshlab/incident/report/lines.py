@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.evidence.findings.words import short
 from meshlab.incident.evidence.kept.events import said_at
 from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, table
+from meshlab.incident.report.blocks import Figure
 
 if TYPE_CHECKING:
     import numpy as np
@@ -21,6 +22,12 @@ LONGEST = 300
 """Characters of a line that are shown."""
 RANKS = {"fatal": 2, "critical": 2, "error": 2, "warning": 1}
 """How grave a level is; all others are 0."""
+EVERY_LINE = Figure(
+    "lines",
+    "All that was said, on one clock",
+    "Bars say how much each part said; amber ones are warnings, red ones errors. Drag over a stretch to see it"
+    " closer. `meshlab incident events` prints every line.",
+)
 
 
 def lines(folder: Path) -> dict[str, Any]:

@@ -8,7 +8,9 @@ from pathlib import Path
 
 from meshlab.incident.evidence.kept.store import FILE
 from meshlab.incident.evidence.pieces import Tally, blocks
+from meshlab.incident.evidence.sources.store import LIST, changed
 
+CHANGED = "(this file is gone, or was changed since it was read)"
 LONGEST = 1_200
 """Characters of a record that are quoted."""
 
@@ -19,7 +21,7 @@ def quoted(folder: Path, sources: Path, places: Iterable[str]) -> dict[str, str]
     Parameters
     ----------
     folder, sources
-        That of the incident, and the one with the copies in it.
+        That of the incident, and the one with the copies in it. Of a copy that was changed nothing is quoted.
     """
     asked: dict[str, set[int]] = defaultdict(set)
     for place in places:
@@ -27,9 +29,13 @@ def quoted(folder: Path, sources: Path, places: Iterable[str]) -> dict[str, str]
         if line.isdecimal():
             asked[name].add(int(line))
     records = _records(folder / FILE, asked)
-    found = {}
+    found: dict[str, str] = {}
+    other = changed(folder) if (folder / LIST).exists() else []
     for name, numbers in sorted(asked.items()):
         path = sources / name
+        if name in other:
+            found |= {f"{name}:{number}": CHANGED for number in numbers}
+            continue
         if not _inside(path, sources):
             continue
         with path.open("rb") as file:

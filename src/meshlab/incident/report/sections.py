@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Sequence
 
 from meshlab.incident.evidence.rows import Row
@@ -12,6 +13,7 @@ from meshlab.incident.observe.observed import about_the_observer
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action
 from meshlab.incident.report.blocks import Block, Figure, Section, Statement, Table
+from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.words import (
     ALL_SILENT,
@@ -44,8 +46,16 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
         return Section("Summary", tuple(blocks))
     if explanation.all_silent:
         blocks.append(Statement(f"{_sentence(ALL_SILENT)} What follows holds only if it was not."))
-    blocks.append(Statement(_cause_sentence(explanation.best, explanation)))
-    blocks += [Statement(f"{line}.") for line in outage_lines(table)]
+    if named := explanation.first_named:
+        said = (
+            f"The most likely cause is: {named.name} ({percent(named.probability)}; read, and not simulated)"
+        )
+        blocks.append(Statement(f"{said}: {named.text}.", named.proof))
+    else:
+        blocks.append(Statement(_cause_sentence(explanation.best, explanation)))
+    if explanation.known and (reason := explanation.best.behind):
+        blocks.append(Statement(f"It came about because {reason.name}: {reason.text}.", reason.proof))
+    blocks += [Statement(f"{line}.") for line in outage_lines(table, foreseen=explanation.known)]
     blocks.append(
         Statement(
             f"The first sign was seen at {moment(observed, first.start)}: {first.component} became {first.state}"
@@ -56,7 +66,7 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
     blocks += _before(explanation.unexplained)
     blocks += [Statement(_sentence(note)) for note in about_the_observer(observed)]
     if incident.notes.strip():
-        blocks.append(Statement(f"Notes of those who were there: {incident.notes.strip()}", ("notes.md",)))
+        blocks.append(Statement(f"Notes of those who were there: {incident.notes.strip()}"))
     return Section("Summary", tuple(blocks))
 
 
@@ -222,6 +232,23 @@ def logs(incident: Incident) -> Section:
     )
 
 
+def before(incident: Incident) -> Section:
+    """What was changed, and what lines found amiss, in the time before the watch: the latest of it."""
+    observed, epoch = incident.timeline, incident.timeline.epoch or 0.0
+    found = [one for one in incident.findings if -math.inf < one.start[1] < epoch]
+    shown = found[-MOST_STEPS:]
+    rows = tuple((moment(observed, sum(one.start) / 2 - epoch), one.component, one.text) for one in shown)
+    caption = f"The last {len(shown)} of {len(found)} facts; all are in findings.json."
+    table = Table(("when", "where", "what"), rows, caption, tuple(one.proof for one in shown))
+    nothing = Statement("No line tells of a change or a fault; that does not mean that there was none.")
+    return Section("Before the watch", (table if rows else nothing,), folded=True)
+
+
+def closer() -> Section:
+    """Every line and every sample, to zoom into."""
+    return Section("Every line", (EVERY_LINE,))
+
+
 def _told(incident: Incident) -> list[Row]:
     """The rows of logs, events and our journal that are of the time that was watched."""
     start, end = incident.timeline.epoch or 0.0, incident.timeline.horizon
@@ -245,6 +272,10 @@ def causes(explanation: Explanation) -> Section:
                     f"{c.score:.1f}",
                 )
                 for n, c in enumerate(explanation.causes[:8], 1)
+            )
+            + tuple(
+                ("", f"{one.name} (not simulated)", percent(one.probability), "", "", "", "")
+                for one in explanation.named[:4]
             )
             + ((("", UNKNOWN_CAUSE, none, "", "", "", ""),) if none else ()),
             f"The first of {explanation.candidates} candidates, by {explanation.simulations} simulations"
@@ -304,7 +335,8 @@ def margin(incident: Incident) -> Section:
             Table(
                 ("raft group", "margin", "for"),
                 tuple(rows),
-                "How long each raft group was how far from losing its quorum, by the machines that answered.",
+                "How long each raft group was how far from losing its quorum, by what its members said: a learner and a"
+                " sealed pod have no vote.",
             ),
         ),
     )

@@ -6,7 +6,7 @@ import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from meshlab.incident.explain.explain import Cause, Explanation
+from meshlab.incident.explain.explain import Cause, Explanation, Named
 from meshlab.incident.explain.replay import Outage
 from meshlab.incident.report.actions import Action
 from meshlab.model import Timeline
@@ -43,9 +43,9 @@ def unknown_share(explanation: Explanation) -> str:
 def moment(observed: Timeline, time: float) -> str:
     """Gives an instant as people read it: UTC where the timeline has an epoch, and seconds from its zero."""
     if observed.epoch is None:
-        return f"+{time:.1f} s"
+        return f"{time:+.1f} s"
     at = datetime.fromtimestamp(observed.epoch + time, UTC)
-    return f"{at:%H:%M:%S}.{int(at.microsecond / 1e5)} (+{time:.1f} s)"
+    return f"{at:%H:%M:%S}.{int(at.microsecond / 1e5)} ({time:+.1f} s)"
 
 
 def blur(seconds: float) -> str:
@@ -82,17 +82,28 @@ def _ranked_first(explanation: Explanation) -> str:
     best = explanation.best
     if explanation.first_deviation is None:
         return "nothing deviated: there is nothing to explain"
+    if named := explanation.first_named:
+        return f"most likely: {named.name} ({percent(named.probability)} of the ranking; not simulated): {cited(named)}"
     if not explanation.known:
         none = percent(explanation.none_of_these)
         return f"the cause is {UNKNOWN_CAUSE} ({none}); the nearest, which does not explain it: {best.name}"
     if best.fault is None:
         return f"most likely nothing failed ({percent(best.probability)}): questions may go unanswered for no reason"
     alike = f"; cannot be told from: {', '.join(best.alike)}" if best.alike else ""
-    return f"most likely: {best.name} ({percent(best.probability)} of the ranking{alike})"
+    reason = f"; because {best.behind.name}: {cited(best.behind)}" if best.behind else ""
+    return f"most likely: {best.name} ({percent(best.probability)} of the ranking{alike}){reason}"
 
 
-def outage_lines(outages: Sequence[Outage]) -> list[str]:
-    """Gives a line for each service that was away or late, observed against expected; the others in one."""
+def cited(named: Named) -> str:
+    """Gives the fact that names a fault, with its first line."""
+    return f"{named.text} [{named.proof[0]}]" if named.proof else named.text
+
+
+def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[str]:
+    """Gives a line for each service that was away or late, observed against expected; the others in one.
+
+    Where the cause is none that was simulated, nothing was `foreseen`.
+    """
     lines, well = [], []
     for outage in outages:
         if outage.observed is None:
@@ -100,12 +111,13 @@ def outage_lines(outages: Sequence[Outage]) -> list[str]:
         if outage.observed or outage.late >= 0.05:
             verdict = "" if outage.inside is None else "as expected" if outage.inside else "not as expected"
             word = "away " if outage.observed else ""
-            lines.append(f"{outage.service}: {word}{away(outage)}; expected {expected(outage)} ({verdict})")
+            beside = f"; expected {expected(outage)} ({verdict})" if foreseen else ""
+            lines.append(f"{outage.service}: {word}{away(outage)}{beside}")
         elif outage.unseen > UNSEEN_S:
             lines.append(
                 f"{outage.service}: could not be seen for {duration(round(outage.unseen))}; not away otherwise"
             )
-        elif outage.inside is False:
+        elif foreseen and outage.inside is False:
             lines.append(f"{outage.service}: not away; expected {expected(outage)} (not as expected)")
         else:
             well.append(outage.service)

@@ -45,7 +45,7 @@ def parse_history(text: str, file: str) -> History:
             for where, message in problems
         )
     try:
-        return History(Timeline.from_dict(data), file)
+        return History(Timeline.from_dict(data).shifted(0.0), file)
     except (AttributeError, KeyError, TypeError, ValueError) as error:
         raise InputError.single(file, f"not a timeline: {error}") from None
 
@@ -76,7 +76,9 @@ def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
                 (*where, "end_s"),
                 f"{name} was {row.get('state')} for {end - start:.6g} s: it ended before it began",
             )
-        elif start < -1e-9 or end > horizon + 1e-6:
+        elif (
+            start < -1e-9 and end > 0
+        ) or end > horizon + 1e-6:  # what lines tell of the time before is left out
             yield where, f"{name}: {start:g} to {end:g} s is not within the {horizon:g} s that were watched"
         before = last.get(name)
         if before is not None and start < before[0] - 1e-9 and end >= start:

@@ -326,14 +326,19 @@ class Connections:
 
         from meshlab.live.talos.errors import TalosError
 
-        def down(name: str, address: str, *, again: bool = True) -> str:
-            try:
-                with self.talos(address, timeout_s=3.0) as client:
-                    client.version()
-            except TalosError:
-                # One question may get lost on the way; the second one counts.
-                return down(name, address, again=False) if again else name
-            return ""
+        def down(name: str, address: str) -> str:
+            """A question may get lost on the way, and so may the next; nobody waits more than twice for an answer."""
+            waited = 0
+            for _ in range(5):
+                try:
+                    with self.talos(address, timeout_s=3.0) as client:
+                        client.version()
+                    return ""
+                except TalosError as error:
+                    waited += error.code == "DEADLINE_EXCEEDED"
+                if waited == 2:
+                    break
+            return name
 
         machines = [(m.name, m.address) for m in topology.machines]
         with ThreadPoolExecutor(len(machines) or 1) as pool:

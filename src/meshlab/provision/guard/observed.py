@@ -118,16 +118,10 @@ class Observed:
 
     def _vault(self, group: RaftGroup) -> Members:
         """Where the Kubernetes API cannot be asked where the pods are, only the machines count."""
-        from meshlab.live.kubernetes import KubernetesError
-        from meshlab.provision.cluster.strongbox import StrongboxError
-        from meshlab.provision.manifests.vault import NAMESPACE, SET
+        from meshlab.provision.manifests.vault import SET
 
-        planned = Members.as_planned(group)
-        try:
-            listed = self._connections.kubernetes.list("v1", "Pod", NAMESPACE)
-        except (KubernetesError, StrongboxError) as error:
-            if isinstance(error, KubernetesError) and error.status == 403:
-                raise StepFailed(f"the guard may not look at Vault: {error}", "needs-you") from None
+        planned, listed = Members.as_planned(group), self._pods()
+        if listed is None:
             return planned
         pods = {
             str(pod["metadata"]["name"]): str(pod["spec"].get("nodeName", ""))
@@ -144,6 +138,25 @@ class Observed:
             return Members(planned.voters, idle)
         voters = frozenset(pods.get(pod, pod) for pod in state.voters)
         return Members(voters & planned.voters, idle & voters, voters - planned.voters)
+
+    def _pods(self) -> list[dict[str, Any]] | None:
+        """Lists Vault's pods. One lost answer must not hide a sealed one: a server that is there is asked again."""
+        from meshlab.live.kubernetes import KubernetesError
+        from meshlab.provision.cluster.strongbox import StrongboxError
+        from meshlab.provision.manifests.vault import NAMESPACE
+
+        until = time.monotonic() + LOOK_S
+        for _ in range(TRIES):
+            try:
+                return self._connections.kubernetes.list("v1", "Pod", NAMESPACE)
+            except StrongboxError:
+                break
+            except KubernetesError as error:
+                if error.status == 403:
+                    raise StepFailed(f"the guard may not look at Vault: {error}", "needs-you") from None
+            if time.monotonic() > until:
+                break
+        return None
 
     def _unsealed(self, pod: str, healthy: bool) -> bool | None:
         """Tells whether a pod is open; None where it gives no answer.

@@ -133,7 +133,7 @@ def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], b
                 "The others must be whole before anything else is touched.",
                 VOTERS,
                 *last,
-                settings={"control_plane": others, "without": machine.address},
+                settings={"control_plane": others, "without": [machine.name, machine.address]},
             )
         ]
     last = [

@@ -19,6 +19,7 @@ from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.preview import seconds, summary
+from meshlab.provision.run import others
 from meshlab.provision.run.attach import RUNNER, Attached, attach, start_or_attach
 from meshlab.provision.run.histories import left
 from meshlab.views.marks import sharp_html
@@ -76,6 +77,7 @@ class BringUpPanel(Panel):
         self._last: float | None = None
         self._consequences = Consequences(self.plan, topology)
         self._follower: threading.Thread | None = None
+        self._beside: threading.Thread | None = None
         if self.run is not None:
             self._read()
 
@@ -427,7 +429,24 @@ class BringUpPanel(Panel):
                 self._refresh()
                 return
             if over and not run.alive:
-                return
+                break
+        if run.outcome is Outcome.FAILED:
+            self._beside = threading.Thread(target=self.follow_another, name="meshlab-another", daemon=True)
+            self._beside.start()
+
+    def follow_another(self) -> None:
+        """Shows how far somebody is who works on the cluster from elsewhere, until they are done; it only reads.
+
+        The panel does so by itself when its own run has found the cluster taken.
+        """
+        try:
+            busy = others.at_work(self.topology, self.target)
+            for line in others.following(self.topology, self.target) if busy else ():
+                self._message = f"◐ {line}"
+                self._refresh()
+        except MeshlabError as error:
+            self._message = f"✖ {error}"
+            self._refresh()
 
     def __repr__(self) -> str:
         return f"BringUpPanel of {len(self.plan)} steps for {self.plan.cluster} on {self.target.name}"

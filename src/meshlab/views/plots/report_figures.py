@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from dataclasses import dataclass
 from io import BytesIO
 from pathlib import Path
 
+from meshlab.incident.evidence.kept.store import FILE
 from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
+from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
+from meshlab.views.lines.closer import closer, script
 from meshlab.views.plots.outages import plot_outages
 from meshlab.views.plots.timeline import plot_timeline
 
@@ -45,6 +49,13 @@ def report_figures(report: Report, dpi: int = 110) -> dict[str, bytes]:
     return pictures
 
 
+def report_page(report: Report, pictures: Mapping[str, bytes]) -> str:
+    """Gives the report as one HTML page, with every line of its evidence to zoom into where that is kept."""
+    folder = report.evidence.parent if report.evidence else None
+    said = lines(folder) if folder and (folder / FILE).exists() else {}
+    return html(report, {**pictures, "lines": closer(said) if said else ""}, script() if said else "")
+
+
 def write_report(report: Report, folder: Path) -> Written:
     """Writes report.html (self-contained), report.md and its two pictures to a folder."""
     folder.mkdir(parents=True, exist_ok=True)
@@ -54,7 +65,7 @@ def write_report(report: Report, folder: Path) -> Written:
     )
     written.timeline.write_bytes(pictures["timeline"])
     written.outages.write_bytes(pictures["outages"])
-    written.html.write_text(html(report, pictures), encoding="utf-8")
+    written.html.write_text(report_page(report, pictures), encoding="utf-8")
     names = {"timeline": written.timeline.name, "outages": written.outages.name}
     written.markdown.write_text(markdown(report, names, folder), encoding="utf-8")
     return written

@@ -102,3 +102,32 @@ PLAYED: dict[str, Played] = {
     "missed-upgrade": _TOO_OLD,
     "chain-stands": _as("halt: solana, for: 5h"),
 }
+
+_ENDS = (
+    *(
+        "oom-kill",
+        "killed-by-oom-controller",
+        "crash",
+        "killed",
+        "open-files",
+        "limit",
+        "evicted",
+        "vault-ended",
+    ),
+    *("corrupt", "lost-log", "removed-alive", "full-disk", "damaged-chain", "missed-fork", "missed-upgrade"),
+)
+BEHIND: dict[str, tuple[str, ...]] = {
+    "machine-lost": (
+        *("terminated-by-asg", "terminated-by-aws", "terminated-by-person", "instance", "instance-impaired"),
+        *("kernel-failed", "hardware"),
+    ),
+    "machine-restarted": ("kernel-failed", "instance"),
+    "machine-hangs": ("stalled", "instance-impaired", "kernel-failed"),
+    "disk-lost": ("hardware", "filesystem"),
+    "slow-disk": ("hardware",),
+    "ended": _ENDS,
+    "process-lost": _ENDS,
+    "kubelet-away": ("stale-connection", "runtime-hangs"),
+    "cut-apart": ("mesh-pair-down",),
+}
+"""By a fault that a watch is held against: those that lines name, and that look like it from outside."""

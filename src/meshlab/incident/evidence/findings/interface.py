@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any
 
 from meshlab.incident.evidence.kept.events import rfc3339
@@ -66,6 +67,33 @@ class Finding:
             "proof": list(self.proof),
             "fault": self.fault,
         }
+
+    @classmethod
+    def from_dict(cls, data: Mapping[str, Any]) -> Finding:
+        """Gives the finding that `to_dict` wrote, to the microsecond.
+
+        Raises
+        ------
+        KeyError, TypeError, ValueError
+            It is none.
+        """
+        return cls(
+            str(data["kind"]),
+            str(data["component"]),
+            str(data["text"]),
+            start=_around(data["began"], data["from"]) or UNKNOWN,
+            end=_around(data["ended"], data["to"]),
+            state=State(data["state"]) if data["state"] else None,
+            proof=tuple(map(str, data["proof"])),
+            fault=str(data["fault"]),
+        )
+
+
+def _around(middle: str | None, edge: str | None) -> Moment | None:
+    if middle is None or edge is None:
+        return None
+    at, other = (datetime.fromisoformat(one).timestamp() for one in (middle, edge))
+    return at - abs(other - at), at + abs(other - at)
 
 
 def _middle(of: Moment) -> str | None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import replace
 
 from meshlab.incident.evidence.findings import (
@@ -152,6 +152,11 @@ def findings(evidence: Evidence, rules: Sequence[Rule] = RULES) -> tuple[Finding
     found = [one if one.component else replace(one, component=UNNAMED) for one in found]
     known = {line for one in found if one.fault not in _QUOTES for line in one.proof}
     found = [one for one in found if one.fault not in _QUOTES or known.isdisjoint(one.proof)]
+    return in_order(found)
+
+
+def in_order(found: Iterable[Finding]) -> tuple[Finding, ...]:
+    """Gives findings in the order of time; what has no time comes last."""
     return tuple(
         sorted(found, key=lambda one: (one.start[0] == float("-inf"), one.start, one.component, one.kind))
     )

@@ -26,12 +26,13 @@ from meshlab.incident.evidence.names import program_of
 from meshlab.incident.evidence.pieces import again
 from meshlab.incident.evidence.readers.table import READERS
 from meshlab.incident.evidence.rows import Row
+from meshlab.incident.evidence.sources.store import SOURCES, changed
+from meshlab.model import InputError
 
 if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
 
-SOURCES = "sources"
 LONGEST_RAW = 64 << 10
 """Bytes of a record that are shown as it was written."""
 _SHOWN = ("file", "line", "offset", "length", "kind", "text", "reader")
@@ -124,13 +125,32 @@ def events(folder: Path) -> Iterator[dict[str, Any]]:
     """Gives everything that was said in the order of time, for `meshlab incident events`.
 
     What has no time of its own stands after what was said before it in the same file.
+
+    Raises
+    ------
+    InputError
+        The folder keeps no lines, or a file of it was changed since it was read.
     """
     import numpy as np
 
     files = table(folder / FILE, ("file",))["file"]
+    insist_unchanged(folder)
     yield from said_at(
         folder, np.argsort(_keys(files, table(folder / CONCLUDED, Concluded._fields)), kind="stable")
     )
+
+
+def insist_unchanged(folder: Path) -> None:
+    """Refuses a folder in which a place no longer means what it did: a file, by its hash, and bytes in it.
+
+    Raises
+    ------
+    InputError
+        It is such a one; names the first file.
+    """
+    for name in changed(folder)[:1]:
+        hint = "read the evidence again: meshlab incident ingest"
+        raise InputError.single(folder / SOURCES / name, "is gone, or was changed since it was read", hint)
 
 
 def said_at(folder: Path, places: np.ndarray) -> Iterator[dict[str, Any]]:

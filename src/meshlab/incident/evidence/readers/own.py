@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from meshlab.incident.evidence.readers.interface import Family, Item, Reader, Said
+from meshlab.incident.evidence.readers.interface import Family, Item, Reader, Said, within
 from meshlab.incident.evidence.readers.sidero.machine import event, in_words, xid_seconds
 from meshlab.incident.evidence.stamps import Stamp
 from meshlab.incident.observe.samples import FORMAT
@@ -26,6 +26,8 @@ _STEPS = {
 }
 _BAD = ("failed", "needs-you", "refused")
 _RESOLUTION = 1e-6
+_ALWAYS_OTHER = ("index", "applied", "lag", "endpoint", "load", "late_s", "voters", "learners")
+"""What an answer has another value of each time, or only now and then: no news."""
 
 
 class Own(Family):
@@ -35,6 +37,7 @@ class Own(Family):
 
     def __init__(self) -> None:
         self._epoch: float | None = None
+        self._last: dict[tuple[str, str], object] = {}
 
     def afresh(self) -> Reader:
         return Own()
@@ -64,7 +67,7 @@ class Own(Family):
             what, stamp = f"the watch of {item.get('topology') or 'a cluster'} began", self._since(0.0)
         else:
             what, stamp = "the watch ended", self._since(item.get("ended_s"))
-        return Said(what, stamp, "info", "meshlab", "", "", {"interval": item.get("interval_s")})
+        return Said(what, stamp, "info", "meshlab", "", "sample", {"interval": item.get("interval_s")})
 
     def _sample(self, item: Item) -> Said:
         """Gives one question and what came of it; it was asked as long before its stamp as it took."""
@@ -75,8 +78,20 @@ class Own(Family):
         told = in_words(answer) if outcome == "answered" else error
         fields = {"probe": probe, "outcome": outcome, "answer": answer, "error": error}
         text = f"{probe} of {of} {outcome}" + (f": {told}" if told else "")
+        if not self._is_news(probe, of, outcome, within(answer)):
+            return Said(text, self._since(got), "info", "meshlab", of, took=max(0.0, took))
+        if probe == "etcd" and within(answer).get("member_id"):
+            fields |= {"member": within(answer)["member_id"], "node": of}
         level = "info" if outcome == "answered" else "warning"
         return Said(text, self._since(got), level, "meshlab", of, "sample", fields, max(0.0, took))
+
+    def _is_news(self, probe: str, of: str, outcome: str, answer: Item) -> bool:
+        """Says whether a sample differs from the one before; a boot id is asked for only now and then."""
+        said = {name: value for name, value in answer.items() if name not in _ALWAYS_OTHER}
+        boot = said.pop("boot_id", None) or self._last.get(("boot", of))
+        news = (self._last.get((probe, of)), self._last.get(("boot", of))) != ((outcome, said), boot)
+        self._last[probe, of], self._last["boot", of] = (outcome, said), boot
+        return news
 
 
 def _step(item: Item) -> Said:

@@ -11,8 +11,8 @@ from meshlab.incident.evidence.sources.streams import Stream
 
 HEAD = 4096
 """Bytes that are looked at."""
-OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-')
-"""How a file begins that meshlab wrote about an incident."""
+OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-)')
+"""How a file begins that meshlab wrote about an incident; an observer's samples are evidence."""
 
 _ENCRYPTED = (
     "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.incident.evidence.sources.archives.members import LINK
-from meshlab.incident.evidence.sources.store import OWN_FILES, is_ours
+from meshlab.incident.evidence.sources.store import LOGS, OWN_FILES, SOURCES, WATCH, is_ours
 from meshlab.model.reading import STDIN, near_file
 
 _OWN = "is an incident that meshlab wrote: to read what is copied in it, name it by itself"
@@ -49,7 +49,7 @@ def _inside(path: Path, apart: Path) -> Iterator[Named]:
     folders = [path]
     while folders:
         folder = folders.pop()
-        if folder.name == apart.name and Path(os.path.realpath(folder)) == apart:
+        if folder != path and folder.name == apart.name and Path(os.path.realpath(folder)) == apart:
             continue
         try:
             entries = sorted(os.scandir(folder), key=lambda entry: entry.name)
@@ -60,7 +60,11 @@ def _inside(path: Path, apart: Path) -> Iterator[Named]:
             yield _named(folder, path, top, "is an empty folder")
         elif any(entry.name in OWN_FILES for entry in entries) and is_ours(folder):
             if folder == path:
-                folders += [path / name for name in ("sources", "logs") if (path / name).is_dir()]
+                watched = (path / WATCH).is_file()
+                if watched:
+                    yield _named(path / WATCH, path, top)
+                inner = [path / LOGS] if watched else [path / SOURCES, path / LOGS]
+                folders += [one for one in inner if one.is_dir() and any(one.iterdir())]
             else:
                 yield _named(folder, path, top, _OWN)
         elif folder.name == ".git":

@@ -49,6 +49,7 @@ class Opened:
     """The sources, which come once and one at a time; a copy is complete when its source comes.
 
     `not_read` has what could not be read, or not all of it: it grows on the way and is whole after the last source.
+    So does `kept`, which has the sources.
     """
 
     def __init__(self, paths: list[Path], folder: Path, limits: Limits) -> None:
@@ -61,7 +62,7 @@ class Opened:
         )
         self._paths = paths
         self._store = Store(folder, self._limits)
-        self._kept: list[Source] = []
+        self.kept: list[Source] = []
         self._alike: dict[str, list[tuple[Source, bool]]] = {}
         self._count = 0
         self.not_read: list[NotRead] = []
@@ -81,7 +82,7 @@ class Opened:
     def _all(self) -> Iterator[Source]:
         for path in self._paths:
             yield from self._of(path)
-        self._store.finish(self._kept, self.not_read)
+        self._store.finish(self.kept, self.not_read)
 
     def _of(self, path: Path) -> Iterator[Source]:
         most = self._limits.values
@@ -146,7 +147,7 @@ class Opened:
                 self._leave(name, f"is the same as {other.name}, to the byte")
                 return None
         self._alike[digest].append((source, sure))
-        self._kept.append(source)
+        self.kept.append(source)
         if stream.damage:
             self._leave(name, f"is not whole: {stream.damage}; what came before is read")
         return source

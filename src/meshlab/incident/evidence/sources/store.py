@@ -28,6 +28,8 @@ FORMAT = "meshlab-sources-1"
 SOURCES, LIST = "sources", "sources.json"
 OWN_FILES = (LIST, "incident.json")
 """Files that tell a folder of meshlab's."""
+WATCH, LOGS = "samples.jsonl", "logs"
+"""What a watch writes into its folder. They are evidence like any other, and copied too: people may add to them."""
 RESERVE = 256 << 20
 """Bytes of the disk that stay free: others need it too, and what is found in the evidence is written as well."""
 _LOOK_AGAIN = 64 << 20
@@ -58,7 +60,7 @@ class Store:
         """
         for path in paths:
             inside = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self.folder))
-            if inside and str(path) != STDIN:
+            if inside and str(path) != STDIN and not (path == self.folder and (path / WATCH).is_file()):
                 message = f"lies in {self.folder}, which is written"
                 raise InputError.single(path, message, "name another folder for it")
         with self._writing():
@@ -221,6 +223,29 @@ def _room() -> Iterator[None]:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
             raise Over(_FULL) from None
         raise
+
+
+def changed(folder: Path) -> list[str]:
+    """Gives the copies that are gone, or are not what was read: offsets and lines in them mean nothing any more.
+
+    Raises
+    ------
+    InputError
+        The list cannot be read.
+    """
+    again = "read the files again: meshlab incident ingest"
+    try:
+        listed = {row["name"]: row["sha256"] for row in read_json(folder / LIST, again)["sources"]}
+        return [name for name, digest in listed.items() if _digest(folder / SOURCES / safe(name)) != digest]
+    except (KeyError, TypeError, AttributeError):
+        raise InputError.single(folder / LIST, "is no list of sources", again) from None
+
+
+def _digest(path: Path) -> str:
+    if not path.is_file():
+        return ""
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, "sha256").hexdigest()
 
 
 def is_ours(folder: Path) -> bool:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
+from typing import Any
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.near import near_names
@@ -99,8 +100,8 @@ def moved(topology: Topology, step: Step) -> Topology:
     """Gives the design after a step."""
     if step.software not in ("talos", "kubernetes", "etcd", "omni"):
         return topology
-    versions = replace(topology.versions, **{step.software: f"v{written(step.after)}"})
-    return replace(topology, versions=versions)
+    other: dict[str, Any] = {step.software: f"v{written(step.after)}"}
+    return replace(topology, versions=replace(topology.versions, **other))
 
 
 def _beyond(wanted: Version, now: Version) -> bool:

@@ -103,7 +103,7 @@ class Bootstrap(Operation):
 class EtcdVoters(Waiting):
     """All control planes are voters of one etcd: learners are promoted one at a time, and do not count before.
 
-    Settings: `control_plane`, their addresses; `without`, that of a master that must be no member any more.
+    Settings: `control_plane`, their addresses; `without`, name and address of a master that must be no member.
     """
 
     name = "talos.etcd-voters"
@@ -119,9 +119,9 @@ class EtcdVoters(Waiting):
             members = etcd_members(context, address, insist=True)
             # A member has no name before it has started for the first time.
             learners = [m.hostname or ", ".join(m.peer_urls) for m in members if m.is_learner]
-            gone = str(self.settings.get("without", ""))
-            if gone and any(gone in peer_hosts(member) for member in members):
-                return Absent(f"{gone} is still a member of etcd")
+            gone = list(self.settings.get("without", ()))
+            if any({member.hostname, *peer_hosts(member)}.intersection(gone) for member in members):
+                return Absent(f"{gone[0]} is still a member of etcd")
             if len(members) < wanted:
                 return Absent(f"{address} lists {len(members)} of {wanted} etcd members{_FOR_GOOD}")
             if learners:

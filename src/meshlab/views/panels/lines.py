@@ -1,0 +1,61 @@
+"""Every line of an incident in lanes, to zoom into and to search, inside a notebook."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from html import escape
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from meshlab.incident.report.blocks import Page, Section
+from meshlab.incident.report.html import html
+from meshlab.incident.report.lines import EVERY_LINE, lines
+from meshlab.views.lines.closer import closer, script
+from meshlab.views.panels.parts.panel import Panel
+
+if TYPE_CHECKING:
+    import ipywidgets as widgets
+
+
+class LinesPanel(Panel):
+    """The lines that an incident's folder keeps. They are strangers' words: a frame keeps them from the notebook.
+
+    Raises
+    ------
+    InputError
+        The folder keeps none.
+    """
+
+    name = "meshlab-lines-panel"
+
+    def __init__(self, folder: Path) -> None:
+        super().__init__()
+        self._said = lines(folder)
+
+    def html(self) -> str:
+        """Gives how many lines there are, and of whom."""
+        if not self._said:
+            return "<p>No line has a time.</p>"
+        return (
+            f"<p>{self._said['total']:,} lines with a time, of {escape(', '.join(self._said['parts']))}.</p>"
+        )
+
+    def _build(self) -> Sequence[widgets.Widget]:
+        import ipywidgets as widgets
+
+        if not self._said:
+            return [widgets.HTML(self.html())]
+        page = Page("Every line", "", (Section("On one clock", (EVERY_LINE,)),))
+        inner = escape(html(page, {"lines": closer(self._said)}, script()), quote=True)
+        look = 'style="width:100%;height:900px;border:0"'
+        return [
+            widgets.HTML(
+                f'<iframe title="every line" sandbox="allow-scripts" {look} srcdoc="{inner}"></iframe>'
+            )
+        ]
+
+    def _refresh(self) -> None:
+        """Nothing changes but inside the frame."""
+
+    def __repr__(self) -> str:
+        return f"LinesPanel of {self._said.get('total', 0):,} lines"

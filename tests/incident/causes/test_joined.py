@@ -1,0 +1,200 @@
+"""What was watched and what lines say go one road, and give one ranking."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from meshlab.incident.causes.joined import explained
+from meshlab.incident.causes.watched import document
+from meshlab.incident.condition import advised, watched
+from meshlab.incident.evidence.kept.events import events
+from meshlab.incident.gathered import gather, of_watch, read_incident
+from meshlab.incident.observe.margin import margins
+from meshlab.incident.observe.observed import observed
+from meshlab.incident.post_mortem import post_mortem
+from meshlab.incident.record import Incident, from_samples
+from meshlab.incident.report.markdown import markdown
+from meshlab.incident.report.quotes import CHANGED, quoted
+from meshlab.model import InputError, Topology
+from watching import BEGINS_S, IDS, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
+
+EPOCH = 1_790_000_000.0
+INSTANCE = "i-0123456789abcdef0"
+LOST: Changes = {(probe, "master-2"): SILENT for probe in ("machine", "etcd", "vault", "mesh")}
+REMOVED: Changes = {
+    ("etcd", "master-3"): REFUSES,
+    ("etcd", "master-2"): lambda time: REFUSES if time > 50 else {},
+    ("etcd", "master-1"): lambda time: {"voters": [IDS[name] for name in MASTERS[: 2 if time < 50 else 1]]},
+}
+
+
+def stamp(time: float) -> str:
+    return datetime.fromtimestamp(EPOCH + time, UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+
+
+def ended_by_its_group(time: float, address: str = "10.20.2.11") -> dict[str, str]:
+    call = {
+        "eventTime": stamp(time),
+        "eventSource": "ec2.amazonaws.com",
+        "eventName": "TerminateInstances",
+        "userIdentity": {"invokedBy": "autoscaling.amazonaws.com"},
+        "requestParameters": {"instancesSet": {"items": [{"instanceId": INSTANCE}]}},
+    }
+    table = f"InstanceId            PrivateIpAddress  Name\n{INSTANCE}   {address}        -\n"
+    return {"cloudtrail.jsonl": json.dumps(call) + "\n", "instances.txt": table}
+
+
+def ranked(incident: Incident) -> dict[str, Any]:
+    told = document(explained(incident), incident.timeline, incident.topology)
+    shares = (*(one["probability"] for one in told["causes"]), told["none_of_these"], told["nothing_failed"])
+    assert sum(shares) == pytest.approx(1.0)
+    return told
+
+
+def test_a_sample_is_a_record_like_any_line(tmp_path: Path, cluster: Topology) -> None:
+    samples = situation(LOST)
+    incident = of_watch(kept(samples, tmp_path), cluster)
+    said = [one for one in events(tmp_path) if one["file"] == "samples.jsonl"]
+    assert len(said) == len(samples.items) + 2
+    assert [one["component"] for one in said if one["kind"] and "silent" in one["text"]] == 4 * ["master-2"]
+    assert incident.watched is not None
+    lanes = [
+        [(one.component, one.state) for one in of.intervals]
+        for of in (incident.watched, observed(samples, cluster))
+    ]
+    assert lanes[0] == lanes[1]
+
+
+def test_starts_ends_events_and_series_say_how_well_they_are_known_and_by_what(cluster: Topology) -> None:
+    seen = observed(situation({("vault", "master-2"): lambda time: {"sealed": time < 40}}), cluster)
+    _, sealed, _ = seen.of("vault")
+    (event,) = [one for one in seen.events if one.kind == "seal"]
+    for (earliest, latest), true in ((sealed.began, BEGINS_S), (sealed.ended, 40.0), (event.span, BEGINS_S)):
+        assert earliest <= true <= latest <= earliest + 0.6
+    assert all(len(one.evidence) == len(one.values) and all(one.evidence) for one in seen.series)
+    assert type(seen).from_dict(seen.to_dict()) == seen
+
+
+def test_a_line_says_why_a_machine_was_lost_also_where_it_is_laid_in_later(
+    tmp_path: Path, cluster: Topology
+) -> None:
+    folder = kept(situation(LOST), tmp_path)
+    assert ranked(of_watch(folder, cluster, notes="paged"))["causes"][0]["kind"] == "machine-lost"
+    for name, text in (ended_by_its_group(BEGINS_S - 40) | {"photo.png": 50 * "\x01\x02"}).items():
+        (folder / "logs" / name).write_text(text)
+
+    found = post_mortem(folder, replicates=20)
+
+    first = found.to_dict()["causes"][0]
+    assert (first["kind"], first["components"]) == ("terminated-by-asg", ["master-2"])
+    assert first["chain"][1] == {
+        "kind": "machine-lost",
+        "components": ["master-2"],
+        "caused_by": "terminated-by-asg",
+    }
+    assert {one["file"] for one in first["for"]} >= {"logs/cloudtrail.jsonl", "samples.jsonl"}
+    assert found.incident.notes == "paged" and "logs/photo.png" in found.incident.not_collected[0]
+    assert found.incident.timeline.begins == pytest.approx(-20.0, abs=2.0)
+    assert "its Auto Scaling group ended master-2" in found.report.title
+    assert "(sources/logs/cloudtrail.jsonl" in markdown(found.report, at=folder)
+
+
+@pytest.mark.parametrize("lines", [ended_by_its_group(-3000.0), ended_by_its_group(BEGINS_S, "10.20.3.11")])
+def test_a_line_of_another_time_or_machine_is_no_reason(
+    tmp_path: Path, cluster: Topology, lines: dict[str, str]
+) -> None:
+    first = ranked(of_watch(kept(situation(LOST), tmp_path, lines), cluster))["causes"][0]
+    assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
+
+
+def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology) -> None:
+    away = situation({("kubernetes-api", "kubernetes-api"): REFUSES})
+    error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {stamp(BEGINS_S)}"
+    said = (
+        {"level": "warn", "ts": stamp(time), "msg": "rejected connection", "error": error.format(stamp(time))}
+        for time in (BEGINS_S + 1, 50.0, 88.0)
+    )
+    logs = {"etcd-master-1.log": "".join(json.dumps(one) + "\n" for one in said)}
+    assert ranked(from_samples(away, cluster, "night"))["none_of_these"] > 0.9
+
+    told = ranked(of_watch(kept(away, tmp_path, logs), cluster))
+
+    assert told["causes"][0]["kind"] == "certificate" and told["advice"]
+    assert 0.02 < told["none_of_these"] < told["causes"][0]["probability"]
+
+
+def test_a_watch_is_read_with_other_files_into_one_incident(tmp_path: Path, cluster: Topology) -> None:
+    watch, saved = kept(situation(LOST), tmp_path / "watch"), tmp_path / "saved"
+    of_watch(watch, cluster, about={"profile": "live"})
+    saved.mkdir()
+    for name, text in ended_by_its_group(BEGINS_S - 5).items():
+        (saved / name).write_text(text)
+
+    gather([watch, saved], tmp_path / "both")
+
+    assert ranked(read_incident(tmp_path / "both"))["causes"][0]["kind"] == "terminated-by-asg"
+    alone = gather([watch / "samples.jsonl"], tmp_path / "alone").incident
+    assert alone.watched is None and "--spec" in alone.not_collected[0]
+
+
+def test_a_copy_that_was_changed_is_quoted_no_more(tmp_path: Path, cluster: Topology) -> None:
+    of_watch(kept(situation({}), tmp_path, ended_by_its_group(5.0)), cluster)
+    copy, place = tmp_path / "sources/logs/cloudtrail.jsonl", "logs/cloudtrail.jsonl:1"
+    assert "autoscaling" in quoted(tmp_path, tmp_path / "sources", [place])[place]
+    copy.write_text(copy.read_text().replace("autoscaling", "somebody-ok"))
+    assert quoted(tmp_path, tmp_path / "sources", [place]) == {place: CHANGED}
+    with pytest.raises(InputError, match="was changed since it was read"):
+        next(events(tmp_path))
+
+
+def peers_of(name: str, down: str) -> dict[str, Any]:
+    return {"peers": {other: "down" if other == down else "up" for other in MACHINES if other != name}}
+
+
+NO_TUNNEL = {("mesh", a): peers_of(a, b) for a, b in (("master-1", "worker-2"), ("worker-2", "master-1"))}
+STANDS = {("chain", "tron"): lambda time: {"healthy": False, "syncing": True, "lag": time / 3}}
+
+
+@pytest.mark.parametrize(
+    ("changes", "kind", "components"),
+    [
+        ({("etcd", "master-2"): {"learner": True}}, "learner-stuck", ["master-2"]),
+        (REMOVED, "removed-alive", ["master-3"]),
+        (STANDS, "chain-stands", ["tron"]),
+        (NO_TUNNEL, "mesh-pair-down", ["master-1", "worker-2"]),
+    ],
+)
+def test_what_an_answer_says_by_itself_comes_first(
+    cluster: Topology, changes: Changes, kind: str, components: list[str]
+) -> None:
+    first = ranked(from_samples(situation(changes), cluster, "night"))["causes"][0]
+    assert (first["kind"], first["components"], first["alike"]) == (kind, components, [])
+    assert first["for"][0]["file"] == "samples.jsonl"
+
+
+@pytest.mark.parametrize(
+    ("changes", "group"),
+    [
+        ({("etcd", "master-2"): {"learner": True}}, "etcd"),
+        ({("etcd", "master-2"): REFUSES}, "etcd"),
+        (REMOVED, "etcd"),
+        ({("vault", "master-2"): {"sealed": True}}, "vault"),
+    ],
+)
+def test_the_margin_counts_voters_by_what_members_say(
+    cluster: Topology, changes: Changes, group: str
+) -> None:
+    near = [one for one in margins(cluster, observed(situation(changes), cluster)) if one.spare < 1]
+    assert [(one.group, one.spare, round(one.seconds)) for one in near] == [(group, 0, 70)]
+
+
+def test_a_second_lost_member_does_not_hide_behind_the_first(cluster: Topology) -> None:
+    seen = observed(situation(REMOVED), cluster)
+    assert ["master-2" in one.cause for one in seen.of("etcd")[1:]] == [False, True]
+    _, (etcd, _) = advised(watched(seen, cluster), cluster)
+    assert etcd.now.serving and not etcd.actions

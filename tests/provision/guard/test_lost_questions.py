@@ -1,0 +1,61 @@
+"""Questions that get lost make the guard neither refuse a whole cluster nor overlook a sealed pod."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from types import SimpleNamespace
+from typing import Any
+
+import pytest
+
+from meshlab.live.kubernetes import KubernetesError
+from meshlab.live.talos.errors import TalosError
+from meshlab.model import Topology
+from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.guard.observed import Observed
+
+
+@pytest.mark.parametrize(
+    ("code", "lost", "down"),
+    [
+        ("UNAVAILABLE", 4, False),
+        ("UNAVAILABLE", 5, True),
+        ("DEADLINE_EXCEEDED", 1, False),
+        ("DEADLINE_EXCEEDED", 2, True),
+    ],
+)
+def test_a_machine_is_down_after_five_failures_or_two_waits(
+    cluster: Topology, code: str, lost: int, down: bool
+) -> None:
+    failures = iter(range(lost))
+
+    @contextmanager
+    def talos(address: str, **_: object) -> Iterator[object]:
+        if address == cluster.machine("master-1").address and next(failures, None) is not None:
+            raise TalosError(code, "lost", "Version")
+        yield SimpleNamespace(version=str)
+
+    asking: Any = SimpleNamespace(talos=talos)
+    assert Connections.machines_down(asking, cluster) == down * ["master-1"]
+
+
+def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: Topology) -> None:
+    failures = iter(range(2))
+
+    def listed(*_: object) -> list[dict[str, Any]]:
+        if next(failures, None) is not None:
+            raise KubernetesError(429, "TooManyRequests", "try again later")
+        return [
+            {"metadata": {"name": f"vault-{n}"}, "spec": {"nodeName": f"master-{n + 1}"}} for n in range(3)
+        ]
+
+    @contextmanager
+    def vault(pod: str) -> Iterator[object]:
+        yield SimpleNamespace(health=lambda: SimpleNamespace(initialized=True, sealed=pod == "vault-1"))
+
+    asking: Any = SimpleNamespace(
+        machines_down=lambda _: (), kubernetes=SimpleNamespace(list=listed), vault=vault, strongbox=()
+    )
+    (group,) = [one for one in cluster.raft_groups if one.name == "vault"]
+    assert Observed(cluster, asking).members(group).idle == {"master-2"}
