@@ -1,6 +1,6 @@
 """Reading evidence: `meshlab incident ingest`'s first half beside `json.loads` of as many lines. One JSON line.
 
-Four logs of a quarter of a million lines each: etcd's (JSON; six lines in ten are slow requests), a kubelet's (klog;
+Four logs of a million lines each: etcd's (JSON; six lines in ten are slow requests), a kubelet's (klog;
 half of them failures of pods), Vault's (hclog), and one into which the three write in turns. Ours reads every line,
 learns who is who and what the clocks say, and keeps all in columns; the other side only parses etcd's lines, and keeps
 nothing. Where angle-grinder is on PATH, it counts etcd's lines by level. Target: 8 s of one core for a million lines,
@@ -25,7 +25,7 @@ from common import Document, Row, best, options, said
 from meshlab.incident.evidence.ingest import Ingested, ingest
 
 RUNS = 2
-LINES, SMALL_LINES = 1_000_000, 6_000
+LINES, SMALL_LINES = 4_000_000, 6_000
 MILLION = 1_000_000
 
 

@@ -31,6 +31,7 @@ _MOST_TEXT = 8_000
 _LAST_LINES = 12
 """… and how many of its last lines, which hold the verdict: a ping's losses, a trace's first cause."""
 _CHUNK = 1 << 20
+_BLANK = "\r\n \t\x00"
 _ANSI = re.compile(r"(?:\x1b|#033)\[[0-9;?]*[ -/]*[@-~]|\x1b[()][0-9A-B]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)")
 _NO_TEXT = re.compile("[\udc80-\udcff]")
 _FENCE = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
@@ -146,12 +147,16 @@ class _Block(NamedTuple):
     texts: Sequence[str]
     offsets: Sequence[int]
     lengths: Sequence[int]
+    plain: bool = False
+    """Whether it is known that no line has colours, or bytes beyond ASCII."""
 
     def line(self, place: int) -> _Line:
         return _Line(self.texts[place], self.number + place, self.offsets[place], self.lengths[place])
 
     def clean(self) -> Sequence[str]:
         """Gives the lines without what only a terminal or an editor needs."""
+        if self.plain:
+            return [text.rstrip(_BLANK) for text in self.texts]
         return [_clean(text, self.number + place) for place, text in enumerate(self.texts)]
 
 
@@ -170,9 +175,10 @@ def blocks(stream: BinaryIO, tally: Tally) -> Iterator[_Block]:
             skipped += len(rest) - 1
         chunk = chunk.removesuffix(b"\n")
         texts = chunk.decode("utf-8", "surrogateescape").split("\n")
-        lengths = list(map(len, texts if chunk.isascii() else chunk.split(b"\n")))
+        plain = chunk.isascii()
+        lengths = list(map(len, texts if plain else chunk.split(b"\n")))
         offsets = list(accumulate((length + 1 for length in lengths), initial=offset))
-        yield _Block(number, texts, offsets, lengths)
+        yield _Block(number, texts, offsets, lengths, plain and b"\x1b" not in chunk)
         number += len(texts)
         offset = offsets[-1] + skipped
 
@@ -512,7 +518,7 @@ def _clean(text: str, number: int) -> str:
         text = _NO_TEXT.sub("\ufffd", text)
     if "\x1b" in text:
         text = _ANSI.sub("", text)
-    return text.rstrip("\r\n \t\x00")
+    return text.rstrip(_BLANK)
 
 
 def _whole_object(text: str) -> dict[str, object] | None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from itertools import repeat
 from pathlib import Path
@@ -137,7 +138,10 @@ class Concluded(NamedTuple):
 
 
 class Writer(Generic[T]):
-    """Keeps rows of one kind in a Parquet file; a file that was not closed is none, and is written anew."""
+    """Keeps rows of one kind in a Parquet file; a file that was not closed is none, and is written anew.
+
+    One batch is encoded and packed by another thread while the next is read.
+    """
 
     def __init__(self, path: Path, kind: type[T]) -> None:
         import pyarrow.parquet as parquet
@@ -145,7 +149,12 @@ class Writer(Generic[T]):
         self._path = path
         self._part = path.with_name(path.name + ".part")
         self._schema = _schema(kind)
-        self._file = parquet.ParquetWriter(self._part, self._schema, compression="zstd")
+        words = [name for name, hint in get_type_hints(kind).items() if hint is str]
+        self._file = parquet.ParquetWriter(
+            self._part, self._schema, compression="zstd", use_dictionary=words, write_statistics=["line"]
+        )
+        self._beside = ThreadPoolExecutor(1, "meshlab-writes")
+        self._writing: Future[None] | None = None
         self._columns: list[list[object]] = [[] for _ in self._schema]
 
     def add(self, one: T) -> None:
@@ -166,7 +175,14 @@ class Writer(Generic[T]):
         """Keeps many rows at once, given as arrays; not to be mixed with the other ways."""
         import pyarrow as pa
 
-        self._file.write_batch(pa.record_batch(columns, schema=self._schema), row_group_size=_BATCH)
+        self._written()
+        batch = pa.record_batch(columns, schema=self._schema)
+        self._writing = self._beside.submit(self._file.write_batch, batch, row_group_size=_BATCH)
+
+    def _written(self) -> None:
+        writing, self._writing = self._writing, None
+        if writing is not None:
+            writing.result()
 
     def _flush(self) -> None:
         import pyarrow as pa
@@ -184,12 +200,14 @@ class Writer(Generic[T]):
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if kind is None:
-            self._flush()
-        self._file.close()
-        if kind is None:
-            self._part.replace(self._path)
-        else:
+        try:
+            with self._file, self._beside:
+                if kind is None:
+                    self._flush()
+                    self._written()
+            if kind is None:
+                self._part.replace(self._path)
+        finally:
             self._part.unlink(missing_ok=True)
 
 

@@ -90,8 +90,10 @@ class Shapes:
 
     def glance(self, texts: Sequence[str]) -> Glances:
         """Gives what a glance at each line tells."""
-        texts = [text if len(text) <= self.LONGEST else "" for text in texts]
+        if max(map(len, texts), default=0) > self.LONGEST:
+            texts = [text if len(text) <= self.LONGEST else "" for text in texts]
         known, found = self._known, Glances([], [], [])
+        add_shape, add_seconds, add_took = found.shapes.append, found.seconds.append, found.took.append
         for text, like in zip(texts, shapes(texts), strict=True):
             shape = known[like] if like in known else self._ask(text, like)
             seconds: float | None = None
@@ -102,9 +104,9 @@ class Shapes:
                 possible = seconds is not None and EARLIEST < seconds < LATEST and took < LONGEST_S
                 if not possible or (shape.whole and any(text[place] == "0" for place in shape.whole)):
                     shape = None
-            found.shapes.append(shape)
-            found.seconds.append(seconds or 0.0)
-            found.took.append(took)
+            add_shape(shape)
+            add_seconds(seconds or 0.0)
+            add_took(took)
         return found
 
     def _ask(self, text: str, like: bytes) -> Shape | None:
