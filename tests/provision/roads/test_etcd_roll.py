@@ -25,11 +25,15 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.processes import binaries
+from meshlab.incident.evidence.collectors.etcd import etcd
+from meshlab.incident.evidence.reached import reached
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
+from meshlab.parameters.calibration.calibrate import calibrate, calibrated
+from meshlab.parameters.calibration.scrape import Scrape, parse_scrape
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.connections import KUBECONFIG
 from meshlab.provision.cluster.records import Kind, Outcome
@@ -37,7 +41,6 @@ from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.session import opened
 from meshlab.simulate import parse_scenario, simulate
-from meshlab.validation.etcd.machine import fsync_times
 from needs import lacking
 from own_time import until
 from whole_road import moved_reference, start
@@ -50,7 +53,8 @@ pytestmark = [
     pytest.mark.skipif(len(PROGRAMS) < 2, reason=lacking("etcd in several versions")),
 ]
 PAUSE_S = 0.05
-HAND_OVERS = 40
+HAND_OVERS, SERIES_S = 40, 120.0
+"""At least: etcd measures the round trip to a peer only every few seconds."""
 LAST_PATCH = 9
 SNAPSHOT_COUNT = 10_000
 """Entries between two snapshots, since etcd 3.6."""
@@ -118,10 +122,13 @@ def without_a_leader(target: Target, since: float) -> list[float]:
 
 
 def handed_over(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
-    """Hands etcd's leadership on again and again; gives the seconds without a leader, and without a write."""
+    """Hands etcd's leadership on again and again; gives the seconds without a leader, and without a write.
+
+    Of the latter is taken off what the probe itself leaves open: as long a span just before, without a hand-over.
+    """
     since, spans = time.time(), []
     with asked(context, masters, PAUSE_S / 10) as times:
-        while len(spans) < HAND_OVERS:
+        while len(spans) < HAND_OVERS or time.time() < since + SERIES_S:
             for address in masters:
                 written = len(times["written"])
                 until(lambda n=written: len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
@@ -130,17 +137,29 @@ def handed_over(context: Context, masters: Sequence[str], target: Target) -> dic
                     spans += [(begin, time.time())] if client.etcd_forfeit_leadership() else []
         written = len(times["written"])
         until(lambda: len(times["written"]) > written + 30, "writes")
+    usual = median(longest(times["written"], 2 * begin - end, begin) for begin, end in spans)
     return {
         "etcd": without_a_leader(target, since),
-        "API": [longest(times["written"], *span) for span in spans],
+        "API": [longest(times["written"], *span) - usual for span in spans],
     }
 
 
-def predicted(spec: Topology, folder: Path) -> dict[str, list[float]]:
-    """Gives the same of the simulator, with the time that a synchronous write takes here."""
-    parameters, fsync = Parameters.for_topology(spec), median(fsync_times(folder))
-    for master in spec.control_plane:
-        parameters = parameters.with_value(f"machine.{master.name}.fsync", fsync, "measured here")
+def scraped(spec: Topology, target: Target) -> list[Scrape]:
+    """Gives each member's metrics, as a collection has them."""
+    with reached(spec, target, 0.0) as sources:
+        texts = [b"".join(piece.fetch()).decode() for holder in etcd(sources) for piece in holder.pieces()]
+    return [
+        parse_scrape(text, master.name, time.time(), master.name)
+        for text, master in zip(texts, spec.control_plane, strict=True)
+    ]
+
+
+def predicted(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float]]:
+    """Gives the same of the simulator, calibrated by what etcd measured meanwhile of its disks and round trips."""
+    learnt = calibrate(spec, scrapes=scrapes)
+    print("calibrated:", {fit.name: f"{1000 * fit.interval.mid:.2f} ms" for fit in learnt.fits})
+    spec = calibrated(spec, learnt)
+    parameters = Parameters.for_topology(spec).with_rows(learnt.rows())
     text = "name: roll\nhorizon: 1h\nleaders: {etcd: master-1}\nfaults: [{at: 10m, restart: master-1}]"
     runs = simulate(spec, parse_scenario(text, spec), replicates=200, parameters=parameters).timelines
     return {
@@ -204,10 +223,12 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
             _, begin, end = max((b - a, a, b) for a, b in pairwise(sorted(times["written"])))
             begun = [(when, step) for (step, kind), when in at.items() if kind is Kind.INTENT and when < end]
             print(f"  the longest began {begin - max(begun)[0]:.1f} s into {max(begun)[1]}")
+        before = scraped(spec, target)
         with opened(target, spec.name) as context:
             seen = handed_over(context, masters, target)
+        meanwhile = [after.minus(then) for then, after in zip(before, scraped(spec, target), strict=True)]
         assert len(seen["etcd"]) >= HAND_OVERS
-        for what, foreseen in predicted(spec, tmp_path).items():
+        for what, foreseen in predicted(spec, meanwhile).items():
             print(
                 f"a hand-over, {what}: seen {in_ms(seen[what])}, predicted {in_ms(foreseen)}; median and quartiles"
             )
