@@ -9,7 +9,7 @@ READY := $(VENV)/.ready
 # What Python compiles is kept, also where the environment says otherwise: each command here starts many processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo compiled test test-busy test-long test-vendor crash-matrix lab bench field fuzz lint lock wheel-check clean
+.PHONY: demo compiled test test-busy test-long test-vendor crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
 
 # What is imported is compiled then; all the rest never.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
@@ -79,6 +79,10 @@ bench: $(READY)
 # Public incidents, read and judged; it takes the published data in ../shared.
 field: $(READY)
 	@$(BIN)/python tests/incident/field.py
+
+# Incidents that were kept (`meshlab incident keep`), read and judged again: old rank → new rank.
+incidents: $(READY)
+	@$(BIN)/meshlab incident recheck $(or $(KEPT),incidents)
 
 # Spoils COUNT sound files and takes each as the commands do; a failure says how it is tried again. Then ten million
 # bytes of spoiled lines for each reader of evidence.

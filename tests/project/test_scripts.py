@@ -32,6 +32,7 @@ SMALL_RUN = {
     "notebooks": ("check",),
     "protoc": ("--check",),
     "published": ("--count", "5"),
+    "real_faults": ("incidents", "--list"),
     "rooms": ("--check",),
     "sbom": (),
     "validation": ("check",),

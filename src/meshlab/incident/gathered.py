@@ -89,12 +89,13 @@ def gather(
     if not read.tallies:
         why = [Problem(one.name, 0, 0, one.why) for one in read.not_read[:MOST_LINES]]
         raise InputError(why or [Problem(str(path), 0, 0, "holds nothing to read") for path in paths])
+    asked = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
     known = Incident(
         name or folder.name,
         topology or seen(read.names, name or folder.name),
         _NOTHING_YET,
         not_collected=tuple(f"{one.name} {one.why}" for one in read.not_read),
-        about={"profile": profile} if profile else {},
+        about={"asked": asked, **({"profile": profile} if profile else {})},
     )
     return _gathered(read, known, designed=topology is not None)
 

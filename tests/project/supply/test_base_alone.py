@@ -34,6 +34,8 @@ ANSWERED = {
     "incident explain": ["INCIDENT", "--report", "incident.html"],
     "incident ingest": ["INCIDENT/logs/etcd-master-2.log", "-o", "night"],
     "incident events": ["night"],
+    "incident keep": ["night", "--cause", "nothing"],
+    "incident recheck": ["night"],
     "latency": [SPEC],
     "report": [SPEC, "-o", "plan.html", "--samples", "100"],
     "review": [SPEC, "--fail-on", "never", "--to", "talos=1.14"],

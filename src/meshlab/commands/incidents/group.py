@@ -7,7 +7,7 @@ from typing import Any
 import typer
 from typer.core import TyperGroup
 
-from meshlab.commands.incidents import causes, collecting, evidence, serving, watching
+from meshlab.commands.incidents import causes, collecting, evidence, keeping, serving, watching
 
 USUAL = "explain"
 
@@ -32,3 +32,5 @@ app.command("collect")(collecting.collect)
 app.command("ingest")(evidence.ingest)
 app.command("events")(evidence.events)
 app.command("serve")(serving.serve)
+app.command("keep")(keeping.keep)
+app.command("recheck")(keeping.recheck)

@@ -1,0 +1,189 @@
+"""Incidents whose cause people have established, kept to judge them again when rules, model or parameters change."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+from meshlab.incident.causes.faults.table import FAULTS
+from meshlab.incident.causes.joined import explained
+from meshlab.incident.causes.watched import document, kind_of
+from meshlab.incident.evidence.sources.store import SOURCES
+from meshlab.incident.explain.candidates import candidates
+from meshlab.incident.gathered import gather, gathered_in, read_incident
+from meshlab.incident.record import Incident
+from meshlab.model import InputError, Topology
+from meshlab.model.near import near_names
+from meshlab.model.reading import read_json
+from meshlab.parameters import Parameters
+from meshlab.simulate.scenario.scenario import Scenario
+from meshlab.simulate.scenario.written import dump_scenario
+
+CASE, SCENARIO, FORMAT = "case.json", "scenario.yaml", "meshlab-case-1"
+NOTHING = "nothing"
+"""In the place of a fault's kind: it was a false alarm."""
+
+
+@dataclass(frozen=True)
+class Truth:
+    """One fault that was established: its kind in the vocabulary, and what it was on."""
+
+    kind: str
+    components: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        return f"{self.kind}={'+'.join(self.components)}" if self.components else self.kind
+
+
+@dataclass(frozen=True)
+class Judged:
+    """Where the truth stands in a ranking, from 1 on; None where it is in no entry. `first` is what stands first.
+
+    An entry holds the truth also where that is among the causes that cannot be told from it.
+    """
+
+    rank: int | None
+    probability: float
+    first: str
+    first_probability: float
+
+    def is_worse(self, before: Judged) -> bool:
+        return before.rank is not None and (self.rank is None or self.rank > before.rank)
+
+
+def truth_of(text: str) -> Truth:
+    """Reads ``machine-lost=master-1``, ``mesh-pair-down=master-1+worker-2`` or ``nothing``.
+
+    Raises
+    ------
+    InputError
+        The vocabulary has no such fault.
+    """
+    kind, _, on = text.partition("=")
+    if kind != NOTHING and kind not in FAULTS:
+        near = near_names(kind, [*FAULTS, NOTHING])
+        hint = f"did you mean {near[0]!r}?" if near else "docs/faults.md has all"
+        raise InputError.single("--cause", f"there is no fault {kind[:60]!r}", hint)
+    return Truth(kind, tuple(filter(None, on.split("+"))))
+
+
+def keep(folder: Path, truths: Sequence[Truth]) -> tuple[Judged, Path | None]:
+    """Notes in an incident's folder what its cause was, and where that stands in the ranking now.
+
+    Gives that, and the scenario that it has written where the simulator plays the cause.
+
+    Raises
+    ------
+    InputError
+        It is no incident's folder, or nothing of the incident has one of the names.
+    """
+    incident = read_incident(folder)
+    known = {part.name for part in incident.topology} | {row.component for row in incident.rows}
+    known |= {name for one in incident.findings for name in one.component.split("--")}
+    for name in (name for truth in truths for name in truth.components if name not in known):
+        hint = next(
+            (f"did you mean {near!r}?" for near in near_names(name, known)),
+            "`meshlab triage` names the parts",
+        )
+        raise InputError.single("--cause", f"nothing of this incident is called {name[:60]!r}", hint)
+    judged, scenario = _judged(incident, truths)
+    _write(folder, truths, judged)
+    (folder / SCENARIO).unlink(missing_ok=True)
+    if scenario is not None and scenario.faults:
+        (folder / SCENARIO).write_text(dump_scenario(scenario), encoding="utf-8")
+        return judged, folder / SCENARIO
+    return judged, None
+
+
+def cases_in(paths: Iterable[Path]) -> list[Path]:
+    """Gives the incidents that were kept in some folders, or below them."""
+    found = (
+        file for path in paths for file in path.rglob(CASE) if SOURCES not in file.relative_to(path).parts
+    )
+    return sorted({file.parent for file in found if (file.parent / "incident.json").exists()})
+
+
+def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[Truth, ...], Judged, Judged]:
+    """Reads a kept incident's evidence anew and judges it; gives its causes, the old and the new standing.
+
+    Its folder stays as it is, unless the new standing is to be noted (`accept`).
+
+    Raises
+    ------
+    InputError
+        The folder, or what was noted in it, cannot be read.
+    """
+    truths, before = _read(folder)
+    old = Incident.load(folder)
+    asked = old.about.get("asked", {})
+    with TemporaryDirectory(prefix="meshlab-") as scratch:
+        again = gather(
+            [folder if "read" in old.about else folder / SOURCES],
+            Path(scratch) / "incident",
+            topology=old.topology if asked.get("designed", True) else None,
+            given=asked.get("map"),
+            zone=asked.get("zone", ""),
+            year=asked.get("year"),
+        )
+        now = _judged(again.incident, truths, old.about.get("profile"))[0]
+    if accept:
+        _write(folder, truths, now)
+    return truths, before, now
+
+
+def _judged(
+    incident: Incident, truths: Sequence[Truth], profile: str | None = None
+) -> tuple[Judged, Scenario | None]:
+    scenarios: dict[str, Scenario] = {}
+    if incident.watched is None:
+        assert incident.folder is not None
+        told = (gathered_in(incident.folder) or {})["ranking"]
+    else:
+        embedded = (profile or incident.about.get("profile")) == "embedded"
+        found = explained(incident, parameters=Parameters.embedded() if embedded else None)
+        told = document(found, incident.timeline, incident.topology)
+        scenarios = {(one.behind or one).name: one.scenario for one in reversed(found.causes)}
+    entries = [
+        *told["causes"],
+        {"name": "nothing failed", "kind": NOTHING, "components": [], "probability": told["nothing_failed"]},
+        {"name": "none of what I know", "kind": "", "components": [], "probability": told["none_of_these"]},
+    ]
+    entries.sort(key=lambda one: -one["probability"])
+    place = next((n for n, one in enumerate(entries) if _holds(one, truths, incident.topology)), None)
+    first = entries[0]["name"], entries[0]["probability"]
+    if place is None:
+        return Judged(None, 0.0, *first), None
+    return Judged(place + 1, entries[place]["probability"], *first), scenarios.get(entries[place]["name"])
+
+
+def _holds(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> bool:
+    """Says whether an entry of a ranking names these faults and no more, or cannot be told from one that does."""
+    kinds, parts = entry.get("kinds", [entry["kind"]]), set(entry["components"])
+    if all(one.kind in kinds and parts.issuperset(one.components) for one in truths):
+        roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
+        return len(roots) <= len(truths)
+    alike = (one for one in candidates(topology) if one.fault and one.name in entry.get("alike", ()))
+    said = [(kind_of(one.fault, topology), set(one.components)) for one in alike if one.fault]
+    return len(truths) == 1 and (truths[0].kind, set(truths[0].components)) in said
+
+
+def _write(folder: Path, truths: Sequence[Truth], judged: Judged) -> None:
+    said = {"format": FORMAT, "causes": list(map(str, truths)), **asdict(judged)}
+    (folder / CASE).write_text(json.dumps(said, indent=2), encoding="utf-8")
+
+
+def _read(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
+    again = "keep it again: meshlab incident keep"
+    said = read_json(folder / CASE, again)
+    try:
+        rank = None if said["rank"] is None else int(said["rank"])
+        judged = Judged(
+            rank, float(said["probability"]), str(said["first"]), float(said["first_probability"])
+        )
+        return tuple(truth_of(str(one)) for one in said["causes"]), judged
+    except (KeyError, TypeError, ValueError) as error:
+        raise InputError.single(folder / CASE, f"is no kept case: {error!r}", again) from None
