@@ -211,6 +211,7 @@ def _gathered(
     of_lines = findings(evidence)
     found = in_order((*of_lines, *(facts(watch, cluster) if watch else ())))
     left = unexplained(folder, (line for one in found for line in one.proof))
+    left = [one for one in left if not samples or one["proof"][0].rpartition(":")[0] != samples.source]
     # What samples say is on the timeline by the watch. Rules go by ids, people by names.
     lines = (row for row in noted if not samples or row.source != samples.source)
     noted = tuple(

@@ -238,6 +238,13 @@ def test_a_peer_that_is_back_or_still_talks_is_not_lost() -> None:
     assert not found(peers.unreached, {"etcd-master-2.log": GONE, "etcd-master-1.log": talks})
 
 
+def test_a_loss_is_not_dated_by_an_earlier_one_of_whose_end_only_one_member_told() -> None:
+    again = line(50, "lost TCP streaming connection with remote peer", remote_peer_id=ONE)
+    told, silent = GONE + line(4, "peer became active", peer_id=ONE) + again, GONE + again
+    (finding,) = found(peers.unreached, {"etcd-master-2.log": told, "etcd-master-3.log": silent})
+    assert finding.proof[0] in ("etcd-master-2.log:3", "etcd-master-3.log:2")
+
+
 def test_who_loses_all_others_says_nothing_of_the_quorum() -> None:
     both = GONE + line(1, "lost TCP streaming connection with remote peer", remote_peer_id=TWO)
     (finding,) = found(peers.unreached, {"etcd-master-3.log": both, "members.txt": listed(ONE, TWO, THREE)})

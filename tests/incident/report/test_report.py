@@ -82,6 +82,7 @@ def test_the_report_has_the_sections_that_readers_ask_for(judged):
     assert [s.title for s in judged.report.sections] == [
         "Summary",
         "What to do now",
+        "How it went",
         "Impact",
         "What was predicted, what was observed",
         "Timeline",
@@ -95,6 +96,16 @@ def test_the_report_has_the_sections_that_readers_ask_for(judged):
         "Every line",
         "What this rests on, and what it does not know",
     ]
+
+
+def test_the_course_names_trigger_and_recovery_with_their_lines(judged):
+    (course,) = [one for one in judged.report.sections if one.title == "How it went"]
+    said = {block.text.partition(":")[0]: block for block in course.blocks}
+    assert (
+        "master-1 lost" in said["Trigger"].text and "master-1 (unreachable)" in said["What went badly"].text
+    )
+    assert any(text.startswith("Luckily no other voter of etcd") for text in said)
+    assert all(block.evidence for word, block in said.items() if word != "Response")
 
 
 def test_the_page_asks_for_nothing_outside_itself(page):

@@ -86,6 +86,7 @@ def build_report(
         (
             sections.summary(incident, explanation, table),
             sections.to_do("What to do now", urgent(found), "Nothing is urgent."),
+            sections.course(incident, explanation),
             sections.impact(table, how),
             sections.pictures(),
             sections.changes(incident),

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
+from meshlab.incident.evidence.findings.changes import LANE
+from meshlab.incident.evidence.findings.interface import Finding
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.explain.explain import Cause, Explanation
 from meshlab.incident.explain.replay import Outage
+from meshlab.incident.explain.window import BLIP_S
 from meshlab.incident.observe.margin import margins
 from meshlab.incident.observe.observed import about_the_observer
 from meshlab.incident.record import Incident
@@ -27,13 +30,15 @@ from meshlab.incident.report.words import (
     percent,
     unknown_share,
 )
-from meshlab.model import Interval
+from meshlab.model import Interval, State, Timeline
 from meshlab.model.units import duration
 
 AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
 """Kinds of events that the cluster does by itself."""
 MOST_ROWS = 200
 MOST_STEPS = 40
+BUDGET_S = 30 * 86400 * 0.001
+"""What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
 
 
 def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage]) -> Section:
@@ -121,20 +126,30 @@ def impact(table: Sequence[Outage], how: str) -> Section:
             duration(o.predicted.mid),
             away(o),
             "" if o.inside is None else "yes" if o.inside else "no",
+            f"{100 * o.observed / BUDGET_S:.2g} %" if o.observed else "",
             o.note,
         )
         for o in table
     )
     judged = [o for o in table if o.inside is not None]
     inside = sum(bool(o.inside) for o in judged)
-    headings = ("service", "predicted outage (90 %)", "median", "observed outage", "inside", "remark")
+    headings = (
+        "service",
+        "predicted outage (90 %)",
+        "median",
+        "observed outage",
+        "inside",
+        "error budget",
+        "remark",
+    )
     return Section(
         "Impact",
         (
             Table(
                 headings,
                 rows,
-                f"Outage per service: predicted for the most likely cause ({how}), and observed.",
+                f"Outage per service: predicted for the most likely cause ({how}), and observed. The error budget"
+                f" is that of 30 days at 99.9 %: {duration(BUDGET_S)}.",
             ),
             Statement(
                 f"{inside} of {len(judged)} observed outages lie in their predicted 90 % interval, each taken with the"
@@ -149,6 +164,81 @@ def impact(table: Sequence[Outage], how: str) -> Section:
             ),
         ),
     )
+
+
+def course(incident: Incident, explanation: Explanation) -> Section:
+    """Trigger, detection, response and recovery, and what went well, badly and luckily."""
+    first, observed = explanation.first_sign, incident.timeline
+    if first is None:
+        return Section("How it went", (Statement("Nothing deviated."),))
+    epoch = observed.epoch or 0.0
+    since = [
+        one
+        for one in incident.findings
+        if one.start[0] > -math.inf and one.start[1] >= epoch + first.began[0]
+    ]
+    lines = [one for one in since if not all(map(incident.is_sample, one.proof))]
+    told = next((one for one in lines if one.component != LANE), None)
+    done = [one for one in lines if one.component == LANE]
+
+    def after(one: Finding) -> str:
+        return f"{duration(round(max(0.0, sum(one.start) / 2 - epoch - first.start)))} later: {one.text}."
+
+    blocks = [
+        Statement(f"Trigger: {_trigger(explanation, observed)}.", first.evidence),
+        Statement(f"Detection: the observer saw it at {moment(observed, first.start)}.", first.evidence),
+        *([Statement(f"The first fact in the logs is of {after(told)}", told.proof)] if told else []),
+        *(Statement(f"Response: something was changed {after(one)}", one.proof) for one in done[:3]),
+        *([] if done else [Statement("Response: no line tells of a change after that.")]),
+        *_recovery(incident, explanation),
+        *_well_and_luckily(incident, explanation),
+    ]
+    return Section("How it went", tuple(blocks))
+
+
+def _trigger(explanation: Explanation, observed: Timeline) -> str:
+    best, named = explanation.best, explanation.first_named
+    if named:
+        return named.name
+    if not explanation.known or best.fault is None:
+        return "not known"
+    return f"{best.name}; the simulation that fits best has it at {moment(observed, best.fault.at)}"
+
+
+def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
+    """Which parts were well again, and which not; only the last trouble of each counts."""
+    observed = incident.timeline
+    last = {one.component: one for one in explanation.deviations if one.length > BLIP_S}
+    back = {
+        name: one
+        for name, one in last.items()
+        if observed.state_at(name, observed.horizon - 1e-6) is State.UP
+    }
+    well = ", ".join(f"{name} at {moment(observed, one.end)}" for name, one in back.items())
+    left = [one for name, one in last.items() if name not in back]
+    found = [Statement(f"Recovery: well again were {well}.", _first_lines(back.values()))] if back else []
+    if left:
+        still = ", ".join(f"{one.component} ({one.state})" for one in left)
+        found.append(Statement(f"What went badly: not seen well again were {still}.", _first_lines(left)))
+    return found
+
+
+def _well_and_luckily(incident: Incident, explanation: Explanation) -> list[Statement]:
+    observed, found = incident.timeline, []
+    for near in margins(incident.topology, observed):
+        lane = [one for one in observed.of(near.group) if one.state is not State.UP]
+        if near.spare == 0 and near.seconds > BLIP_S and lane:
+            if not observed.downtime(near.group):
+                said = f"What went well: {near.group} was seen serving all the time with a voter less."
+                found.append(Statement(said, _first_lines(lane[:1])))
+            said = f"Luckily no other voter of {near.group} failed in {duration(round(near.seconds))} without a spare."
+            found.append(Statement(said, _first_lines(lane[:1])))
+    lost = {one.group for one in margins(incident.topology, observed) if one.spare < 0}
+    return [] if lost or explanation.all_silent else found
+
+
+def _first_lines(intervals: Iterable[Interval]) -> tuple[str, ...]:
+    return tuple(line for one in intervals for line in one.evidence[:1])
 
 
 def pictures() -> Section:

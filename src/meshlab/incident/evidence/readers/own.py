@@ -78,11 +78,11 @@ class Own(Family):
         told = in_words(answer) if outcome == "answered" else error
         fields = {"probe": probe, "outcome": outcome, "answer": answer, "error": error}
         text = f"{probe} of {of} {outcome}" + (f": {told}" if told else "")
+        level = "info" if outcome == "answered" else "warning"
         if not self._is_news(probe, of, outcome, within(answer)):
-            return Said(text, self._since(got), "info", "meshlab", of, took=max(0.0, took))
+            return Said(text, self._since(got), level, "meshlab", of, took=max(0.0, took))
         if probe == "etcd" and within(answer).get("member_id"):
             fields |= {"member": within(answer)["member_id"], "node": of}
-        level = "info" if outcome == "answered" else "warning"
         return Said(text, self._since(got), level, "meshlab", of, "sample", fields, max(0.0, took))
 
     def _is_news(self, probe: str, of: str, outcome: str, answer: Item) -> bool:

@@ -30,8 +30,10 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
         if row.actor != "etcd" or not row.dated or not row.keys.get("peer"):
             continue
         peer = evidence.name(row.keys["peer"])
-        if row.kind == "peer-lost" and all(one.kind == "peer-back" for one in last[peer].values()):
-            first[peer] = row
+        if row.kind == "peer-lost":
+            first.setdefault(peer, row)
+        else:  # whoever reaches it proves that it was there: not all say so, and they may have restarted
+            first.pop(peer, None)
         last[peer][row.component] = row
     # The last change counts: who was removed may be back.
     changed = {
