@@ -7,6 +7,7 @@ import signal
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from fake_world import mark_of
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, load
@@ -14,10 +15,16 @@ from meshlab.provision.cluster.approval import approve, phrase
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.compare import waits
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached, start_or_attach
 from own_addresses import network
 
+WHOLE_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
+"""Whether kills are at all five moments around an effect, and in bad weather."""
+MOMENTS = (
+    "before-intent after-intent after-effect before-result after-result" if WHOLE_MATRIX else "after-effect"
+)
 _MOVED = {f"10.{old}.": f"{network(new)}." for old, new in ((20, 6), (40, 7), (244, 8))}
 
 
@@ -36,6 +43,16 @@ def start(plan: Plan, topology: Topology, target: Target) -> Attached:
     with Journal(Workspace.of(target, plan.cluster).journal) as journal:
         approval = approve(plan, phrase(plan), journal) if plan.changes else None
     return start_or_attach(plan, topology, target, approval)
+
+
+def spare_the_waits(plan: Plan, marks: Path) -> int:
+    """Lets a step that only looks be killed once, where others are at each of the `MOMENTS`; gives how many less."""
+    once = "after-intent" if WHOLE_MATRIX else MOMENTS
+    looks = [step.id for step in plan if waits(step) or step.intent == "check"]
+    spared = [mark_of(marks, moment, step) for step in looks for moment in MOMENTS.split() if moment != once]
+    for mark in spared:
+        mark.touch()
+    return len(spared)
 
 
 def carried_through_kills(

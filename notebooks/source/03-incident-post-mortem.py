@@ -189,7 +189,7 @@ LinesPanel(saved)
 # And each fact with its lines, on a page to send to somebody:
 
 # %%
-from meshlab.views.lines.page import facts_written
+from meshlab.views.plots.facts_page import facts_written
 
 facts = Path("../out/incident-files.html")
 facts.write_text(facts_written(saved, known, facts.parent)[0], encoding="utf-8")

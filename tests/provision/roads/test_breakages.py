@@ -19,7 +19,6 @@ from zlib import crc32
 
 import pytest
 
-from fake_world import mark_of
 from meshlab.commands.bringup.asked import Asked
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
@@ -28,7 +27,6 @@ from meshlab.model import LiveError, MeshlabError, Topology
 from meshlab.model.spec import dump, load
 from meshlab.provision.bringup import Drift, drift
 from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.compare import waits
 from meshlab.provision.guard.rule import Refused
 from meshlab.provision.maintenance.reboot import rebooted
 from meshlab.provision.plan.draft import CannotPlan
@@ -41,13 +39,9 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.operations import active, health
 from own_time import until
-from whole_road import carried_through_kills, moved_reference, start
+from whole_road import MOMENTS, WHOLE_MATRIX, carried_through_kills, moved_reference, spare_the_waits, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.timeout(3600)]
-WHOLE_MATRIX = os.environ.get("MESHLAB_CRASHES") == "all"
-KILLS = (
-    "before-intent after-intent after-effect before-result after-result" if WHOLE_MATRIX else "after-effect"
-)
 PODS = ["vault-0", "vault-1", "vault-2"]
 APPLY = Asked()
 DIRECTLY = pytest.mark.parametrize("running", ["direct"], indirect=True, scope="module")
@@ -125,20 +119,12 @@ class Day:
         except AssertionError:
             raise refusals[0] from None
         marks = Path(tempfile.mkdtemp(dir=self.target.directory.parent))
-        spared = [
-            mark_of(marks, moment, step.id)
-            for step in plans[0]
-            for moment in KILLS.split()
-            if (waits(step) or step.intent == "check")
-            and moment != ("after-intent" if WHOLE_MATRIX else KILLS)
-        ]
-        for mark in spared:
-            mark.touch()
+        spared = spare_the_waits(plans[0], marks)
         with self.weather(), pytest.MonkeyPatch.context() as patched:
-            patched.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
+            patched.setenv("MESHLAB_TEST_KILL_EACH", MOMENTS)
             patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
             run = carried_through_kills(plans[0], self.spec, self.target, self.runner, marks, ask)
-        kills = len(list(marks.iterdir())) - len(spared)
+        kills = len(list(marks.iterdir())) - spared
         print(f"{kills} kills in {run.plan.name} ({self.target.mode or 'direct'})")
         return run
 

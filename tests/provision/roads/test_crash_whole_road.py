@@ -1,12 +1,11 @@
 """A bring-up and a destroy of the embedded cluster whose runner is killed around every effect, in both modes.
 
-Each step costs three runners: one before its intent, one after it, and one at a moment after its effect. Whatever else
-is in flight then is cut off wherever it is. `make crash-matrix` takes each of these last moments in turn.
+Each step costs three runners: one before its intent, one after it, and one after its effect. Whatever else is in flight
+then is cut off wherever it is. `make crash-matrix` kills at all five moments, in bad weather.
 """
 
 from __future__ import annotations
 
-import os
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,16 +13,19 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate import lifecycle
+from meshlab.emulate.control import Control
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run.attach import Attached
 from meshlab.provision.systems.aws.calls import ours
 from meshlab.provision.systems.session import opened
 from own_time import until
-from whole_road import carried_through_kills, moved_reference
+from whole_road import MOMENTS, WHOLE_MATRIX, carried_through_kills, moved_reference, spare_the_waits
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
-AFTERWARDS = ("after-effect", "before-result", "after-result")
+KILLS = MOMENTS if WHOLE_MATRIX else "before-intent after-intent after-effect"
 ONE_OF_EACH = {
     "vpc": 1,
     "subnet": 3,
@@ -41,22 +43,30 @@ def road(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[tuple[Topol
     lifecycle.down(tmp_path / "state")
 
 
-@pytest.mark.timeout(3600)
-@pytest.mark.parametrize("last", AFTERWARDS if os.environ.get("MESHLAB_CRASHES") == "all" else AFTERWARDS[:1])
+@pytest.mark.timeout(7200)
 def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_nothing(
     road: tuple[Topology, Target],
-    last: str,
     fake_runner: tuple[str, str],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     moved, embedded = road
     (marks := tmp_path / "killed").mkdir()
-    monkeypatch.setenv("MESHLAB_TEST_KILL_EACH", f"before-intent after-intent {last}")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_EACH", KILLS)
     monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
+    control, spared = Control.of(embedded.directory), 0
+
+    def carried(plan: Plan) -> Attached:
+        nonlocal spared
+        spared += spare_the_waits(plan, marks)
+        control.call("/fault", {"fault": "weather", "seed": 7 if WHOLE_MATRIX else None})
+        run = carried_through_kills(plan, moved, embedded, fake_runner, marks, lambda: plan)
+        control.call("/fault", {"fault": "weather"})
+        return run
+
     plan = plan_bringup(moved, embedded)
 
-    run = carried_through_kills(plan, moved, embedded, fake_runner, marks, lambda: plan)
+    run = carried(plan)
 
     claims = run.results()["verify/claims"]["claims"]
     assert isinstance(claims, list) and len(claims) >= 20 and all(claim["holds"] for claim in claims)
@@ -64,10 +74,9 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
     with opened(embedded, moved.name) as context:
         assert {kind: len(ours(context, kind)) for kind in ONE_OF_EACH} == ONE_OF_EACH
 
-    end = destroy(moved, embedded)
-    gone = carried_through_kills(end, moved, embedded, fake_runner, marks, lambda: end)
+    gone = carried(destroy(moved, embedded))
 
     assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])
     kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())
-    print(f"{kills.total()} kills: {dict(kills)}")
-    assert kills[last] > len(plan) / 2
+    print(f"{kills.total() - spared} kills")
+    assert kills["before-intent"] > len(plan) / 2

@@ -65,7 +65,7 @@ def _say_what_is_known(folder: Path, known: Known, report: Path | None, as_json:
     from meshlab.commands.incidents.screen import document, screen
 
     if report:
-        from meshlab.views.lines.page import facts_written
+        from meshlab.views.plots.facts_page import facts_written
 
         _write(report, *facts_written(folder, known, report.parent))
     answer(document(known), as_json, "" if as_json else screen(known))

@@ -14,9 +14,10 @@ def dump_scenario(scenario: Scenario) -> str:
     leaders = {"leaders": dict(scenario.initial)} if scenario.initial else {}
     said = {"name": scenario.name, "horizon": _seconds(scenario.horizon), **leaders}
     faults = [_fault(one) for one in scenario.faults]
-    return yaml.safe_dump(
+    text: str = yaml.safe_dump(
         {**said, "faults": faults}, sort_keys=False, default_flow_style=None, allow_unicode=True
     )
+    return text
 
 
 def _fault(fault: Fault) -> dict[str, Any]:
