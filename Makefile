@@ -59,7 +59,7 @@ test-busy: $(READY)
 crash-matrix: $(READY)
 	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q -n 2 tests/provision/systems/aws/test_crash_matrix.py tests/provision/systems/aws/test_crash_schedules.py \
 	  tests/provision/roads/test_crash_whole_road.py tests/provision/guard/test_day_after_day.py
-	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/roads/test_breakages.py
+	@MESHLAB_CRASHES=all $(BIN)/python -m pytest -q tests/provision/roads/test_breakages.py tests/provision/systems/vault/test_vault_resealed.py
 
 # Whole roads: clusters brought up and destroyed, notebooks in a browser, packages installed, every script and benchmark.
 test-long: $(READY)

@@ -19,7 +19,7 @@ from meshlab.incident.evidence.seen import seen
 from meshlab.incident.evidence.sources.store import LIST, LOGS
 from meshlab.incident.evidence.standing import heard, members, seals, silent
 from meshlab.incident.evidence.timeline import timeline
-from meshlab.incident.observe.facts import facts
+from meshlab.incident.facts import facts
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.observe.samples import Samples, is_of_samples, read_samples
 from meshlab.incident.record import ABOUT, SAMPLES, TOPOLOGY, Incident, begin, head

@@ -11,7 +11,7 @@ from typing import Any
 from meshlab.incident.evidence.findings.interface import Finding
 from meshlab.incident.evidence.findings.table import in_order
 from meshlab.incident.evidence.rows import Row, read_rows, write_rows
-from meshlab.incident.observe.facts import facts
+from meshlab.incident.facts import facts
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.observe.samples import Samples
 from meshlab.model import InputError, Timeline, Topology

@@ -411,8 +411,12 @@ def test_an_upgrade(day: Day, software: Any, version: str) -> None:
     day.whole()
 
 
-def test_two_masters_are_gone_for_good(day: Day) -> None:
+@pytest.mark.parametrize("by", ["survivor", "snapshot"])
+def test_two_masters_are_gone_for_good(day: Day, by: str) -> None:
     lost = Asked(recover="etcd", lost=("master-2", "master-3"))
+    if by == "snapshot":
+        (copy,) = [one["copy"] for one in day.do(Asked(save="etcd")).results().values() if "copy" in one]
+        lost = replace(lost, snapshot=Path(str(copy)))
     if day.target.mode == "omni":
         with pytest.raises(CannotPlan, match="make the cluster anew from one"):
             lost.plan(day.spec, day.target)

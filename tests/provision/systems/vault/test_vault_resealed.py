@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate import lifecycle
+from meshlab.emulate.control import Control
 from meshlab.live.aws import keys as on_aws
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -25,7 +26,7 @@ from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import active
 from vault_site import IMAGES, program
-from whole_road import carried_through_kills, moved_reference, start
+from whole_road import MOMENTS, WHOLE_MATRIX, carried_through_kills, moved_reference, spare_the_waits, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly, pytest.mark.vendor]
 PODS = ["vault-0", "vault-1", "vault-2"]
@@ -60,7 +61,7 @@ def sealed(cluster: Topology, seal: str) -> Topology:
 def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
     moved: Topology, embedded: Target, first: str, then: str, fake_runner: tuple[str, str], tmp_path: Path
 ) -> None:
-    """Three times around each step."""
+    """Three times around each step; in the whole matrix five times, in bad weather."""
     before, after = sealed(moved, first), sealed(moved, then)
     run = start(plan_bringup(before, embedded), before, embedded)
     assert run.wait() is Outcome.DONE, run.text
@@ -79,11 +80,16 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
             half_way.append(refused)
         return plan_reseal(after, embedded)
 
+    control, spared = Control.of(embedded.directory), spare_the_waits(plan, marks)
+    control.call("/fault", {"fault": "weather", "seed": 3 if WHOLE_MATRIX else None})
     with pytest.MonkeyPatch.context() as patched:
-        patched.setenv("MESHLAB_TEST_KILL_EACH", "before-intent after-intent after-effect")
+        patched.setenv(
+            "MESHLAB_TEST_KILL_EACH", MOMENTS if WHOLE_MATRIX else "before-intent after-intent after-effect"
+        )
         patched.setenv("MESHLAB_TEST_KILL_MARK", str(marks))
         carried_through_kills(plan, after, embedded, fake_runner, marks, again)
-    print(f"{len(list(marks.iterdir()))} kills in {len(plan)} steps")
+    control.call("/fault", {"fault": "weather"})
+    print(f"{len(list(marks.iterdir())) - spared} kills in {len(plan)} steps")
     assert half_way
 
     with opened(embedded, moved.name) as context:
