@@ -69,7 +69,8 @@ class Empty(Operation):
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         address = str(self.settings["address"])
-        if etcd_members(context, address):  # the list takes a quorum
+        # The list takes a quorum. An answer that is lost must not cost the data.
+        if any(etcd_members(context, address) for _ in range(3)):
             return (f"etcd on {address} has a quorum again, and nothing is to be recovered",)
         return ()
 
@@ -91,8 +92,14 @@ class Recover(Operation):
     name = "talos.recover-etcd"
 
     def probe(self, context: Context) -> Probe:
-        members = etcd_members(context, str(self.settings["address"]))
-        return Found({"members": len(members)}) if members else Absent("no etcd member is listed yet")
+        address = str(self.settings["address"])
+        if members := etcd_members(context, address):
+            return Found({"members": len(members)})
+        if (
+            state := etcd_state(context, address)
+        ) != EMPTY:  # it was founded, and starts; or the answer was lost
+            raise StepFailed(f"etcd on {address} is {state}, and lists no member yet", "retry")
+        return Absent("no etcd member is listed yet")
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
