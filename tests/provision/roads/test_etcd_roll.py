@@ -54,7 +54,7 @@ pytestmark = [
 ]
 PAUSE_S = 0.05
 HAND_OVERS, SERIES_S = 40, 120.0
-"""At least: etcd measures the round trip to a peer only every few seconds."""
+"""At least. That is enough to calibrate disks by, not links: etcd measures a round trip only every few seconds."""
 LAST_PATCH = 9
 SNAPSHOT_COUNT = 10_000
 """Entries between two snapshots, since etcd 3.6."""
@@ -155,7 +155,7 @@ def scraped(spec: Topology, target: Target) -> list[Scrape]:
 
 
 def predicted(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float]]:
-    """Gives the same of the simulator, calibrated by what etcd measured meanwhile of its disks and round trips."""
+    """Gives the same of the simulator, calibrated by what etcd measured meanwhile of its disks."""
     learnt = calibrate(spec, scrapes=scrapes)
     print("calibrated:", {fit.name: f"{1000 * fit.interval.mid:.2f} ms" for fit in learnt.fits})
     spec = calibrated(spec, learnt)
