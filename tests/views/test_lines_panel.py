@@ -1,0 +1,43 @@
+"""An incident's lines inside a notebook."""
+
+from __future__ import annotations
+
+import json
+from html.parser import HTMLParser
+from pathlib import Path
+
+from meshlab.incident.gathered import gather
+from meshlab.views.panels.lines import LinesPanel
+
+HOSTILE = '"></iframe></script><img src=x onerror=alert(1)>'
+
+
+class _Tags(HTMLParser):
+    def __init__(self, text: str) -> None:
+        super().__init__()
+        self.found: list[tuple[str, dict[str, str | None]]] = []
+        self.feed(text)
+
+    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
+        self.found.append((tag, dict(attrs)))
+
+
+def test_a_strangers_line_leaves_neither_its_frame_nor_its_text(tmp_path: Path) -> None:
+    log = tmp_path / "etcd-master-1.log"
+    said = {
+        "level": "warn",
+        "ts": "2026-03-01T10:00:00.000Z",
+        "caller": "etcdserver/util.go:1",
+        "msg": HOSTILE,
+    }
+    log.write_text(json.dumps(said) + "\n")
+    gather([log], tmp_path / "incident")
+    panel = LinesPanel(tmp_path / "incident")
+
+    assert "master-1" in panel.html()
+    _, frame = panel.widget().children
+    ((tag, attributes),) = _Tags(frame.value).found
+    assert (tag, attributes["sandbox"]) == ("iframe", "allow-scripts")
+    page = attributes["srcdoc"] or ""
+    assert "onerror=alert(1)" in page, "the line is there"
+    assert "img" not in [tag for tag, _ in _Tags(page).found]
