@@ -104,7 +104,7 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
         assert election.component == new
         assert election.text == f"{new} became leader at term {term}"
         file, number = election.evidence.rsplit(":", 1)
-        line = json.loads((tmp_path / file).read_text().splitlines()[int(number) - 1])
+        line = json.loads((folder / file).read_text().splitlines()[int(number) - 1])
         assert line["msg"].endswith(f"became leader at term {term}")
         assert begun - 1 < election.t_lo <= election.t_hi < time.time() + 1
 
@@ -119,7 +119,7 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
         assert any(row.keys["term"] == term for row in campaigns)
 
         for name in left:
-            events = [row for row in rows if row.source == f"logs/machined-{name}.json"]
+            events = [row for row in rows if row.source == f"machined-{name}.json"]
             assert {row.component for row in events} == {name}
             assert all(begun - 2 < row.t_lo < row.t_hi < time.time() + 3 for row in events)
 
