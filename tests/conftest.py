@@ -34,6 +34,8 @@ os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 os.environ.pop("COLUMNS", None)
 # A test that speaks of a real cluster puts no key into the folder of the person who runs it.
 os.environ["MESHLAB_KEYS"] = str(Path(tempfile.gettempdir()) / "meshlab-test-keys")
+# The reference runs the newest Talos that is known, and an upgrade needs a later one.
+os.environ["MESHLAB_PUBLISHED"] = "ghcr.io/siderolabs/installer:v1.13.10"
 # Databases of chains grow: what is computed of them is that of one day (1 December 2026), whenever the tests run.
 os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
 # Explaining a failure traces every line of every example, which makes parsing a spec twenty times slower.

@@ -23,6 +23,7 @@ from meshlab.emulate.omni.service import Omni
 from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
+from meshlab.emulate.published import INSTALLER, missing
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
@@ -77,6 +78,8 @@ class World:
         self.state = state
         self.timings = timings or Timings()
         minor(topology.versions.talos)  # its machines are of that version, if there are any such
+        if why := missing(f"{INSTALLER}:{topology.versions.talos}"):
+            raise MeshlabError(f"no machine can be of Talos {topology.versions.talos}: {why}")
         addresses = {m.name: _address(m) for m in topology.machines}
         self.private = private
         self.fabric = Fabric(addresses)

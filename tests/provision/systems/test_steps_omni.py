@@ -359,3 +359,19 @@ def test_other_extensions_are_no_installation_by_the_way_and_unnamed_ones_stay(
         assert same == () and "other extensions" in other[0]
 
     told(tmp_path, SUBNET, target, story)
+
+
+def test_backups_are_not_asked_of_an_omni_that_has_nowhere_to_keep_them(
+    tmp_path: Path, target: Target, plan: Plan
+) -> None:
+    def story(here: Joined, at: Target) -> None:
+        asking = operation_for(with_settings(plan["omni/cluster"], backup_every=3600))
+        with opened(at, "hybrid") as context:
+            (reason,) = asking.unmet(context)
+            assert "nowhere to keep them (s3: not initialized)" in reason
+            store = here.omni.store.spec(types.BACKUP_STORE, types.BACKUP_STORE_ID)
+            store.configuration_error = ""
+            here.omni.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, store)
+            assert asking.unmet(context) == ()
+
+    told(tmp_path, SUBNET, target, story)

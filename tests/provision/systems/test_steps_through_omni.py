@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 from collections.abc import Callable
 from contextlib import nullcontext
 from dataclasses import replace
@@ -12,7 +13,9 @@ from typing import Any
 
 import pytest
 
+from meshlab.live.omni import clusters, labelled
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniError
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.maintenance.upgrade import plan_upgrade
@@ -23,7 +26,7 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault import meanwhile
-from omni_site import Joined, joined
+from omni_site import Joined, joined, patiently
 from talos_site import call, until
 
 SUBNET = 66
@@ -207,3 +210,49 @@ def test_a_vault_pod_that_comes_back_sealed_is_unsealed_before_omni_is_done(
         monkeypatch.setattr(type(context.connections), "vault", lambda _, pod, *more: Client(pod))
         assert operation_for(step).perform(context) == {"unsealed": ["vault-1", "vault-2"]}
     assert offered == ["vault-1", "vault-2"]
+
+
+def test_a_machine_that_came_without_the_clusters_extensions_is_installed_anew_before_it_is_up_to_date(
+    tmp_path: Path,
+) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, SUBNET) as here:
+            extended = here.template.replace("talos:", "systemExtensions: [siderolabs/nvme-cli]\ntalos:", 1)
+            await call(
+                clusters.sync, here.client, await call(clusters.changes, here.client, extended), patiently
+            )
+
+            def done() -> bool:
+                every = here.omni.store.specs(types.CLUSTER_MACHINE_STATUS).values()
+                return len(every) == 2 and all(one.ready and one.config_up_to_date for one in every)
+
+            await until(done, "both are up to date")
+            assert here.master.disk.schematic == here.worker.disk.schematic != ""
+            assert ("drain", "master-1") in here.nodes.asked and ("drain", "worker-1") not in here.nodes.asked
+
+    asyncio.run(story())
+
+
+def test_a_machine_has_its_own_patch_before_it_is_in_a_cluster(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, SUBNET) as here:
+
+            async def give(**document: Any) -> None:
+                own = labelled.patch(
+                    "reference", here.worker.hardware.uuid, json.dumps({"apiVersion": "v1alpha1", **document})
+                )
+                await call(
+                    clusters.sync,
+                    here.client,
+                    [clusters.Change(own.kind, own.id, own, None)],
+                    patiently,
+                )
+
+            any_disk = {"diskSelector": {"match": 'disk.transport == "nvme"'}}
+            with pytest.raises(OmniError, match="before it is installed"):
+                await give(kind="UserVolumeConfig", name="data", provisioning=any_disk)
+            await give(kind="HostnameConfig", hostname="early")
+            await until(lambda: here.worker.hostname == "early", "it has its name")
+            assert here.worker.stage == "maintenance"
+
+    asyncio.run(story())

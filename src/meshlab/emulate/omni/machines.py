@@ -5,12 +5,14 @@ from __future__ import annotations
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
+from functools import lru_cache
 from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.audit import kernel_line
 from meshlab.emulate.talos.request import Request
 from meshlab.emulate.talos.site import Host
+from meshlab.live import yaml_text
 from meshlab.live._generated import omni_specs_pb2
 from meshlab.live.omni import resources as types
 
@@ -31,6 +33,14 @@ def _valid(token: Any) -> bool:
 
 def _answers(machine: Host) -> bool:
     return machine.powered and bool(machine.joined)
+
+
+@lru_cache(maxsize=256)
+def _hostname(patch: str) -> str:
+    documents = (one for one in yaml_text.load_all(patch) if isinstance(one, Mapping))
+    return next(
+        (str(one.get("hostname", "")) for one in documents if one.get("kind") == "HostnameConfig"), ""
+    )
 
 
 class Machines(Mapping[str, Host]):
@@ -125,6 +135,17 @@ class Machines(Mapping[str, Host]):
         kept += [kernel_line(begin + number, line) for number, line in enumerate(lines)]
         self._read[uuid] = machine.boot_id, begin + len(lines)
 
+    def _called(self, uuid: str) -> str:
+        """Give the name in a machine's own patches: it has their documents before it is in any cluster.
+
+        After v1.10.4 ``maintenance_config_status.go``. The rules let no other document pass that would act by then.
+        """
+        name = ""
+        for patch in self._store.list("default", types.CONFIG_PATCH.name):
+            if patch.metadata.labels.get(types.LABEL_OWN_MACHINE) == uuid:
+                name = _hostname(specs.ConfigPatchSpec.FromString(patch.spec.proto_spec).data) or name
+        return name
+
     def publish(self, uuid: str) -> None:
         """Say how a machine is."""
         machine = self._joined[uuid]
@@ -132,6 +153,8 @@ class Machines(Mapping[str, Host]):
         connected = self.connected(uuid)
         if _answers(machine):
             self._listen(uuid, machine)
+        if _answers(machine) and machine.stage == "maintenance":
+            machine.called = self._called(uuid)
         cluster = self.clusters.get(uuid, "")
         role = ROLES.get(machine.config.role, 0) if machine.config is not None else 0
         spec = specs.MachineStatusSpec(

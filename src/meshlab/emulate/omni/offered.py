@@ -4,25 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.live.talos.accepted.minors import MINORS
-from meshlab.model.review.versions.known import numbers, spans
-
-PATCHES = 16
-"""Of each minor release; a real Omni offers those that are published."""
+from meshlab.emulate.published import releases
+from meshlab.live.talos.accepted.minors import MINORS, mismatch
+from meshlab.model.review.versions.known import numbers
 
 
 def offered() -> Iterator[tuple[str, list[str]]]:
-    """Give each version of Talos with those of Kubernetes that go with it, as ``1.13.9``."""
-    for row in spans():
-        if (row.what, row.needs) != ("talos", "kubernetes") or row.version not in MINORS:
-            continue
-        fitting = [
-            f"{row.lowest[0]}.{minor}.{patch}"
-            for minor in range(row.lowest[1], row.highest[1] + 1)
-            for patch in range(PATCHES)
-        ]
-        for patch in range(PATCHES):
-            yield f"{row.version[0]}.{row.version[1]}.{patch}", fitting
+    """Give each published version of Talos with those of Kubernetes that go with it, as ``1.13.9``."""
+    kubernetes = releases("kubernetes")
+    for talos in releases("talos"):
+        if numbers(talos)[:2] in MINORS:
+            yield talos, [one for one in kubernetes if not mismatch(talos, one)]
 
 
 def may_follow(before: str, after: str) -> bool:

@@ -153,10 +153,25 @@ def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
         return
     for document in documents:
         if "kind" in document:
+            if types.LABEL_OWN_MACHINE in metadata.labels and not _waits_for_the_cluster(document):
+                yield f"Omni gives a machine its own {document['kind']} before it is installed; this stand-in does not"
             continue
         for field in FORBIDDEN:
             if _at(document, field) is not None:
                 yield f'overriding "{field}" is not allowed in the config patch'
+
+
+def _waits_for_the_cluster(document: Mapping[str, Any]) -> bool:
+    """Whether a document does nothing to a machine in maintenance but to name it.
+
+    A volume could take the very disk that is to be installed on, unless its selector asks for the system disk: Talos
+    then waits until there is one (v1.13.9 ``controllers/block/internal/volumes/volumes.go``).
+    """
+    if document["kind"] == "UserVolumeConfig":
+        return "system_disk" in str(_at(document, "provisioning.diskSelector.match"))
+    if document["kind"] == "VolumeConfig":  # of the system, made after the installation
+        return True
+    return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig")
 
 
 def _extensions(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:

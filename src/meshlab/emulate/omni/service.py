@@ -100,6 +100,9 @@ class Omni:
         for number, fitting in offered():
             known = specs.TalosVersionSpec(version=number, compatible_kubernetes_versions=fitting)
             self.store.put(types.TALOS_VERSION, number, known)
+        # A new account has no bucket; it takes a cluster's interval all the same, and makes no backup (s3store.go).
+        none = specs.EtcdBackupStoreStatusSpec(configuration_name="s3", configuration_error="not initialized")
+        self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, none)
         everything = {field.name: True for field in specs.PermissionsSpec.DESCRIPTOR.fields}
         self.store.put(types.PERMISSIONS, "permissions", specs.PermissionsSpec(**everything))
 

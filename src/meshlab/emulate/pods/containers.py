@@ -35,6 +35,7 @@ from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.output import Output
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.published import discontinued
 from meshlab.live import private_file
 
 _SOURCES = Path(meshlab.__file__).parents[1]
@@ -200,6 +201,9 @@ class Container:
 
     async def _run_once(self) -> int | None:
         """Runs the process to its end and gives its status; None when it could not be started."""
+        if discontinued(self.image):
+            self.message = f"ErrImagePull: failed to pull image {self.image}: not found"
+            return None
         try:
             refused = refusal(self._spec)
             if refused is not None:

@@ -86,23 +86,32 @@ class Disk:
         """The Talos that is booted: the image's, or that of the medium where there is none."""
         return str(self._image().get("version", self._hardware.talos))
 
-    def install(self, version: str) -> None:
-        """Write the first image."""
-        self._record.write_text(json.dumps({"version": version}))
+    @property
+    def schematic(self) -> str:
+        """The id of the extensions that are booted; nothing where there are none."""
+        return str(self._image().get("schematic", ""))
 
-    def stage(self, version: str) -> None:
+    def install(self, version: str, schematic: str = "") -> None:
+        """Write the first image."""
+        self._record.write_text(json.dumps({"version": version, "schematic": schematic}))
+
+    def stage(self, version: str, schematic: str = "") -> None:
         """Write another image beside the booted one, for the next boot."""
-        self._record.write_text(json.dumps(self._image() | {"next": version}))
+        self._record.write_text(json.dumps(self._image() | {"next": [version, schematic]}))
 
     def revert(self) -> bool:
         """Let the next boot be of the image before the last upgrade; False when there is none."""
         image = self._image()
         if "previous" in image:
-            self.stage(image["previous"])
+            self.stage(*image["previous"])
         return "previous" in image
 
     def boot(self) -> None:
         """Take the staged image, if there is one."""
         image = self._image()
         if "next" in image:
-            self._record.write_text(json.dumps({"version": image["next"], "previous": image["version"]}))
+            version, schematic = image["next"]
+            before = [self.version, self.schematic]
+            self._record.write_text(
+                json.dumps({"version": version, "schematic": schematic, "previous": before})
+            )

@@ -19,9 +19,11 @@ from meshlab.emulate.kubespan.discovery import DiscoveryUnavailable
 from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import MeshNode
 from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.published import missing
 from meshlab.emulate.talos import facts as machine_facts
 from meshlab.emulate.talos import pki as machine_pki
 from meshlab.emulate.talos.api.server import TalosApi
+from meshlab.emulate.talos.api.upgrade import schematic_of, version_of
 from meshlab.emulate.talos.disk import Disk
 from meshlab.emulate.talos.etcd import EtcdNotHere, EtcdService
 from meshlab.emulate.talos.hardware import Hardware
@@ -30,7 +32,6 @@ from meshlab.emulate.talos.request import Request
 from meshlab.emulate.talos.siderolink import SideroLink, is_complete, sidero_link
 from meshlab.emulate.talos.site import Site, Stage
 from meshlab.live.secret import Secret
-from meshlab.live.talos.accepted.minors import minor
 from meshlab.live.talos.accepted.validation import ConfigError, validate
 from meshlab.live.talos.config_view import ConfigView
 from meshlab.live.talos.resources import ACTIVE_CONFIG, PERSISTENT_CONFIG, TALOS_TYPES
@@ -103,6 +104,8 @@ class Machine:
         self._trial: asyncio.Task[None] | None = None
         self._moved = asyncio.Event()
         self._programs = asyncio.Lock()
+        self.called = ""
+        """The name that Omni gave it while it has no configuration, until the next boot."""
         self.images: set[tuple[int, int, str]] = set()
         site.machines[self.name] = self
 
@@ -115,7 +118,7 @@ class Machine:
     def hostname(self) -> str:
         """The hostname: the configured one, else a stable one made of the machine's id."""
         configured = self.config.hostname if self.config is not None else None
-        return configured or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
+        return configured or self.called or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
 
     @property
     def node_id(self) -> str:
@@ -300,7 +303,7 @@ class Machine:
         self.services = ServiceTable(self.events, self._status_changed)
         self.config = None
         self.config_text = None
-        self.joined = ""
+        self.joined = self.called = ""
         self.kernel.write(f"booting Talos {self.talos_version}", "kern")
         self._move("booting")
 
@@ -350,17 +353,21 @@ class Machine:
         self._move("installing")
         self._sequence("install", "START")
         await asyncio.sleep(self.site.timings.install_s)
-        self.disk.install(self._wanted_version())
+        image = await self._pull("machine.install.image")
+        self.disk.install(version_of(image) if image else self.hardware.talos, schematic_of(image))
         self._sequence("install", "STOP")
         self._move("rebooting")
         await self._stop_everything()
 
-    def _wanted_version(self) -> str:
-        image = str(self.config.at("machine.install.image") or "") if self.config is not None else ""
-        tag = image.rpartition(":")[2]
-        version = tag if tag.startswith("v") else self.hardware.talos
-        minor(version)  # one that is not known here cannot be installed
-        return version
+    async def _pull(self, *places: str) -> str:
+        """Gives the last of the images that the configuration names at these places, once all can be pulled."""
+        while True:
+            named = [str(self.config.at(place) or "") for place in places if self.config is not None]
+            lacking = [why for image in named if image and (why := missing(image))]
+            if not lacking:
+                return named[-1]
+            self.kernel.write(f"failed to pull image {lacking[0]}", level="err")
+            await asyncio.sleep(self.site.timings.trustd_retry_s)
 
     async def _run(self) -> None:
         config = self.config
@@ -424,18 +431,23 @@ class Machine:
         self.mesh.start()
 
     async def _start_kubelet(self) -> None:
+        await self._pull("machine.kubelet.image")
+        while not self.site.finds_api(self):  # noqa: ASYNC110 - other machines come from outside
+            await asyncio.sleep(self.site.timings.trustd_retry_s)
         await self.site.hooks.start_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
 
     async def restart_kubelet(self) -> None:
         """Restart the kubelet; pods run on."""
         self.services.set("kubelet", "Stopping", "Sending SIGTERM to task kubelet")
+        await self._pull("machine.kubelet.image")
         await self.site.hooks.restart_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
 
     async def _start_control_plane(self, etcd: EtcdService) -> None:
         await etcd.voting.wait()
         machine_facts.publish_control_plane_pods(self, ready=False)
+        await self._pull(*CONTROL_PLANE_PODS.values())
         await self.site.hooks.start_control_plane(self)
         machine_facts.publish_control_plane_pods(self, ready=True)
 

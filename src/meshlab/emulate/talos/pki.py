@@ -191,7 +191,7 @@ def _authority(machine: Host, path: str) -> CertificateAndKey:
 
 def authority_by_trustd(machine: Host, config: ConfigView) -> CertificateAndKey | None:
     """Give the authority of a control plane whose trustd a worker reaches and is served by."""
-    for other in sorted(machine.site.machines.values(), key=lambda other: other.name):
+    for other in sorted(machine.site.known_to(machine), key=lambda other: other.name):
         trustd = other.services.get("trustd")
         if trustd is None or trustd.state != "Running" or other.config is None:
             continue

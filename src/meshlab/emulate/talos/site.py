@@ -7,6 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol
+from urllib.parse import urlsplit
 
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.kubespan.service import MeshNode, mesh_endpoint
@@ -14,6 +15,7 @@ from meshlab.emulate.network.weather import Weather
 from meshlab.emulate.talos.disk import Disk
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.timings import Timings
+from meshlab.live.talos.resources import MEMBER
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -140,6 +142,9 @@ class Host(Protocol):
 
     @property
     def hostname(self) -> str: ...
+
+    called: str
+
     @property
     def node_id(self) -> str: ...
     @property
@@ -294,6 +299,39 @@ class Site:
     def both_ways(self, one: str, other: str) -> bool:
         """Whether a connection between two machines can live."""
         return self.reachable(one, other) and self.reachable(other, one)
+
+    def known_to(self, machine: Host) -> list[Host]:
+        """Give the control planes whose address a machine has: itself, by discovery, or as the cluster's endpoint.
+
+        Nobody resolves a name here, so that nothing counts on a zone that is late, or private to another network
+        (v1.13.9 ``controllers/k8s/kubeprism_endpoints.go``, ``controllers/cluster/endpoint.go``).
+        """
+        config = machine.config
+        if config is None:
+            return []
+        endpoint = self._at_endpoint(config)
+        members = machine.store.specs(MEMBER)
+        return [
+            other
+            for other in self.machines.values()
+            if other.config is not None
+            and other.config.is_control_plane
+            and (other is machine or other is endpoint or other.hostname in members)
+        ]
+
+    def finds_api(self, machine: Host) -> bool:
+        """Whether a kubelet has an address of the API: by KubePrism any control plane's, else the endpoint's alone."""
+        config = machine.config
+        if config is None or not config.at("machine.features.kubePrism.enabled"):
+            return config is not None and self._at_endpoint(config) is not None
+        return bool(self.known_to(machine))
+
+    def _at_endpoint(self, config: ConfigView) -> Host | None:
+        host = urlsplit(str(config.at("cluster.controlPlane.endpoint"))).hostname
+        there = self.machines.values()
+        return next(
+            (one for one in there if host in (one.hardware.address, one.hardware.external_address)), None
+        )
 
     def find(self, target: str) -> Host | None:
         """Find a machine by address, name or hostname."""

@@ -41,6 +41,14 @@ PENDING: ConfigApplyStatus
 APPLIED: ConfigApplyStatus
 FAILED: ConfigApplyStatus
 
+class EtcdBackupStoreStatusSpec(_message.Message):
+    __slots__ = ("configuration_name", "configuration_error")
+    CONFIGURATION_NAME_FIELD_NUMBER: _ClassVar[int]
+    CONFIGURATION_ERROR_FIELD_NUMBER: _ClassVar[int]
+    configuration_name: str
+    configuration_error: str
+    def __init__(self, configuration_name: _Optional[str] = ..., configuration_error: _Optional[str] = ...) -> None: ...
+
 class EtcdBackupConf(_message.Message):
     __slots__ = ("interval", "enabled")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]

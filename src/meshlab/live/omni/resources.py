@@ -53,6 +53,9 @@ JOIN_TOKEN = _kind("JoinTokens", "JoinTokenSpec")
 """Its id is the token itself: it is not to be shown."""
 JOIN_TOKEN_STATUS = _kind("JoinTokenStatuses", "JoinTokenStatusSpec")
 TALOS_VERSION = _kind("TalosVersions", "TalosVersionSpec")
+BACKUP_STORE = _kind("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
+"""Where Omni keeps backups of etcd, and what is wrong with that; there is one, `BACKUP_STORE_ID`."""
+BACKUP_STORE_ID = "etcdbackup-store-status"
 PERMISSIONS = _kind("Permissions", "PermissionsSpec", "virtual")
 SYS_VERSION = ResourceType("SysVersions.system.sidero.dev", "ephemeral", "omni_specs", "SysVersionSpec")
 
@@ -78,6 +81,7 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         JOIN_TOKEN,
         JOIN_TOKEN_STATUS,
         TALOS_VERSION,
+        BACKUP_STORE,
         PERMISSIONS,
         SYS_VERSION,
     )

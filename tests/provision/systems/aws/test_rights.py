@@ -175,3 +175,47 @@ def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
         # The emulated cloud asks for more than AWS here.
         assert apart <= {("ec2:CreateRoute", "internet-gateway", "no.resource.types")}
         assert len(requests) > 40
+
+
+def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
+    """Gives service control policies that deny one thing."""
+    return [
+        {"Effect": "Allow", "Action": "*", "Resource": "*"},
+        {"Effect": "Deny", "Action": action, "Resource": "*", **condition},
+    ]
+
+
+def in_region(name: str) -> dict[str, Any]:
+    return {"StringEquals": {"aws:RequestedRegion": name}}
+
+
+def test_what_an_organisation_forbids_of_ec2_is_met_before_anything_is_made(
+    account: Account, cluster: Topology
+) -> None:
+    account.cloud.caller.organisation = organisation("ec2:CreateVpc", Condition=in_region(REGION))
+    assert account.carry(account.plan(cluster)) is Outcome.FAILED
+    assert "may not ec2:CreateVpc" in account.said
+    assert not any(entry.committed for entry in account.cloud.log)
+
+
+def test_what_an_organisation_forbids_elsewhere_stops_nothing_whatever_the_simulator_says(
+    account: Account, cluster: Topology
+) -> None:
+    account.cloud.caller.organisation = organisation("*", Condition=in_region("eu-west-1"))
+    assert account.carry(account.plan(whole(cluster))) is Outcome.DONE, account.said
+
+
+def test_what_an_organisation_forbids_without_a_dry_run_is_named_and_the_same_plan_goes_on_later(
+    account: Account, cluster: Topology
+) -> None:
+    account.cloud.caller.organisation = organisation("iam:CreateRole")
+    assert account.carry(account.plan(whole(cluster))) is Outcome.FAILED
+    assert "iam:CreateRole" in account.said and "service control policy" in account.said
+    account.cloud.caller.organisation = None
+    assert account.carry(account.plan(whole(cluster), serial=1)) is Outcome.DONE, account.said
+    assert len(account.ours("vpc")) == 1
+
+
+def test_a_key_with_a_policy_of_its_own_is_refused(account: Account, loop: Loop) -> None:
+    kms = Lab(account.cloud, loop.run).client("kms")
+    assert refused(kms.create_key, Policy="{}") == "UnsupportedOperationException"

@@ -39,7 +39,16 @@ async def key_is_not_on_its_way_out(call: Call, world: World) -> None:
         raise AwsFault("KMSInvalidStateException", f"{key['Arn']} is pending deletion.")
 
 
-KEY_RULES: Rules = dict.fromkeys(
-    ("CreateAlias", "DisableKey", "EnableKey", "EnableKeyRotation", "ScheduleKeyDeletion"),
-    (key_is_not_on_its_way_out,),
-)
+async def key_has_the_default_policy(call: Call, world: World) -> None:
+    """That one leaves all to IAM. Another would keep out whom it does not name, and is not worked out here."""
+    if call.params.get("Policy"):
+        raise AwsFault("UnsupportedOperationException", "the emulated cloud knows no policy of a key's own")
+
+
+KEY_RULES: Rules = {
+    **dict.fromkeys(
+        ("CreateAlias", "DisableKey", "EnableKey", "EnableKeyRotation", "ScheduleKeyDeletion"),
+        (key_is_not_on_its_way_out,),
+    ),
+    **dict.fromkeys(("CreateKey", "PutKeyPolicy"), (key_has_the_default_policy,)),
+}

@@ -11,11 +11,11 @@ from meshlab.emulate.jwt import Signer
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
+from meshlab.emulate.kubernetes.server import nodes
 from meshlab.emulate.kubernetes.storage.registry import Registry
 
 MASTERS = "system:masters"
 _TRUSTED_USERS = {"system:kube-controller-manager", "system:kube-scheduler", "system:apiserver"}
-_TRUSTED_GROUPS = {MASTERS, "system:nodes"}
 PROBES = ("livez", "readyz", "healthz")
 """Paths that say how the server is, to whoever has credentials."""
 
@@ -32,7 +32,7 @@ class User:
     @property
     def trusted(self) -> bool:
         """Whether it is an administrator, or one of the cluster's own programs: RBAC is not asked about them."""
-        return self.name in _TRUSTED_USERS or bool(_TRUSTED_GROUPS & set(self.groups))
+        return self.name in _TRUSTED_USERS or MASTERS in self.groups
 
     @property
     def info(self) -> Object:
@@ -156,6 +156,8 @@ class Attributes:
     namespace: str = ""
     name: str = ""
     path: str = ""
+    selector: str = ""
+    """Of fields, in a list or a watch."""
 
 
 class Authorizer:
@@ -171,6 +173,8 @@ class Authorizer:
         if what.path and what.path.startswith(("/api", "/openapi", "/version")) and what.verb == "get":
             return True
         if what.resource.startswith(("selfsubject",)) and what.verb == "create":
+            return True
+        if nodes.GROUP in user.groups and await nodes.may(user.name, what, self._registry):
             return True
         rules = await self.rules(user, what.namespace)
         return any(_covers(rule, what) for rule in rules)

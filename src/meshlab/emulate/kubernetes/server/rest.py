@@ -115,7 +115,8 @@ class Rest:
             return await self._health(request, probe)
         if is_resource_path(path):
             info = parse(request.rel_url.raw_path, request.method, request.query)
-            await self._authorizer.insist(user, info.attributes)
+            selector = request.query.get("fieldSelector", "")
+            await self._authorizer.insist(user, replace(info.attributes, selector=selector))
             return await self._resource(request, info, user)
         await self._authorizer.insist(user, Attributes(request.method.lower(), path=path))
         return document(request, path.rstrip("/"), self._address)

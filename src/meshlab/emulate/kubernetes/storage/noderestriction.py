@@ -1,4 +1,4 @@
-"""What a kubelet may not write of nodes: taints after registration, and labels that steer other people's pods.
+"""What a kubelet may not write: what is another node's, taints after registration, labels that steer others' pods.
 
 Talos switches this admission plugin on. Source: kubernetes, ``plugin/pkg/admission/noderestriction/admission.go``.
 """
@@ -9,6 +9,7 @@ from meshlab.emulate.kubernetes.objects import meta, status
 from meshlab.emulate.kubernetes.objects.status import Object
 
 _NODE = "system:node:"
+_MIRROR = "kubernetes.io/config.mirror"
 _RESTRICTED = "node-restriction.kubernetes.io"
 _KUBERNETES = ("kubernetes.io", "k8s.io")
 _KUBELETS = ("kubelet.kubernetes.io", "node.kubernetes.io")
@@ -48,6 +49,25 @@ def check(user: str, new: Object, old: Object | None = None) -> None:
         if old is None:
             what = f'node "{node}" is not allowed to set the following labels'
         raise status.forbidden("nodes", "", meta.name_of(new), f"{what}: {', '.join(refused)}")
+
+
+def check_made(user: str, plural: str, new: Object) -> None:
+    """Refuses what a node makes for another one, and a pod of its making that is no mirror of a static one.
+
+    Raises
+    ------
+    ApiError
+        403.
+    """
+    if not user.startswith(_NODE) or plural not in ("nodes", "leases", "pods"):
+        return
+    node, name = user.removeprefix(_NODE), meta.name_of(new)
+    if plural == "pods" and _MIRROR not in (new["metadata"].get("annotations") or {}):
+        raise status.forbidden(plural, "", name, f'node "{node}" can only create mirror pods')
+    if node != (new["spec"].get("nodeName") if plural == "pods" else name):
+        raise status.forbidden(
+            plural, "", name, f'node "{node}" is not allowed to create it for another node'
+        )
 
 
 def _taints(node: Object) -> list[Object]:

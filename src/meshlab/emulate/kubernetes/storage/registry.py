@@ -85,6 +85,7 @@ class Registry(Reading):
         metadata["creationTimestamp"] = meta.now()
         if _has_generation(item):
             metadata["generation"] = 1
+        noderestriction.check_made(how.user, resource.plural, item)
         if resource.kind == "Node":
             noderestriction.check(how.user, item)
         warnings += await self._admission.create(resource, item, dry_run=how.dry_run)

@@ -228,7 +228,10 @@ class OmniCluster:
         version = self._born_with.setdefault(uuid, settings.kubernetes_version)
         settings = replace(settings, kubernetes_version=version)
         node = NodeSettings(
-            role, hostname=machine.name, install_disk=f"/dev/{machine.hardware.disks[0].name}"
+            role,
+            hostname=machine.name,
+            install_disk=f"/dev/{machine.hardware.disks[0].name}",
+            install_image=self.rollout.installer,
         )
         try:
             text = await self._text(uuid, settings, node)

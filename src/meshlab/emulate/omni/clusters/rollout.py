@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Mapping
+from hashlib import sha256
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.clusters.nodes import Nodes, NotDone
@@ -17,6 +18,7 @@ from meshlab.emulate.talos.api import roles
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.server import Call
 from meshlab.emulate.talos.api.tls import Caller
+from meshlab.emulate.talos.api.upgrade import PLAIN, schematic_of
 from meshlab.live._generated import lifecycle_pb2, machine_pb2, omni_specs_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.talos.accepted.minors import minor
@@ -29,10 +31,6 @@ pb: Any = omni_specs_pb2
 life: Any = lifecycle_pb2
 talos: Any = machine_pb2
 
-INSTALLER = (
-    "factory.talos.dev/metal-installer/376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
-)
-"""The Image Factory's installer without extensions, as Omni names it."""
 WHERE = {"driver": "CRI", "namespace": "NS_SYSTEM"}
 ADMIN = Caller(frozenset({roles.ADMIN}))
 UPGRADING, DONE, REVERTING = 1, 2, 4
@@ -69,7 +67,16 @@ class Rollout:
     def pending(self, machine: Host) -> bool:
         """Whether a machine gets another Talos before it gets its configuration."""
         installed = machine.config is not None and machine.disk.installed
-        return installed and machine.talos_version != self._wanted
+        booted = machine.talos_version, machine.disk.schematic
+        return installed and booted != (self._wanted, schematic_of(self.installer))
+
+    @property
+    def installer(self) -> str:
+        """The Image Factory's installer with the cluster's extensions; others are an upgrade like another version."""
+        named = self._store.spec(types.EXTENSIONS, f"schematic-{self._name}")
+        listed = " ".join(sorted(named.extensions)) if named is not None else ""
+        schematic = sha256(listed.encode()).hexdigest() if listed else PLAIN
+        return f"factory.talos.dev/metal-installer/{schematic}:{self._wanted}"
 
     @property
     def _wanted(self) -> str:
@@ -88,7 +95,9 @@ class Rollout:
             self._last = self._wanted
             self._say(DONE)
             return
-        reverting = self._wanted == self._last
+        reverting = self._wanted == self._last and any(
+            machine.talos_version != self._wanted for machine in machines.values()
+        )
         whole = all(machine.stage == "running" and machine.ready for machine in machines.values())
         if not self._holder and outdated and (whole or reverting):
             self._holder = min(outdated, key=lambda uuid: (uuid not in masters, uuid))
@@ -131,7 +140,7 @@ class Rollout:
                 "machine.LifecycleService" not in minor(version).lacking_services
                 for version in (machine.talos_version, self._wanted)
             )
-            image = f"{INSTALLER}:{self._wanted}"
+            image = self.installer
             boot = machine.boot_id
             if beside:
                 await self._install(machine, image)

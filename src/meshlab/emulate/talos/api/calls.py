@@ -15,7 +15,7 @@ from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.file_calls import FileCalls
 from meshlab.emulate.talos.api.process_calls import KUBERNETES, ProcessCalls
 from meshlab.emulate.talos.api.tls import Caller
-from meshlab.emulate.talos.api.upgrade import version_of
+from meshlab.emulate.talos.api.upgrade import schematic_of, version_of
 from meshlab.emulate.talos.log import actor_id
 from meshlab.emulate.talos.request import Request
 from meshlab.live._generated import common_pb2, machine_pb2, storage_pb2, time_pb2
@@ -75,7 +75,7 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
         if not self._machine.disk.installed:
             raise Fault("FAILED_PRECONDITION", "the machine is not installed")
         self._insist_on_peace()
-        self._machine.disk.stage(version)
+        self._machine.disk.stage(version, schematic_of(request.image))
         ended = self._end_boot(Request("reboot", actor_id()))
         return pb.UpgradeResponse(messages=[pb.Upgrade(ack="Upgrade request received", actor_id=ended)])
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import re
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Any
 
+from meshlab.emulate.published import missing
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.live._generated import lifecycle_pb2
@@ -17,18 +17,8 @@ if TYPE_CHECKING:
 
 pb: Any = lifecycle_pb2
 
-
-_RELEASE = r":v1\.\d+\.(\d|1[0-5])(-[a-z]+\.\d+)?(@.+)?"
-_INSTALLER = re.compile(
-    rf"(ghcr\.io/siderolabs/installer|factory\.talos\.dev/([a-z-]+-)?installer(-secureboot)?/[0-9a-f]{{64}}){_RELEASE}"
-)
-"""The names that Sidero's registries have for an installer; as in Omni here, every patch release up to .15 is out."""
-
-
-def missing(image: str) -> bool:
-    """Says whether an installer is known not to be there; of other registries and images nothing is known."""
-    sideros = image.startswith(("ghcr.io/siderolabs/installer", "factory.talos.dev/"))
-    return sideros and not _INSTALLER.fullmatch(image)
+PLAIN = "376567988ad370138ad8b2698212367b8edcb69b5fd68c80be1f2ec7d603b4ba"
+"""The Image Factory's schematic without extensions."""
 
 
 def version_of(image: str) -> str:
@@ -42,13 +32,19 @@ def version_of(image: str) -> str:
     tag = image.rpartition(":")[2].partition("@")[0]
     if not (tag.startswith("v") and tag[1:2].isdigit()):
         raise Fault("INVALID_ARGUMENT", f"image {image!r} has no version tag such as :v1.13.9")
-    if missing(image):
-        raise Fault("UNKNOWN", f"error validating installer image {image!r}: not found")
+    if why := missing(image):
+        raise Fault("UNKNOWN", f"error validating installer image {why}")
     try:
         minor(tag)
     except UnknownTalos as error:
         raise Fault("UNKNOWN", f"error validating installer image {image!r}: {error}") from None
     return tag
+
+
+def schematic_of(image: str) -> str:
+    """Give the id of the extensions that an installer of the Image Factory has; nothing for one without any."""
+    found = image.partition(":")[0].rpartition("/")[2]
+    return found if image.startswith("factory.talos.dev/") and found != PLAIN else ""
 
 
 class ImageCalls:
@@ -61,8 +57,8 @@ class ImageCalls:
         """Pull an image."""
         if not request.image_ref:
             raise Fault("INVALID_ARGUMENT", "image reference is missing")
-        if missing(request.image_ref):  # v1.13.9 internal/app/images/images.go
-            raise Fault("NOT_FOUND", f"error pulling image: {request.image_ref}: not found")
+        if why := missing(request.image_ref):  # v1.13.9 internal/app/images/images.go
+            raise Fault("NOT_FOUND", f"error pulling image: {why}")
         self._images.add((request.containerd.driver, request.containerd.namespace, request.image_ref))
         yield pb.ImageServicePullResponse(name=request.image_ref)
 
@@ -93,7 +89,7 @@ class LifecycleCalls:
             raise Fault("INTERNAL", f"upgrade failed: image {request.source.image_name!r}: not found")
         yield self._progress(message=f"installing {request.source.image_name}")
         await asyncio.sleep(machine.site.timings.install_s)
-        machine.disk.stage(version)
+        machine.disk.stage(version, schematic_of(request.source.image_name))
         yield self._progress(exit_code=0)
 
     @staticmethod

@@ -106,6 +106,9 @@ class Cluster(Operation):
                 else []
             )
             moved = self._moved(context.cluster, begun, omni.machines()) if begun else []
+            nowhere = _no_backups(omni) if "backup_every" in self.settings else ""
+        if nowhere:
+            return (nowhere,)
         if moved:
             return (_MOVED.format(", ".join(moved)),)
         extensions = self.settings.get("extensions")
@@ -187,6 +190,23 @@ class Cluster(Operation):
             return f" and waits for {', '.join(names)}, not connected: give it power{hint}"
 
         return wait
+
+
+def _no_backups(omni: OmniClient) -> str:
+    """Says why Omni would make no backup; it takes the interval without a word (v1.10.4 etcdbackup/store)."""
+    from meshlab.live.omni import resources as types
+
+    found = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
+    if found is None or found.spec.configuration_name == "disabled":
+        why = "its store is switched off"
+    elif found.spec.configuration_error:
+        why = f"{found.spec.configuration_name}: {found.spec.configuration_error}"
+    else:
+        return ""
+    return (
+        f"the spec asks Omni for backups of etcd, and it has nowhere to keep them ({why}). Give it a bucket (Settings,"
+        " Backups), or leave `backup-every` out and take them with `meshlab apply --save etcd`"
+    )
 
 
 def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> Iterator[Edit]:
