@@ -184,3 +184,45 @@ def test_who_refuses_a_certificate_as_not_valid_yet_is_behind_its_issuer():
 
 def test_every_witness_has_something_to_look_at():
     assert all(witness.kinds or witness.words for witness in WITNESSES)
+
+
+def elections(shown: dict[str, list[str]], last: dict[str, str]) -> Evidence:
+    """Gives three members' logs: b2 is elected once for each stamp that they show, and each has a last line."""
+    seen = Evidence()
+    for member, stamps in shown.items():
+        lines = []
+        for term, at in enumerate(stamps, 7):
+            when = f"2026-03-11T09:{at}Z"
+            if member == "b2":
+                text = f"b2 became candidate at term {term}"
+                lines.append(said(when, text, "etcd", "campaign", term=term, member="b2"))
+            else:
+                lines.append(said(when, votes("b2", member, term), "etcd"))
+        seen.file(f"{member}.log", member, [*lines, said(f"2026-03-11T09:{last[member]}Z", "last", "etcd")])
+    return seen
+
+
+TWICE = ["10:00.000", "10:04.000"]
+ENDS = dict.fromkeys(("a1", "b2", "c3"), "10:08.000")
+
+
+@pytest.mark.parametrize("last", ["20:08.000", "00:08.000"])
+def test_a_log_that_leaps_after_the_last_election_has_both_times_and_says_so(last: str):
+    seen = elections(dict.fromkeys(ENDS, TWICE), ENDS | {"a1": last})
+    low, high = seen.when("a1.log:3")
+    assert all(low <= instant(f"2026-03-11T09:{at}") <= high for at in (last, "10:08"))
+    assert holds(seen.when("a1.log:2"), "2026-03-11T09:10:04", 1.0) and not seen.told("a1.log")["steps"]
+    assert any("its clock may have been set" in one for one in seen.settled.contradictions)
+
+
+def test_a_silence_that_another_log_outlasts_is_a_silence():
+    seen = elections(dict.fromkeys(ENDS, TWICE), ENDS | {"a1": "20:08.000", "b2": "21:00.000"})
+    assert holds(seen.when("a1.log:3"), "2026-03-11T09:20:08", 1.0)
+
+
+def test_a_vote_two_seconds_before_its_request_is_not_passed_over():
+    seen = elections(
+        dict.fromkeys(ENDS, TWICE) | {"a1": ["10:00.000", "10:02.000"]}, ENDS | {"a1": "10:06.000"}
+    )
+    assert holds(seen.when("a1.log:1"), "2026-03-11T09:10:00", 5.0)
+    assert holds(seen.when("a1.log:2"), "2026-03-11T09:10:04", 5.0)

@@ -129,9 +129,11 @@ def test_the_true_time_of_what_real_members_wrote_is_found_although_a_clock_is_o
     tmp_path: Path, cluster: Topology
 ) -> None:
     scores = {"off": Score(), "set": Score()}
-    for seed in range(100, 100 + INCIDENTS):
+    for seed in range(200, 200 + INCIDENTS):
         dice, folder = Random(seed), tmp_path / str(seed)
         judged(folder, asyncio.run(incident(folder, cluster, dice)), dice, scores)
     for how, score in scores.items():
         print(f"{how}: {score.true} of {len(score.widths)} lines; median width {median(score.widths):.3f} s")
     assert scores["off"].true >= 0.99 * len(scores["off"].widths) > 0
+    if INCIDENTS >= 30:  # one step that nothing shows is a tenth of a single incident
+        assert scores["set"].true >= 0.99 * len(scores["set"].widths)

@@ -59,11 +59,12 @@ class Readings:
     def narrowed(self, before: float, after: float, by: float) -> tuple[float, float]:
         """Gives the places between which a clock was set by so many seconds, known to be between two others.
 
-        Where it was set back, a log runs back; where it was set on, no log has a line of the time left out.
+        Where it was set back, a log runs back; if none does by enough to be noticed, the readings that it showed
+        twice may be of either side. Where it was set on, no log has a line of the time left out.
         """
         if by < 0:
             turns = [(a, b) for a, b in self._runs_back() if a >= before - NEAR_S and b <= after + NEAR_S]
-            return turns[0] if turns else (before, after)
+            return turns[0] if turns else (before + by, after - by)
         for stretch in self._stretches:
             places = [(a, b) for a, b in self._leaps(by, (stretch,)) if a < after and b > before]
             if places:
@@ -74,6 +75,28 @@ class Readings:
         """Gives the places between which a log leaps by so many seconds, but for a moment in which nothing was said."""
         turns = self._runs_back() if by < 0 else self._leaps(by)
         return [(a, b) for a, b in turns if -NEAR_S <= (b - a - by + FAR / 2) % FAR - FAR / 2 <= QUIET_S]
+
+    def turns_after(self, place: float) -> list[tuple[float, float]]:
+        """Gives the places after one between which a log runs back, or all of the clock's logs are silent for long."""
+        logs = [one for one in self._stretches if one.line]
+        silences = [(a, b) for a, b in self._leaps(NEAR_S) if all(self._silent(one, a, b) for one in logs)]
+        return sorted(turn for turn in (*self._runs_back(), *silences) if turn[0] >= place)
+
+    @property
+    def ran_back(self) -> bool:
+        """Whether time runs back in one of its logs."""
+        return bool(self._backs)
+
+    @property
+    def end(self) -> float:
+        """The place of the last stamp."""
+        return max(self.place(one, one.high) for one in self._stretches)
+
+    def _silent(self, stretch: Stretch, begin: float, end: float) -> bool:
+        """Tells whether a stretch has no line in most of a time."""
+        middle = (begin + end) / 2
+        within = self.place(stretch, stretch.low) < middle < self.place(stretch, stretch.high)
+        return not within or any(a <= middle <= b for a, b in self._leaps(NEAR_S, (stretch,)))
 
     def _runs_back(self) -> Iterator[tuple[float, float]]:
         for one, other in pairwise(self._guide):

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
 from meshlab.incident.evidence.clocks.dates import Dates, Dial, Given
+from meshlab.incident.evidence.clocks.doubts import with_its_doubts
 from meshlab.incident.evidence.clocks.ends import with_its_ends
 from meshlab.incident.evidence.clocks.ledger import UTC, Ledger
 from meshlab.incident.evidence.clocks.notes import Notes
@@ -52,13 +53,16 @@ class Clockwork:
         placed = explained(seen)
         found, widened = offsets(placed, seen)
         profiles, known_by = self._profiles(placed, found, seen), proofs(seen)
+        doubts = {key: with_its_doubts(key, profiles, self._readings, seen) for key in profiles if not key[1]}
+        doubted = profiles | {key: own for key, (own, _) in doubts.items()}
         shifts, clocks = {}, []
         for stream in self._streams:
             dial = self._dials[stream]
-            own = profile(dial, profiles)
+            own = profile(dial, doubted)
             shifts.update({stretch.name: self._shift(stretch, own) for stretch in stream.stretches})
-            clocks.append(told(stream, dial, own, known_by))
-        return Settled(shifts, clocks, tuple(contradictions(placed, seen, widened)))
+            clocks.append(told(stream, dial, profile(dial, profiles), known_by))
+        said = *contradictions(placed, seen, widened), *(why for _, why in doubts.values() if why)
+        return Settled(shifts, clocks, said)
 
     def _clock(self, stream: Stream) -> str:
         """Gives the clock that made a stream's stamps: that of its machine; where that is not known, its source's."""

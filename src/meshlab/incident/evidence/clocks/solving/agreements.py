@@ -12,7 +12,9 @@ from meshlab.incident.evidence.clocks.ledger import Link
 from meshlab.incident.evidence.clocks.solving.truth import Key
 
 SLACK_S = 3.0
-"""What contradicts the rest by less is not taken for a step."""
+"""What contradicts the rest by less is not taken for a step …"""
+CLOSE_S, CLOSE_SLACK_S = 1.1, 0.75
+"""… unless it is a law of what follows at once, as a vote on its request."""
 OCCASION_S = 60.0
 """What two clocks tell of within this time is one occasion: one delay may be behind all of it."""
 VAGUE_S = 60.0
@@ -47,6 +49,7 @@ class Side(NamedTuple):
     lag: float
     weight: int
     times: int
+    slack: float = SLACK_S
 
 
 @dataclass(frozen=True)
@@ -70,9 +73,9 @@ class Agreement:
         """Gives the weight of what would not hold at an offset."""
         cost = 0.0
         for side, above in ((self.low, offset - self.low.bound), (self.high, self.high.bound - offset)):
-            if side.times and above < -SLACK_S:
+            if side.times and above < -side.slack:
                 cost += side.weight * side.times
-            elif side.times and above > side.lag + SLACK_S:
+            elif side.times and above > side.lag + side.slack:
                 cost += side.times * (side.weight if above > side.lag * HOPELESS else 1)
             elif side.times and above > SLACK_S * 2:
                 cost += 0.5
@@ -82,6 +85,11 @@ class Agreement:
     def sure(self) -> bool:
         """Whether the offset is known from both sides, be it by habit."""
         return self.low.times > 0 < self.high.times or min(self.low.lag, self.high.lag) < VAGUE_S
+
+    @property
+    def slack(self) -> float:
+        """By how much another one may differ and be the same."""
+        return min(self.low.slack, self.high.slack)
 
     @property
     def guess(self) -> float:
@@ -115,7 +123,7 @@ def agreements(notes: Iterable[Note]) -> list[Agreement]:
 def _agreement(note: Note) -> Agreement:
     one, at, other, other_at, link = note
     lag = link.most - link.least if link.lag else math.inf
-    low = Side(link.least, lag, link.weight, 1)
+    low = Side(link.least, lag, link.weight, 1, CLOSE_SLACK_S if lag <= CLOSE_S else SLACK_S)
     high = _NO_HIGH if link.lag else Side(link.most, math.inf, link.weight, 1)
     if one <= other:
         return Agreement(one, (at, at), other, (other_at, other_at), low, high, link, link)
@@ -127,7 +135,7 @@ def _both(one: Agreement, other: Agreement) -> Agreement | None:
     """Gives two agreements as one, where the second goes on as the first was."""
     low = max(one.low, other.low, key=lambda side: side.bound)
     high = min(one.high, other.high, key=lambda side: side.bound)
-    if abs(one.guess - other.guess) > SLACK_S or low.bound > high.bound:
+    if abs(one.guess - other.guess) > max(one.slack, other.slack) or low.bound > high.bound:
         return None
     again = int(other.span[0] - one.span[1] > OCCASION_S)
     return replace(
