@@ -4,20 +4,23 @@ Four logs of a million lines each: etcd's (JSON; six lines in ten are slow reque
 half of them failures of pods), Vault's (hclog), and one into which the three write in turns. Ours reads every line,
 learns who is who and what the clocks say, and keeps all in columns; the other side only parses etcd's lines, and keeps
 nothing. Where angle-grinder is on PATH, it counts etcd's lines by level. Target: 8 s of one core for a million lines,
-and 500 MiB. The memory is the process's most, of which Python and its libraries take a part. Best of two. `--small`:
-6,000 lines.
+and 500 MiB. The memory is the process's most, of which Python and its libraries take a part. Best of two.
+Then all four at once by the clock on the wall, on all cores beside one; and so a sixteenth of
+their lines as a container runtime keeps them, where no glance is enough. `--small`: 6,000 lines.
 """
 
 from __future__ import annotations
 
 import json
+import os
 import resource
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Callable
+import timeit
+from collections.abc import Callable, Iterable
 from functools import partial
-from itertools import count
+from itertools import islice
 from pathlib import Path
 
 from common import Document, Row, best, options, said
@@ -99,6 +102,27 @@ def angle_grinder(log: Path) -> float | None:
     return after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 
 
+def wrapped(logs: Iterable[Path], folder: Path, lines: int) -> list[Path]:
+    """Writes the first lines of each log as a container runtime keeps them."""
+    folder.mkdir()
+    for log in logs:
+        with log.open(encoding="utf-8") as file:
+            each = (f"2026-03-04T{clock(n)}Z stderr F {line}" for n, line in enumerate(islice(file, lines)))
+            (folder / log.name).write_text("".join(each), encoding="utf-8")
+    return sorted(folder.iterdir())
+
+
+def on_more_cores(what: str, read: Callable[[], object]) -> Row:
+    """Gives the seconds on the wall on all cores, beside those on one."""
+    if not hasattr(os, "sched_setaffinity"):
+        return Row(what, None, None, "s", note="missing: a system that keeps a process to one core")
+    every, times = os.sched_getaffinity(0), []
+    for allowed in ({min(every)}, every):
+        os.sched_setaffinity(0, allowed)
+        times.append(min(timeit.repeat(read, "gc.enable()", number=1, repeat=RUNS)))
+    return Row(f"{what}, on {len(every)} cores", times[1], times[0], "s", note="the same on one core")
+
+
 def measure(small: bool) -> list[Document]:
     each = (SMALL_LINES if small else LINES) // (len(LOGS) + 1)
     rows, understood = [], 0
@@ -112,10 +136,10 @@ def measure(small: bool) -> list[Document]:
                 for line in file:
                     json.loads(line)
 
-        def read(log: Path) -> Ingested:
-            return ingest([log], folder / f"incident-{next(made)}")
+        def read(*logs: Path) -> Ingested:
+            with tempfile.TemporaryDirectory(dir=folder) as into:
+                return ingest(logs, Path(into) / "incident")
 
-        made = count()
         for name, log in logs.items():
             theirs = best(parse, RUNS)[0]
             ours, _, found = best(partial(read, log), RUNS)
@@ -128,6 +152,9 @@ def measure(small: bool) -> list[Document]:
         note = "angle-grinder, count by level" if ground is not None else "missing: angle-grinder on PATH"
         theirs_too = None if ground is None else ground / each * MILLION
         rows.append(Row(f"a million lines of {first.name}", rows[0].ours, theirs_too, "s", note=note))
+        rows.append(on_more_cores("all four logs", partial(read, *logs.values())))
+        in_pods = wrapped(logs.values(), folder / "pods", each // 16)
+        rows.append(on_more_cores("a sixteenth of them within a runtime's own", partial(read, *in_pods)))
     return [
         {
             "benchmark": "ingest",

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import io
+import random
 import re
+import shutil
 from pathlib import Path
 
 import orjson
@@ -11,8 +13,12 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from meshlab.incident.evidence import beside
+from meshlab.incident.evidence import pieces as of_pieces
+from meshlab.incident.evidence.blocks import Lines
 from meshlab.incident.evidence.ingest import ingest
 from meshlab.incident.evidence.kept.events import events, rows
+from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, Entry, table
 from meshlab.incident.evidence.pieces import Pieces
 from meshlab.incident.evidence.readers import etcd, failures, vault
 from meshlab.incident.evidence.readers.etcd import Etcd
@@ -49,12 +55,12 @@ LINES = (
 
 def glanced(reader: Reader, first: str, line: str = "") -> Said | None:
     """Gives what a glance at a line tells, where it is of the shape of another that was seen before."""
-    found = Shapes([reader.glance]).glance([first, line or first])
-    shape, seconds, took = found.shapes[-1], found.seconds[-1], found.took[-1]
-    if shape is None:
+    found = Shapes([reader.glance]).glance(Lines(f"{first}\n{line or first}".encode(), 1, 0, False))
+    if found.codes[-1] < 0:
         return None
+    shape, seconds, took = found.shapes[found.codes[-1]], found.seconds.item(-1), found.took.item(-1)
     stamp = Stamp(seconds, shape.resolution, shape.lacks)
-    return Said("", stamp, shape.level, shape.program, shape.about(line or first), shape.kind, took=took)
+    return Said("", stamp, shape.level, shape.program, found.names[found.about[-1]], shape.kind, took=took)
 
 
 def read(reader: Reader, text: str) -> Said | None:
@@ -161,3 +167,35 @@ def test_no_word_of_a_line_is_lost(tmp_path: Path) -> None:
     (first,) = rows(tmp_path / "incident")
     assert first.kind == "crash"
     assert first.keys["pod"] == "shop/cart-0"
+
+
+def test_lines_in_columns_and_read_by_other_processes_are_kept_as_they_are_one_by_one(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The stamps leap, run back and cross minutes; now and then a line has to be read."""
+    dice, now, lines = random.Random(1), 36_000.0, []
+    for _ in range(12_000):
+        now += dice.choices((0.01, 1.0, -0.4, -3.0, 70.0, -30.0), (900, 90, 5, 1, 1, 0.2))[0]
+        clock = f"{now // 3600 % 24:02.0f}:{now // 60 % 60:02.0f}:{int(now % 60):02}"
+        line = re.sub(r"\d\d:\d\d:\d\d", clock, dice.choice((*ETCD, *KLOG, *VAULT)), count=1)
+        lines.append(line if dice.random() < 0.995 else "nobody knows this one")
+    logs = [tmp_path / "first.log", tmp_path / "second.log"]
+    for log, some in zip(logs, (lines[:9_000], lines[9_000:]), strict=True):
+        log.write_text("\n".join(some))
+
+    def kept(name: str) -> object:
+        tallies = ingest(logs, tmp_path / name, year=2026).tallies
+        files = ((FILE, Entry), (CONCLUDED, Concluded))
+        assert not list((tmp_path / name).glob(".read-*"))
+        return tallies, [table(tmp_path / name / file, kind._fields).to_pylist() for file, kind in files]
+
+    in_columns = kept("columns")
+    monkeypatch.setattr(beside, "WORTH", 0)
+    monkeypatch.setattr(beside, "cores", lambda: 2)
+    with monkeypatch.context() as here:
+        here.delattr(Pieces, "runs")
+        assert kept("beside") == in_columns
+    monkeypatch.setattr("sys.executable", shutil.which("false"))
+    assert kept("without helpers") == in_columns
+    monkeypatch.setattr(of_pieces, "MANY", len(lines))
+    assert kept("singly") == in_columns

@@ -55,8 +55,8 @@ def test_what_says_how_long_it_took_began_so_long_before():
 
 
 def test_of_a_line_that_is_too_long_the_beginning_is_read_where_it_stands(monkeypatch):
-    monkeypatch.setattr("meshlab.incident.evidence.pieces.LONGEST_LINE", 200)
-    monkeypatch.setattr("meshlab.incident.evidence.pieces._CHUNK", 100)
+    monkeypatch.setattr("meshlab.incident.evidence.blocks.LONGEST_LINE", 200)
+    monkeypatch.setattr("meshlab.incident.evidence.blocks._CHUNK", 100)
     found, tally = read(f"{TEXT_LINE}{' and so on' * 90}\n{TEXT_LINE}\n")
     assert [(piece.line, piece.offset) for piece in found] == [(1, 0), (2, len(TEXT_LINE) + 901)]
     assert (tally.lines, tally.cut) == (2, 1)

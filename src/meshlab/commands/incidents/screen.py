@@ -59,7 +59,7 @@ def screen(known: Known) -> str:
         *([] if elsewhere else _causes(known["ranking"])),
         *labelled("first sign", filter(None, [began])),
         *labelled("read", [read(known), covered(known)]),
-        *labelled("clocks", clock_lines(known["clocks"])),
+        *labelled("clocks", [*clock_lines(known["clocks"]), *known.get("contradictions", ())]),
     ]
     left = known["unexplained"]
     silent = ", ".join(known["silent"])

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from meshlab.incident.evidence.beside import readings
 from meshlab.incident.evidence.clocks import Clocks
 from meshlab.incident.evidence.kept.conclusions import conclude, span
 from meshlab.incident.evidence.kept.events import rfc3339
 from meshlab.incident.evidence.kept.store import FILE, Entry, Writer, entries, entry
 from meshlab.incident.evidence.names import Names
-from meshlab.incident.evidence.pieces import Piece, Pieces, Run, Tally
-from meshlab.incident.evidence.readers.table import READERS
+from meshlab.incident.evidence.pieces import Piece, Run, Tally
 from meshlab.incident.evidence.sources import NotRead, Source, opened
 
 if TYPE_CHECKING:
@@ -28,7 +29,8 @@ class Ingested:
     """What was made of a person's files.
 
     `tallies` says per file what became of its lines, `not_read` which files were not read and why, `clocks` what is
-    known of each clock, `names` which machine goes by which names; `sources` are the copies.
+    known of each clock, `contradictions` which lines cannot both be right about time,
+    `names` which machine goes by which names; `sources` are the copies.
     """
 
     folder: Path
@@ -37,6 +39,7 @@ class Ingested:
     clocks: Sequence[Mapping[str, Any]]
     names: Names = field(repr=False)
     sources: Sequence[Source] = field(default=(), repr=False)
+    contradictions: Sequence[str] = ()
 
 
 def ingest(
@@ -68,28 +71,27 @@ def ingest(
     names, clocks = Names(topology, given), Clocks(zone=zone, year=year)
     tallies: dict[str, Tally] = {}
     sources = opened(paths, folder)
-    with Writer(folder / FILE, Entry) as said:
-        for source in sources:
+    with Writer(folder / FILE, Entry) as said, closing(readings(sources, folder)) as each:
+        for source, pieces, tally in each:
             if progress:
                 progress(source.name)
-            pieces = Pieces(READERS)
             machine_of_file = source.about.get("machine", "")
             own = machine_of_file or source.about.get("pod", "")
-            with source.path.open("rb") as stream:
-                for piece in pieces.runs(stream):
-                    if isinstance(piece, Run):  # they name nobody
-                        on = clocks.follow(piece, source.name, machine_of_file)
-                        said.extend(entries(piece, source.name, on, own))
-                        continue
-                    machine = _machine(piece) if piece.outer else ""
-                    names.see(piece.said, machine, own, source.name)
-                    clock = clocks.see(piece, source.name, machine or machine_of_file)
-                    said.add(entry(piece, source.name, clock, own))
-            tallies[source.name] = pieces.tally
+            for piece in pieces:
+                if isinstance(piece, Run):  # they name nobody
+                    on = clocks.follow(piece, source.name, machine_of_file)
+                    said.put(entries(piece, source.name, on, own))
+                    continue
+                machine = _machine(piece) if piece.outer else ""
+                names.see(piece.said, machine, own, source.name)
+                clock = clocks.see(piece, source.name, machine or machine_of_file)
+                said.add(entry(piece, source.name, clock, own))
+            tallies[source.name] = tally
     names.settle()
     settled = clocks.settled(lambda name: names.meant(name).component)
     conclude(folder, names, settled)
-    return Ingested(folder, tallies, tuple(sources.not_read), settled.told(), names, tuple(sources.kept))
+    left, kept = tuple(sources.not_read), tuple(sources.kept)
+    return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions)
 
 
 def _machine(piece: Piece) -> str:
@@ -114,6 +116,7 @@ def told(ingested: Ingested) -> dict[str, Any]:
         ],
         "unread": [{"path": one.name, "why": one.why} for one in ingested.not_read],
         "clocks": ingested.clocks,
+        "contradictions": list(ingested.contradictions),
         "components": components,
         "from": rfc3339(earliest),
         "to": rfc3339(latest),

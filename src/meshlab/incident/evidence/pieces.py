@@ -6,22 +6,21 @@ import re
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import accumulate, chain
-from typing import BinaryIO, NamedTuple, cast
+from itertools import chain
+from typing import BinaryIO, NamedTuple
 
 import orjson
 
+from meshlab.incident.evidence.blocks import ANSI, LONGEST_LINE, Line, Lines, blocks, clean
 from meshlab.incident.evidence.careful import Careful
 from meshlab.incident.evidence.layouts.documents import items
 from meshlab.incident.evidence.layouts.interface import Block, Record
 from meshlab.incident.evidence.layouts.table import LAYOUTS
 from meshlab.incident.evidence.readers.alone import error
 from meshlab.incident.evidence.readers.interface import Family, Reader, Said
-from meshlab.incident.evidence.readers.shapes import Glances, Shape, Shapes
+from meshlab.incident.evidence.readers.shapes import Glances, Shapes
 from meshlab.incident.evidence.stamps import Stamp
 
-LONGEST_LINE = 64 << 20
-"""Bytes of a line that are read; the rest of it is skipped, and said."""
 MOST_LISTED = 1_000
 """Lines not understood that are listed; all of them are counted."""
 DEEPEST = 6
@@ -30,10 +29,8 @@ _MOST_TEXT = 8_000
 """Characters from the beginning of a record of many lines that are read again as a whole …"""
 _LAST_LINES = 12
 """… and how many of its last lines, which hold the verdict: a ping's losses, a trace's first cause."""
-_CHUNK = 1 << 20
-_BLANK = "\r\n \t\x00"
-_ANSI = re.compile(r"(?:\x1b|#033)\[[0-9;?]*[ -/]*[@-~]|\x1b[()][0-9A-B]|\x1b\][^\x07\x1b]*(?:\x07|\x1b\\)")
-_NO_TEXT = re.compile("[\udc80-\udcff]")
+MANY = 32
+"""Lines from which it is quicker to take them in columns."""
 _FENCE = re.compile(r"\s*(?:```|~~~)[\w-]*\s*$")
 _QUOTED = re.compile(r"(?:[>*-] +)*`*(?<=[ `])([^\s`].*?)`*$", re.S)
 """A line as people quote it in what they write: behind ``>``, as an item of a list, between backticks."""
@@ -68,7 +65,7 @@ class Piece(NamedTuple):
 
 def again(reader: Reader, line: bytes, number: int) -> Said:
     """Gives all that a line of a file says which its reader has only glanced at."""
-    return in_full(reader, _clean(line.decode("utf-8", "surrogateescape"), number))
+    return in_full(reader, clean(line.decode("utf-8", "surrogateescape"), number))
 
 
 def in_full(reader: Reader, text: str) -> Said:
@@ -94,13 +91,6 @@ class Tally:
     """Lines of which only the beginning was read."""
 
 
-class _Line(NamedTuple):
-    text: str
-    number: int
-    offset: int
-    length: int
-
-
 Found = tuple[Said, tuple[Said, ...], str]
 """What a line says, the layers around it, and who read it."""
 
@@ -111,76 +101,33 @@ class _Part(NamedTuple):
     text: str
     outer: tuple[Said, ...]
     reader: str
-    first: _Line
+    first: Line
 
 
 class Run(NamedTuple):
-    """Lines that follow each other and have one record each, of which a glance was enough.
+    """Lines of a block that follow each other and have one record each, of which a glance was enough."""
 
-    `line` is the number of the first; the lists have one value for each line.
-    """
-
-    line: int
-    texts: Sequence[str]
-    offsets: Sequence[int]
-    lengths: Sequence[int]
-    shapes: Sequence[Shape]
-    seconds: Sequence[float]
-    took: Sequence[float]
+    block: Lines
+    glances: Glances
+    begin: int
+    end: int
     readers: Mapping[str, Reader]
 
+    @property
+    def some(self) -> slice:
+        """Their places in the block."""
+        return slice(self.begin, self.end)
+
     def piece(self, place: int) -> Piece:
-        """Gives one of them by itself."""
-        shape, text = self.shapes[place], self.texts[place]
-        stamp = Stamp(self.seconds[place], shape.resolution, shape.lacks)
-        said = Said(
-            text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=self.took[place]
+        """Gives one of them by itself, by its place in the block."""
+        line, glances = self.block.line(place), self.glances
+        shape, text = glances.shapes[glances.codes.item(place)], clean(line.text, line.number)
+        stamp = Stamp(glances.seconds.item(place), shape.resolution, shape.lacks)
+        took = glances.took.item(place)
+        said = Said(text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=took)
+        return Piece(
+            said, (), shape.reader, line.number, 1, line.offset, line.length, self.readers[shape.reader]
         )
-        where = self.line + place, 1, self.offsets[place], self.lengths[place]
-        return Piece(said, (), shape.reader, *where, self.readers[shape.reader])
-
-
-class _Block(NamedTuple):
-    """Lines as they were read, the number of the first, and where each begins."""
-
-    number: int
-    texts: Sequence[str]
-    offsets: Sequence[int]
-    lengths: Sequence[int]
-    plain: bool = False
-    """Whether it is known that no line has colours, or bytes beyond ASCII."""
-
-    def line(self, place: int) -> _Line:
-        return _Line(self.texts[place], self.number + place, self.offsets[place], self.lengths[place])
-
-    def clean(self) -> Sequence[str]:
-        """Gives the lines without what only a terminal or an editor needs."""
-        if self.plain:
-            return [text.rstrip(_BLANK) for text in self.texts]
-        return [_clean(text, self.number + place) for place, text in enumerate(self.texts)]
-
-
-def blocks(stream: BinaryIO, tally: Tally) -> Iterator[_Block]:
-    """Gives the lines of a stream, many at a time; bytes that are no UTF-8 are kept as surrogates."""
-    offset, number = 0, 1
-    while chunk := stream.read(_CHUNK):
-        skipped = 0
-        if chunk[-1:] != b"\n":
-            chunk += stream.readline(LONGEST_LINE)
-        if chunk[-1:] != b"\n" and len(chunk) >= LONGEST_LINE:
-            tally.cut += 1
-            chunk += b"\n"
-            while (rest := stream.readline(_CHUNK)) and rest[-1:] != b"\n":
-                skipped += len(rest)
-            skipped += len(rest) - 1
-        chunk = chunk.removesuffix(b"\n")
-        texts = chunk.decode("utf-8", "surrogateescape").split("\n")
-        plain = chunk.isascii()
-        lengths = list(map(len, texts if plain else chunk.split(b"\n")))
-        offsets = list(accumulate((length + 1 for length in lengths), initial=offset))
-        yield _Block(number, texts, offsets, lengths, plain and b"\x1b" not in chunk)
-        number += len(texts)
-        offset = offsets[-1] + skipped
 
 
 class Pieces:
@@ -200,32 +147,31 @@ class Pieces:
         self._around: tuple[Said, ...] = ()
         self._parts: dict[object, _Part] = {}
         self._block: Block | None = None
-        self._held: list[_Line] = []
+        self._held: list[Line] = []
 
     def read(self, stream: BinaryIO) -> Iterator[Piece]:
         """Gives the pieces of a stream, in the order of their lines."""
         for one in self.runs(stream):
             if isinstance(one, Run):
-                yield from map(one.piece, range(len(one.texts)))
+                yield from map(one.piece, range(one.begin, one.end))
             else:
                 yield one
 
     def runs(self, stream: BinaryIO) -> Iterator[Piece | Run]:
-        """Gives what `read` does, but lines that follow each other and need no more than a glance at once."""
-        for block in blocks(stream, self.tally):
-            self.tally.lines += len(block.texts)
-            texts = block.clean()
-            glances = self._shapes.glance(texts)
-            ends = chain(
-                (place for place, shape in enumerate(glances.shapes) if shape is None), (len(texts),)
-            )
+        """Gives what `read` does, but many lines that follow each other and need no more than a glance at once."""
+        for block in blocks(stream):
+            self.tally.lines += block.count
+            self.tally.cut += block.cut
+            glances = self._shapes.glance(block)
+            ends = chain((glances.codes < 0).nonzero()[0].tolist(), (block.count,))
             place, end = 0, next(ends)
-            while place < len(texts):
+            while place < block.count:
                 if place < end and self._begins_anew():
-                    yield from self._run(block, texts, glances, place, end)
+                    yield from self._run(Run(block, glances, place, end, self._glancing))
                     place = end
                     continue
-                yield from self._take(block.line(place), texts[place])
+                line = block.line(place)
+                yield from self._take(line, clean(line.text, line.number))
                 place += 1
                 if place > end:
                     end = next(ends)
@@ -245,29 +191,21 @@ class Pieces:
             and self._before[0].name in self._glancing
         )
 
-    def _run(
-        self, block: _Block, texts: Sequence[str], glances: Glances, begin: int, end: int
-    ) -> Iterator[Piece | Run]:
+    def _run(self, run: Run) -> Iterator[Piece | Run]:
         """Gives lines that were glanced at, but for the last, to which the next may belong."""
         yield from self._let_go()
-
-        def run(some: slice) -> Run:
-            shapes = cast("Sequence[Shape]", glances.shapes[some])
-            place = texts[some], block.offsets[some], block.lengths[some]
-            lasted = glances.seconds[some], glances.took[some]
-            return Run(block.number + some.start, *place, shapes, *lasted, self._glancing)
-
-        self.tally.rows += end - begin
-        last = run(slice(end - 1, end)).piece(0)
-        if end - begin > 1:
-            many = run(slice(begin, end - 1))
-            self.tally.formats.update({shape.reader for shape in many.shapes})
-            yield many
-        self.tally.formats.add(last.reader)
+        self.tally.rows += run.end - run.begin
+        shapes = run.glances.shapes
+        self.tally.formats.update(shapes[code].reader for code in set(run.glances.codes[run.some].tolist()))
+        if run.end - run.begin > MANY:
+            yield run._replace(end=run.end - 1)
+        else:
+            yield from map(run.piece, range(run.begin, run.end - 1))
+        last = run.piece(run.end - 1)
         self._last, self._text = last, last.said.text
         self._before[0] = self._glancing[last.reader]
 
-    def _take(self, line: _Line, text: str) -> Iterator[Piece]:
+    def _take(self, line: Line, text: str) -> Iterator[Piece]:
         if self._block is not None:
             if not _FENCE.match(text) and self._block.take(line.text if self._block.raw else text):
                 self._held.append(line)
@@ -277,7 +215,7 @@ class Pieces:
             yield from self._close()
         yield from self._single(line, text)
 
-    def _single(self, line: _Line, text: str, *, alone: bool = False) -> Iterator[Piece]:
+    def _single(self, line: Line, text: str, *, alone: bool = False) -> Iterator[Piece]:
         if not text.strip() or _FENCE.match(text):
             self.tally.blank += 1
             return
@@ -318,7 +256,7 @@ class Pieces:
         if len(self.tally.listed) < MOST_LISTED:
             self.tally.listed.append((line.number, text[:200]))
 
-    def _understood(self, line: _Line, text: str, found: list[Found]) -> Iterator[Piece]:
+    def _understood(self, line: Line, text: str, found: list[Found]) -> Iterator[Piece]:
         """Gives what was open, and keeps what a line says until the next shows whether it goes on."""
         first, (said, outer, reader) = line, found[-1]
         if not said.text and not said.kind and len(found) == 1:
@@ -355,7 +293,7 @@ class Pieces:
         """Tells whether the record that is open is of the same source."""
         return self._last is not None and _source(layers) == _source(self._around)
 
-    def _put_together(self, layers: tuple[Said, ...], reader: str, line: _Line) -> _Part | None:
+    def _put_together(self, layers: tuple[Said, ...], reader: str, line: Line) -> _Part | None:
         """Gives a line that a wrapper had cut, with its last part; None where more of it is to come."""
         for depth, layer in enumerate(layers, 1):
             source = _source(layers[:depth])
@@ -374,7 +312,7 @@ class Pieces:
         found = self._said(text, outer)
         return found[-1] if found else (outer[-1]._replace(text=text), outer[:-1], reader)
 
-    def _goes_on(self, line: _Line, text: str) -> None:
+    def _goes_on(self, line: Line, text: str) -> None:
         """Adds a line to the record above it."""
         last = self._last
         assert last is not None
@@ -419,9 +357,9 @@ class Pieces:
             if place in taken:
                 self.tally.rows += 1
             else:
-                yield from self._single(line, _clean(line.text, line.number), alone=True)
+                yield from self._single(line, clean(line.text, line.number), alone=True)
 
-    def _of_record(self, record: Record, held: list[_Line]) -> Iterator[Piece]:
+    def _of_record(self, record: Record, held: list[Line]) -> Iterator[Piece]:
         """Gives what a record of a block says; of a document that no reader knows, what the objects in it say."""
         first, last = held[record.first], held[record.first + record.lines - 1]
         begin, end = record.span or (
@@ -485,7 +423,7 @@ def _glances(reader: Reader) -> bool:
 def _unpainted(said: Said) -> Said:
     """Gives what is said without colours, which may have been hidden in a quoted text."""
     if "\x1b" in said.text or "#033[" in said.text:
-        return said._replace(text=_ANSI.sub("", said.text), inner=_ANSI.sub("", said.inner))
+        return said._replace(text=ANSI.sub("", said.text), inner=ANSI.sub("", said.inner))
     return said
 
 
@@ -508,17 +446,6 @@ def _moved(record: Record, lines: int, offset: int) -> Record:
     """Gives a record counted from the block's beginning in place of its document's."""
     begin, end = record.span or (0, 0)
     return record._replace(first=record.first + lines, span=(begin + offset, end + offset))
-
-
-def _clean(text: str, number: int) -> str:
-    """Gives a line without what only a terminal or an editor needs."""
-    if number == 1:
-        text = text.removeprefix("\ufeff")
-    if not text.isascii():
-        text = _NO_TEXT.sub("\ufffd", text)
-    if "\x1b" in text:
-        text = _ANSI.sub("", text)
-    return text.rstrip(_BLANK)
 
 
 def _whole_object(text: str) -> dict[str, object] | None:

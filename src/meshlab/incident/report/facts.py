@@ -186,7 +186,8 @@ def _clocks(known: Known) -> Section:
         tuple((one["clock"], offset(one), f"{one['how']}: {one['why']}") for one in rows[:MOST_ROWS]),
         "What each clock must be corrected by; the times on this page are." + _cut(len(rows)),
     )
-    return Section("Clocks", (table,) if rows else (Statement("Nothing that was read has a clock."),))
+    doubts = (Statement(f"{one}.") for one in known.get("contradictions", ())[:MOST_ROWS])
+    return Section("Clocks", (table, *doubts) if rows else (Statement("Nothing that was read has a clock."),))
 
 
 def _cut(count: int) -> str:

@@ -6,8 +6,8 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
+from meshlab.incident.evidence.blocks import blocks
 from meshlab.incident.evidence.kept.store import FILE
-from meshlab.incident.evidence.pieces import Tally, blocks
 from meshlab.incident.evidence.sources.store import LIST, changed
 
 CHANGED = "(this file is gone, or was changed since it was read)"
@@ -41,11 +41,11 @@ def quoted(folder: Path, sources: Path, places: Iterable[str]) -> dict[str, str]
         with path.open("rb") as file:
             where = {number: at for (of, number), at in records.items() if of == name and number in numbers}
             wanted = sorted(numbers - where.keys())
-            for block in blocks(file, Tally()) if wanted else ():
+            for block in blocks(file) if wanted else ():
                 for row in (number - block.number for number in wanted):
-                    if 0 <= row < len(block.texts):
-                        where[block.number + row] = (block.offsets[row], block.lengths[row])
-                if block.number + len(block.texts) > wanted[-1]:
+                    if 0 <= row < block.count:
+                        where[block.number + row] = block.line(row)[2:]
+                if block.number + block.count > wanted[-1]:
                     break
             for number, (offset, length) in where.items():
                 file.seek(offset)

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import re
 import time
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
+from typing import TYPE_CHECKING
 
 from meshlab.incident.evidence.clocks.dates import ASIDE_S, Given
-from meshlab.incident.evidence.clocks.ledger import Ledger, Lines, Moment
+from meshlab.incident.evidence.clocks.ledger import Ledger, Moment
 from meshlab.incident.evidence.clocks.settled import Settled
 from meshlab.incident.evidence.clocks.solve import Clockwork
 from meshlab.incident.evidence.clocks.streams import Stream, Stretch
@@ -17,14 +19,15 @@ from meshlab.incident.evidence.clocks.witnesses.table import WITNESSES
 from meshlab.incident.evidence.clocks.zones import QUARTER_S
 from meshlab.incident.evidence.clocks.zones import zone as zone_of
 from meshlab.incident.evidence.pieces import Piece, Run
-from meshlab.incident.evidence.readers.shapes import Shape
 from meshlab.incident.evidence.stamps import offset
+
+if TYPE_CHECKING:
+    import numpy as np
+    import pyarrow as pa
 
 _Form = tuple[int, str, float] | int
 """How many layers are around a stamp; where it lacks something also what, and its last place."""
 
-MOST_SHAPES = 20_000
-"""Shapes of lines of which it is remembered who looks at them."""
 _ZONE = re.compile(r"UTC|[+-]\d\d:?\d\d")
 """Zones that are the same everywhere; ``CST`` is several."""
 
@@ -50,17 +53,15 @@ class Clocks:
         self._now = time.time() if now is None else now
         self._ledger = Ledger()
         self._streams: dict[tuple[str, str], dict[_Form, Stream]] = {}
-        self._whose = "", ""
-        self._shapes: dict[Shape, tuple[Stream, Lines, bool, Sequence[str]]] = {}
         self._names: set[str] = set()
         self._headers: dict[str, float] = {}
         self._kinds: dict[str, list[Witness]] = defaultdict(list)
-        self._words: dict[str, list[tuple[str, Witness]]] = defaultdict(list)
+        self._words: dict[str, list[Witness]] = defaultdict(list)
         for witness in (kind() for kind in WITNESSES):
             for kind in witness.kinds:
                 self._kinds[kind].append(witness)
-            for program, word in witness.words:
-                self._words[program].append((word, witness))
+            if witness.program:
+                self._words[witness.program].append(witness)
 
     def see(self, piece: Piece, source: str, machine: str = "") -> str:
         """Takes note of a piece; gives the name by which `Settled.interval` knows the clock of its stamp.
@@ -101,42 +102,62 @@ class Clocks:
         self._show(piece, Moment(stretch, seconds, resolution, piece.line))
         return stretch.name
 
-    def follow(self, run: Run, source: str, machine: str = "") -> list[str]:
+    def follow(self, run: Run, source: str, machine: str = "") -> pa.Array:
         """Takes note of many pieces at once; gives what `see` does for each of them."""
-        if self._whose != (source, machine) or len(self._shapes) > MOST_SHAPES:
-            self._whose, self._shapes = (source, machine), {}
-        names: list[str] = []
-        for place, (shape, text, seconds) in enumerate(zip(run.shapes, run.texts, run.seconds, strict=True)):
-            known = self._shapes.get(shape)
-            if known is None:
-                known = self._shapes[shape] = self._learn(run, place, source, machine)
-            stream, lines, noted, words = known
-            if stream.last <= seconds < stream.edge:
-                stream.last = seconds
-                stretch = stream.now
-            else:
-                stretch = stream.read(seconds, run.line + place)
-            names.append(stretch.name)
-            if noted or seconds % QUARTER_S < lines.window or (words and any(map(text.__contains__, words))):
-                self._show(run.piece(place), Moment(stretch, seconds, shape.resolution, run.line + place))
-        return names
+        import numpy as np
+        import pyarrow as pa
 
-    def _learn(
-        self, run: Run, place: int, source: str, machine: str
-    ) -> tuple[Stream, Lines, bool, Sequence[str]]:
-        """Gives what holds for all lines of a shape: their stream, their book, and which of them witnesses look at.
+        codes, seconds = run.glances.codes[run.some], run.glances.seconds[run.some]
+        known, firsts = np.unique(codes, return_index=True)
+        of_stream: dict[Stream, list[int]] = defaultdict(list)
+        for first, code in sorted(zip(firsts.tolist(), known.tolist(), strict=True)):
+            of_stream[self._stream_of(run.piece(run.begin + first), source, machine)].append(code)
+        stretches: list[Stretch] = []
+        which, line = np.empty(len(codes), np.int32), run.block.number + run.begin
+        for stream, own in of_stream.items():
+            places = np.flatnonzero(np.isin(codes, own))
+            found, counts = stream.read_many(seconds[places], places + line)
+            which[places] = np.repeat(np.arange(len(found)) + len(stretches), counts)
+            stretches += found
+        for place in self._worth_a_look(run).tolist():
+            piece = run.piece(run.begin + place)
+            assert piece.said.stamp is not None
+            self._show(piece, Moment(stretches[which[place]], *piece.said.stamp[:2], piece.line))
+        return pa.array([one.name for one in stretches]).dictionary_encode().take(pa.array(which))
 
-        All, where that hangs on their kind; else those with one of some words.
-        """
-        shape, ledger = run.shapes[place], self._ledger
-        form = (0, shape.lacks, shape.resolution) if shape.lacks else 0
-        streams = self._streams.setdefault((source, machine), {})
+    def _stream_of(self, piece: Piece, source: str, machine: str) -> Stream:
+        """Gives the stream of a piece that has nothing around it."""
+        assert piece.said.stamp is not None
+        _, resolution, lacks = piece.said.stamp
+        streams, form = (
+            self._streams.setdefault((source, machine), {}),
+            (0, lacks, resolution) if lacks else 0,
+        )
         if form not in streams:
-            streams[form] = self._stream(run.piece(place), 0, source, machine)
-        if shape.kind:
-            return streams[form], ledger.of_note, shape.kind in self._kinds, ()
-        words = [word for word, _ in self._words.get(shape.program, ())]
-        return streams[form], ledger.others, False, words
+            streams[form] = self._stream(piece, 0, source, machine)
+        return streams[form]
+
+    def _worth_a_look(self, run: Run) -> np.ndarray:
+        """Gives the places in a run of the lines with which `_show` may do anything."""
+        import numpy as np
+        import pyarrow as pa
+        import pyarrow.compute as compute
+
+        shapes, codes, ledger = run.glances.shapes, run.glances.codes[run.some], self._ledger
+        windows = [
+            math.inf
+            if shape.kind in self._kinds
+            else (ledger.of_note if shape.kind else ledger.others).window
+            for shape in shapes
+        ]
+        wanted = run.glances.seconds[run.some] % QUARTER_S < np.array(windows)[codes]
+        for program, witnesses in self._words.items():
+            its = np.array([shape.program == program and not shape.kind for shape in shapes])[codes]
+            if its.any():
+                lines = run.block.array(run.begin, run.end).filter(pa.array(its))
+                found = compute.match_substring_regex(lines, "|".join(one.words for one in witnesses))
+                wanted[its] |= found.to_numpy(zero_copy_only=False)
+        return np.flatnonzero(wanted)
 
     def _show(self, piece: Piece, at: Moment) -> None:
         """Shows a piece with a stamp to those whom it may tell of a clock."""
@@ -150,8 +171,8 @@ class Clocks:
                     witness.look(said, at, ledger)
                 ledger.stands(said.text, at, ledger.of_note)
             return
-        for word, witness in self._words.get(said.program, ()):
-            if word in said.text:
+        for witness in self._words.get(said.program, ()):
+            if re.search(witness.words, said.text):
                 witness.look(said, at, ledger)
         if quarter < ledger.others.window:
             ledger.stands(piece.words().text, at, ledger.others)

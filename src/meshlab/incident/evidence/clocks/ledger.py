@@ -149,6 +149,7 @@ class Lines:
         self._looked_at += 1
         if self._looked_at > MOST_LOOKED_AT:
             self._narrow(8)  # they repeat themselves: each is read again for this, and hardly one is of use
+            self._looked_at = MOST_LOOKED_AT * 4 // 5  # and will hardly be in the next window
         begin = text[:BEGINNING]
         known = self._lines.get(begin, at)
         if known is at:

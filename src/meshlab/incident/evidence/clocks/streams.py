@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 import math
-from typing import NamedTuple
+from bisect import bisect_right
+from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.evidence.stamps import DAY_S, LEAP_YEAR, in_year
 
+if TYPE_CHECKING:
+    import numpy as np
+
 OUT_OF_ORDER_S = 5.0
 """Lines of several writers stand that much out of order in one file."""
+ONE_WRITER = {"etcd": 1.0}
+"""The same for programs that stamp a line as they write it."""
 SILENCE_S = 60.0
 """How long a log may have said nothing around a step of its clock."""
 LEAP_S = 5.0
@@ -133,10 +139,11 @@ class Stream:
         if 0 <= ahead < LEAP_S and seconds < self.end:
             self._go_on(seconds)
             return now
-        if -OUT_OF_ORDER_S <= ahead < 0:
+        slack = OUT_OF_ORDER_S if self.printed else ONE_WRITER.get(self.program, OUT_OF_ORDER_S)
+        if -slack <= ahead < 0:
             return self._stray(seconds)
         before = self._before
-        if before is not None and abs(seconds - before.high) <= OUT_OF_ORDER_S:
+        if before is not None and abs(seconds - before.high) <= slack:
             return before
         turned = self._turned(ahead)
         if turned:
@@ -151,6 +158,22 @@ class Stream:
             return self._begin(seconds, line, now.back, now.turn)
         self._go_on(seconds)
         return now
+
+    def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[Stretch], list[int]]:
+        """Gives what `read` does for each of many stamps, as stretches and how many in a row are of each."""
+        ahead = seconds[1:] - seconds[:-1]
+        odd = [*(((ahead < 0) | (ahead >= LEAP_S)).nonzero()[0] + 1).tolist(), len(seconds)]
+        found, counts, place = [], [], 0
+        while place < len(seconds):
+            stretch, end = self.read(seconds.item(place), lines.item(place)), place + 1
+            if stretch is self.now and self.last == seconds[place]:
+                usual = odd[bisect_right(odd, place)]
+                end += int(seconds[end:usual].searchsorted(self.end))
+                self._go_on(seconds.item(end - 1))
+            found.append(stretch)
+            counts.append(end - place)
+            place = end
+        return found, counts
 
     def _go_on(self, seconds: float) -> None:
         self.last = seconds

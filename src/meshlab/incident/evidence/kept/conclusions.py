@@ -61,7 +61,7 @@ def _components(who: Sequence[pa.Array], names: Names) -> pa.Array:
         way, program = divmod(way, len(words[2]))
         of, file = divmod(way, len(words[1]))
         meant.append(names.meant(words[0][of], words[1][file], words[2][program]).component)
-    return pa.array(meant, pa.string()).take(pa.array(rows))
+    return pa.array(meant, pa.string()).dictionary_encode().take(pa.array(rows))
 
 
 def _intervals(

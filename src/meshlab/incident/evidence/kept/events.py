@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator, Mapping
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from itertools import chain
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 import orjson
 
-from meshlab.incident.evidence.kept.folded import Told, folded
+from meshlab.incident.evidence.kept.folded import Line, folded
 from meshlab.incident.evidence.kept.store import (
     CONCLUDED,
     FILE,
@@ -32,6 +34,8 @@ from meshlab.model import InputError
 if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
+
+    _Batches = tuple[pa.RecordBatch, pa.RecordBatch]
 
 LONGEST_RAW = 64 << 10
 """Bytes of a record that are shown as it was written."""
@@ -70,10 +74,12 @@ def rows(
     Of `bursts` of lines that say the same, only the first is given, and how many they were. `whose` is the
     component and the program that alone are listened to.
     """
-    kept = _said(folder, of_note, whose)
-    said: Iterable[Told] = folded(kept) if bursts else ((*two, "") for two in kept)
+    kept = partial(_kept, folder, of_note, whose[0] if whose else None)
+    told = folded(_lines(kept(("kind", "file", "text")))) if bursts else None
     with _Sources(folder) as sources:
-        for one, when, more in said:
+        for one, when, more in _said(kept(Entry._fields), told):
+            if whose is not None and whose[1] != (one.program or program_of(one.file)):
+                continue
             text, fields = one.text, one.fields
             if one.reader:
                 record = sources.record(one.file, one.offset, one.length)
@@ -105,20 +111,45 @@ def speakers(folder: Path) -> set[tuple[str, str]]:
     return {(one["component"], one["program"] or program_of(one["file"])) for one in distinct}
 
 
-def _said(folder: Path, of_note: bool, whose: tuple[str, str] | None) -> Iterator[tuple[Entry, Concluded]]:
+def _kept(folder: Path, of_note: bool, component: str | None, names: Sequence[str]) -> Iterator[_Batches]:
+    """Gives columns of what was said, beside what was concluded of it."""
     import pyarrow.compute as compute
 
     conclusions = columns(folder / CONCLUDED, Concluded._fields)
-    for said, concluded in zip(columns(folder / FILE, Entry._fields), conclusions, strict=True):
+    for said, concluded in zip(columns(folder / FILE, names), conclusions, strict=True):
         if of_note:
             noted = compute.not_equal(said["kind"], "")
             said, concluded = said.filter(noted), concluded.filter(noted)
-        if whose is not None:
-            there = compute.equal(concluded["component"], whose[0])
+        if component is not None:
+            there = compute.equal(concluded["component"], component)
             said, concluded = said.filter(there), concluded.filter(there)
-        for one, when in zip(made(Entry, said), made(Concluded, concluded), strict=True):
-            if whose is None or whose[1] == (one.program or program_of(one.file)):
-                yield one, when
+        yield said, concluded
+
+
+def _lines(batches: Iterable[_Batches]) -> Iterator[Line]:
+    import pyarrow.compute as compute
+
+    for said, concluded in batches:
+        times = compute.divide(compute.add(concluded["earliest"], concluded["latest"]), 2)
+        each = concluded["component"], said["kind"], said["file"], said["text"], times
+        yield from zip(*(column.to_numpy(zero_copy_only=False).tolist() for column in each), strict=True)
+
+
+def _said(
+    batches: Iterable[_Batches], told: Mapping[int, str] | None
+) -> Iterator[tuple[Entry, Concluded, str]]:
+    """Gives all rows, or those at some places with what is added to their words."""
+    import pyarrow as pa
+
+    places, begin = sorted(told or ()), 0
+    for said, concluded in batches:
+        end, more = begin + said.num_rows, [""] * said.num_rows
+        if told is not None:
+            here = places[bisect_left(places, begin) : bisect_left(places, end)]
+            chosen = pa.array([place - begin for place in here], pa.int64())
+            said, concluded, more = said.take(chosen), concluded.take(chosen), [told[place] for place in here]
+        yield from zip(made(Entry, said), made(Concluded, concluded), more, strict=True)
+        begin = end
 
 
 def events(folder: Path) -> Iterator[dict[str, Any]]:

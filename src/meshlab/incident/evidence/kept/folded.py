@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import math
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
+from dataclasses import dataclass
 
-from meshlab.incident.evidence.kept.store import Concluded, Entry
 from meshlab.model.units import duration
 
 ALONE = 500
@@ -15,36 +14,43 @@ ALONE = 500
 GAP_S = 10.0
 """Later ones within so many seconds of each other are one burst."""
 _VARIES = re.compile(r"[0-9a-f]*\d[0-9a-f]*(?:[.:]\d+)*")
-Told = tuple[Entry, Concluded, str]
-"""What was said and when, and what is added to its words."""
+Line = tuple[str, str, str, str, float]
+"""Of what was said: component, kind, file, words, and the middle of its time."""
 
 
-def folded(said: Iterable[tuple[Entry, Concluded]]) -> Iterator[Told]:
-    """Gives what was said, of later bursts the first line and how many were like it; memory holds one per open burst.
+def folded(lines: Iterable[Line]) -> dict[int, str]:
+    """Gives the places of those lines that are told, each with what is added to its words.
 
-    Lines say the same where component, kind, file and words are the same, whatever the numbers in them; the words of
-    those that were only glanced at do not count.
+    Of later bursts that is the first line, and how many were like it. Lines say the same where component, kind, file
+    and words are the same, whatever the numbers in them; the words of those that were only glanced at do not count.
     """
+    told: dict[int, str] = {}
     counts: dict[tuple[str, ...], int] = defaultdict(int)
-    bursts: dict[tuple[str, ...], tuple[Entry, Concluded, float, int]] = {}
-    for one, when in said:
-        key = when.component, one.kind, one.file, _VARIES.sub("#", one.text[:200])
-        counts[key] += 1
-        if counts[key] <= ALONE:
-            yield one, when, ""
-            continue
-        time = (when.earliest + when.latest) / 2
-        first, begun, last, count = bursts.get(key, (one, when, time, 0))
-        if count and not abs(time - last) <= GAP_S:  # without a time, too
-            yield _burst(first, begun, last, count)
-            first, begun, count = one, when, 0
-        bursts[key] = first, begun, time, count + 1
-    for burst in bursts.values():
-        yield _burst(*burst)
+    bursts: dict[tuple[str, ...], _Burst] = {}
+    for place, (component, kind, file, text, time) in enumerate(lines):
+        key = component, kind, file, text and _VARIES.sub("#", text[:200])
+        burst = bursts.get(key)
+        if burst is not None and abs(time - burst.last) <= GAP_S:
+            burst.last = time
+            burst.count += 1
+        elif counts[key] < ALONE:
+            counts[key] += 1
+            told[place] = ""
+        else:  # without a time, too
+            if burst is not None:
+                told[burst.place] = str(burst)
+            bursts[key] = _Burst(place, time, time)
+    return told | {burst.place: str(burst) for burst in bursts.values()}
 
 
-def _burst(first: Entry, begun: Concluded, last: float, count: int) -> Told:
-    if count == 1:
-        return first, begun, ""
-    lasted = last - (begun.earliest + begun.latest) / 2
-    return first, begun, f" ({count} lines like it in {duration(lasted)})" if math.isfinite(lasted) else ""
+@dataclass(slots=True)
+class _Burst:
+    place: int
+    first: float
+    last: float
+    count: int = 1
+
+    def __str__(self) -> str:
+        return (
+            f" ({self.count} lines like it in {duration(self.last - self.first)})" if self.count > 1 else ""
+        )

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
-from itertools import repeat
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar, get_type_hints
@@ -21,6 +20,11 @@ if TYPE_CHECKING:
 
 FILE, CONCLUDED = "evidence.parquet", "concluded.parquet"
 _BATCH = 50_000
+_ROWS = 1_000
+"""Rows that wait as objects: the garbage collector looks at each, again and again."""
+_ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
+_TEXTS = ("text", "fields")
+"""Columns of texts; the others of that type have few different words."""
 T = TypeVar("T", bound=tuple)  # type: ignore[type-arg]
 
 
@@ -83,27 +87,46 @@ def entry(piece: Piece, file: str, stream: str, own: str = "") -> Entry:
     )
 
 
-def entries(run: Run, file: str, streams: Sequence[str], own: str = "") -> list[Iterable[object]]:
-    """Gives what `entry` does for many lines, column by column."""
-    shapes, number = run.shapes, len(run.shapes)
+def entries(run: Run, file: str, streams: pa.Array, own: str = "") -> list[pa.Array]:
+    """Gives what `entry` does for many lines, column by column; what hangs on the shape is looked at once for each."""
+    import numpy as np
+    import pyarrow as pa
+
+    block, glances, some = run.block, run.glances, run.some
+    number, codes, edges = (
+        run.end - run.begin,
+        pa.array(glances.codes[some]),
+        block.edges[run.begin : run.end + 1],
+    )
+
+    def words(each: list[str]) -> pa.Array:
+        """Gives a column of what each shape has."""
+        return pa.array(each).dictionary_encode().take(codes)
+
+    def always(word: str) -> pa.Array:
+        return pa.DictionaryArray.from_arrays(np.zeros(number, np.int32), [word])
+
+    shapes, nothing = glances.shapes, pa.repeat("", number)
     return [
-        repeat(file, number),
-        range(run.line, run.line + number),
-        repeat(1, number),
-        run.offsets,
-        run.lengths,
+        always(file),
+        pa.array(np.arange(block.number + run.begin, block.number + run.end)),
+        pa.repeat(1, number),
+        pa.array(edges[:-1] + block.offset),
+        pa.array(np.diff(edges) - 1),
         streams,
-        run.seconds,
-        [shape.resolution for shape in shapes],
-        [shape.lacks for shape in shapes],
-        run.took,
-        [shape.program for shape in shapes],
-        [shape.about(text) or own for shape, text in zip(shapes, run.texts, strict=True)],
-        [shape.level for shape in shapes],
-        [shape.kind for shape in shapes],
-        repeat("", number),
-        repeat("", number),
-        [shape.reader for shape in shapes],
+        pa.array(glances.seconds[some]),
+        pa.array([shape.resolution for shape in shapes]).take(codes),
+        words([shape.lacks for shape in shapes]),
+        pa.array(glances.took[some]),
+        words([shape.program for shape in shapes]),
+        pa.array([name or own for name in glances.names])
+        .dictionary_encode()
+        .take(pa.array(glances.about[some])),
+        words([shape.level for shape in shapes]),
+        words([shape.kind for shape in shapes]),
+        nothing,
+        nothing,
+        words([shape.reader for shape in shapes]),
     ]
 
 
@@ -144,40 +167,60 @@ class Writer(Generic[T]):
     """
 
     def __init__(self, path: Path, kind: type[T]) -> None:
+        import pyarrow as pa
         import pyarrow.parquet as parquet
 
         self._path = path
         self._part = path.with_name(path.name + ".part")
         self._schema = _schema(kind)
-        words = [name for name, hint in get_type_hints(kind).items() if hint is str]
+        words = [field.name for field in self._schema if pa.types.is_dictionary(field.type)]
+        numbers = {name: _ENCODINGS[hint] for name, hint in get_type_hints(kind).items() if hint is not str}
         self._file = parquet.ParquetWriter(
-            self._part, self._schema, compression="zstd", use_dictionary=words, write_statistics=["line"]
+            self._part,
+            self._schema,
+            compression="zstd",
+            use_dictionary=words,
+            column_encoding=numbers,
+            write_statistics=["line"],
+            store_schema=False,  # words are read as plain texts
         )
         self._beside = ThreadPoolExecutor(1, "meshlab-writes")
         self._writing: Future[None] | None = None
-        self._columns: list[list[object]] = [[] for _ in self._schema]
+        self._rows: list[T] = []
+        self._held: list[pa.RecordBatch] = []
+        self._count = 0
 
     def add(self, one: T) -> None:
         """Keeps a row."""
-        for column, value in zip(self._columns, one, strict=True):
-            column.append(value)
-        if len(self._columns[0]) >= _BATCH:
-            self._flush()
-
-    def extend(self, columns: Iterable[Iterable[object]]) -> None:
-        """Keeps many rows, given as columns of plain values."""
-        for column, values in zip(self._columns, columns, strict=True):
-            column.extend(values)
-        while len(self._columns[0]) >= _BATCH:
-            self._flush()
+        self._rows.append(one)
+        if len(self._rows) >= _ROWS:
+            self._hold_rows()
 
     def put(self, columns: Sequence[pa.Array]) -> None:
-        """Keeps many rows at once, given as arrays; not to be mixed with the other ways."""
+        """Keeps many rows at once, given as arrays."""
+        self._hold_rows()
+        self._hold(columns)
+
+    def _hold_rows(self) -> None:
         import pyarrow as pa
 
-        self._written()
-        batch = pa.record_batch(columns, schema=self._schema)
-        self._writing = self._beside.submit(self._file.write_batch, batch, row_group_size=_BATCH)
+        rows, self._rows = self._rows, []
+        if rows:
+            self._hold(
+                [
+                    pa.array(one, of.type)
+                    for one, of in zip(zip(*rows, strict=True), self._schema, strict=True)
+                ]
+            )
+
+    def _hold(self, columns: Sequence[pa.Array]) -> None:
+        import pyarrow as pa
+
+        typed = [one.cast(field.type) for one, field in zip(columns, self._schema, strict=True)]
+        self._held.append(pa.record_batch(typed, schema=self._schema))
+        self._count += len(columns[0])
+        while self._count >= _BATCH:
+            self._flush()
 
     def _written(self) -> None:
         writing, self._writing = self._writing, None
@@ -185,14 +228,16 @@ class Writer(Generic[T]):
             writing.result()
 
     def _flush(self) -> None:
+        """Writes a group of rows; all but the last are of one size, so that two files are read in step."""
         import pyarrow as pa
 
-        if self._columns[0]:
-            self.put(
-                [pa.array(c[:_BATCH], of.type) for c, of in zip(self._columns, self._schema, strict=True)]
+        held = pa.Table.from_batches(self._held, self._schema)
+        self._held, self._count = held.slice(_BATCH).to_batches(), max(0, self._count - _BATCH)
+        if held.num_rows:
+            self._written()
+            self._writing = self._beside.submit(
+                self._file.write_table, held.slice(0, _BATCH).unify_dictionaries()
             )
-            for column in self._columns:
-                del column[:_BATCH]
 
     def __enter__(self) -> Writer[T]:
         return self
@@ -203,6 +248,7 @@ class Writer(Generic[T]):
         try:
             with self._file, self._beside:
                 if kind is None:
+                    self._hold_rows()
                     self._flush()
                     self._written()
             if kind is None:
@@ -257,5 +303,11 @@ def made(kind: type[T], batch: pa.RecordBatch) -> Iterator[T]:
 def _schema(kind: type) -> pa.Schema:
     import pyarrow as pa
 
-    types = {int: pa.int64(), float: pa.float64(), float | None: pa.float64(), str: pa.string()}
-    return pa.schema([(name, types[hint]) for name, hint in get_type_hints(kind).items()])
+    types = {
+        int: pa.int64(),
+        float: pa.float64(),
+        float | None: pa.float64(),
+        str: pa.dictionary(pa.int32(), pa.string()),
+    }
+    hints = get_type_hints(kind).items()
+    return pa.schema([(name, pa.string() if name in _TEXTS else types[hint]) for name, hint in hints])

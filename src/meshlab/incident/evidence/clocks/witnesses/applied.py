@@ -19,6 +19,8 @@ COMPACTED_S = 5.0
 """A compaction takes as long as a member's disk needs for it."""
 STARTS_S = 60.0
 """After its start a member applies what was long applied; so it may when its log only begins."""
+MANY = 10_000
+"""Compactions, those of a month; of each further so many a tenth is looked at, by revision: the same in all logs."""
 _COMPACTION = re.compile(r"(compact tree index|store\.index: compact|finished scheduled compaction)\D*(\d+)")
 _BEFORE = len("finished scheduled ")
 """It is looked for only near the word that is in all of them: that is much quicker."""
@@ -29,10 +31,11 @@ class Applied(Witness):
     """Compactions by their revision, changes of members by their ids."""
 
     kinds = ("membership",)
-    words = (("etcd", "compact"), ("etcd", "newRaft"))
+    program, words = "etcd", "compact|newRaft"
 
     def __init__(self) -> None:
         self._started: dict[Stream, float] = {}
+        self._taken = 0
 
     def look(self, said: Said, at: Moment, ledger: Ledger) -> None:
         stream = at.stretch.stream
@@ -46,5 +49,8 @@ class Applied(Witness):
         elif found := _COMPACTION.search(said.text, max(0, said.text.find("compact") - _BEFORE)):
             within = COMPACTED_S if found[1].startswith("finished") else APPLIED_S
             ledger.happened((f"{found[1]} {found[2]}",), at, within)
+            self._taken += 1
+            if self._taken % MANY == 0:
+                self.words = rf"compact\D*\d*{'0' * (self._taken // MANY)}\b|newRaft"
         elif "newRaft" in said.text:
             self._started[stream] = at.seconds

@@ -27,7 +27,7 @@ class Elections(Witness):
     """Campaigns, votes and leaders, by their terms."""
 
     kinds = ("election", "leader-known", "campaign", "follower")
-    words = (("etcd", "MsgVote"),)
+    program, words = "etcd", "MsgVote"
 
     def __init__(self) -> None:
         self._took_part: dict[Stream, int] = {}

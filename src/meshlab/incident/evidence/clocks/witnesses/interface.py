@@ -14,9 +14,10 @@ class Witness(ABC):
 
     kinds: ClassVar[tuple[str, ...]] = ()
     """The kinds of things that it looks at."""
-    words: ClassVar[tuple[tuple[str, str], ...]] = ()
-    """A program and a word: it also looks at what that program says with the word in it and that has no kind. The
-    text may be the whole line as it stands in its file, without fields."""
+    program: ClassVar[str] = ""
+    words = ""
+    """It also looks at what `program` says that has no kind, where this pattern (of RE2 and `re` alike) is found in
+    it. The text may be the whole line as it stands in its file, without fields."""
     undated: ClassVar[bool] = False
     """Whether it also looks at what has no stamp; then only the clock of `at` counts."""
 

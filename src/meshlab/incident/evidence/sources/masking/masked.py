@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 
+from meshlab.incident.evidence.sources.cores import cores
 from meshlab.incident.evidence.sources.masking.forms import LINES, MORE, Form, Span, places
 
 MASK = b"x"
@@ -18,10 +20,11 @@ _NEAR = 1 << 16
 """What begins nearer to the end of what has come is looked at again when more has."""
 _WORDS = 1 << 10
 """As far as the beginning of a secret goes, by which it is found."""
-_AT_ONCE = 1 << 20
-"""Bytes that are waited for before they are looked through."""
+_AT_ONCE = 8 << 20
+"""Bytes that are waited for before they are looked through; RE2 needs some milliseconds to begin with each."""
 _SHORT = 1 << 15
 """A text for which no engine is made ready."""
+_THREADS = 4
 _MASKED = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
 
 
@@ -31,15 +34,20 @@ def masked(parts: Iterable[bytes], found: Counter[str]) -> Iterator[bytes]:
     `found` counts what was masked, by what it was.
     """
     held, begin = b"", 0  # before `begin` stands the line so far, which was given out already
+    come: list[bytes] = []
+    size = 0
     for part in parts:
-        held += part
-        if len(held) - begin < _AT_ONCE:
+        come.append(part)
+        size += len(part)
+        if len(held) + size - begin < _AT_ONCE:
             continue
+        held, come, size = b"".join((held, *come)), [], 0
         end, spans = _secrets(held, begin, found, ended=False)
         if end > begin:
             yield _with(held, begin, end, spans)
             keep = max(held.rfind(b"\n", 0, end) + 1, end - _NEAR)
             held, begin = held[keep:], end - keep
+    held = b"".join((held, *come))
     end, spans = _secrets(held, begin, found, ended=True)
     if end > begin:
         yield _with(held, begin, end, spans)
@@ -104,6 +112,14 @@ def _lines(data: bytes, begin: int, end: int) -> list[tuple[int, int]]:
     edges = np.concatenate(([begin], ends + 1, [end])).astype(np.int32)
     buffers = [None, pa.py_buffer(edges), pa.py_buffer(data)]  # the lines as they stand: nothing is copied
     lines = pa.Array.from_buffers(pa.binary(), len(edges) - 1, buffers)
-    suspect = pc.match_substring_regex(lines, LINES, ignore_case=True).to_numpy(zero_copy_only=False)
+    each = -(-len(lines) // min(cores(), _THREADS))
+
+    def search(first: int) -> np.ndarray:
+        found = pc.match_substring_regex(lines.slice(first, each), LINES, ignore_case=True)
+        return np.asarray(found.to_numpy(zero_copy_only=False))
+
+    with ThreadPoolExecutor(_THREADS, "meshlab-masks") as beside:
+        others = beside.map(search, range(each, len(lines), each))
+        suspect = np.concatenate((search(0), *others))
     turns = np.flatnonzero(np.diff(np.concatenate(([0], suspect.astype(np.int8), [0]))))
     return [(int(first), int(last)) for first, last in edges[turns].reshape(-1, 2)]
