@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import shutil
 import threading
 import time
@@ -17,9 +18,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import replace
 from datetime import datetime
 from functools import partial
-from itertools import pairwise
+from itertools import cycle, pairwise
 from pathlib import Path
-from statistics import median, quantiles
+from random import Random
+from statistics import quantiles
 
 import pytest
 
@@ -32,7 +34,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
-from meshlab.parameters.calibration.calibrate import calibrate, calibrated
+from meshlab.parameters.calibration.calibrate import calibrate
 from meshlab.parameters.calibration.scrape import Scrape, parse_scrape
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.connections import KUBECONFIG
@@ -53,40 +55,43 @@ pytestmark = [
     pytest.mark.skipif(len(PROGRAMS) < 2, reason=lacking("etcd in several versions")),
 ]
 PAUSE_S = 0.05
-HAND_OVERS, SERIES_S = 40, 120.0
-"""At least. That is enough to calibrate disks by, not links: etcd measures a round trip only every few seconds."""
+WRITERS = 4
+"""At each server; together they begin a write every 20 ms, also while some of them wait."""
+HAND_OVERS = 40
+FAR = "20ms"
+"""One way between masters at which a hand-over takes long beside a probe's own time, as between near regions."""
 LAST_PATCH = 9
 SNAPSHOT_COUNT = 10_000
 """Entries between two snapshots, since etcd 3.6."""
 
+Span = tuple[float, float]
 
-def written(api: KubernetesApi, name: str) -> bool:
-    mark = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default"}}
-    return bool(api.apply(mark | {"data": {"at": str(time.time())}}))
+
+def written(api: KubernetesApi) -> bool:
+    """Makes an object: that is one write of etcd, without a read before it."""
+    metadata = {"generateName": "probe-", "namespace": "default"}
+    return bool(api.replace({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
 
 
 @contextmanager
-def asked(
-    context: Context, masters: Sequence[str], pause_s: float = PAUSE_S
-) -> Iterator[dict[str, list[float]]]:
-    """Asks each API server again and again; gives when any of them was ready, and when any had written."""
-    times: dict[str, list[float]] = {"ready": [], "written": []}
-    over, ways = threading.Event(), context.connections.reach
+def asked(context: Context, masters: Sequence[str], *, ready: bool = True) -> Iterator[dict[str, list[Span]]]:
+    """Asks each API server again and again; gives begin and end of each answer: that it is ready, or has written."""
+    times: dict[str, list[Span]] = {"ready": [], "written": []}
+    over, ways, dice = threading.Event(), context.connections.reach, Random(0)
 
-    def again(ask: Callable[[], bool], when: list[float]) -> None:
-        while not over.wait(pause_s):
+    def again(ask: Callable[[], bool], when: list[Span], pause_s: float) -> None:
+        while not over.wait(dice.uniform(0.5, 1.5) * pause_s):
+            begin = time.time()
             with suppress(KubernetesError):
-                when += [time.time()] if ask() else []
+                when += [(begin, time.time())] if ask() else []
 
     with ExitStack() as running:
-        for number, url in enumerate(ways.api_servers(masters)):
+        for url in ways.api_servers(masters):
             kubeconfig, limits = context.strongbox.need(KUBECONFIG), Timeouts(connect_s=1.0, answer_s=1.0)
             api = running.enter_context(connect(kubeconfig, dial=ways.dial, timeouts=limits, endpoints=[url]))
-            for ask, when in (
-                (api.ready, times["ready"]),
-                (partial(written, api, f"m{number}"), times["written"]),
-            ):
-                thread = threading.Thread(target=again, args=(ask, when))
+            askers = [(partial(written, api), times["written"], WRITERS * PAUSE_S)] * WRITERS
+            for one in askers + [(api.ready, times["ready"], PAUSE_S)] * ready:
+                thread = threading.Thread(target=again, args=one)
                 thread.start()
                 running.callback(thread.join)
         running.callback(over.set)
@@ -99,49 +104,45 @@ def lived_in(context: Context, master: str) -> None:
     etcd 3.7.1 panics on entries that 3.5 wrote, as long as its log has them after the last snapshot.
     """
     api, client = context.connections.kubernetes, context.connections.talos(master)
-    with client as talos, ThreadPoolExecutor(8) as pool:
+    with client as talos, ThreadPoolExecutor(24) as pool:
         enough = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
         while talos.etcd_status().raft_applied_index <= enough:
-            list(pool.map(partial(written, api), (f"n{number}" for number in range(200))))
+            list(pool.map(written, [api] * 200))
 
 
-def longest(times: Sequence[float], begin: float, end: float) -> float:
-    """Gives the longest time without a success that reaches into a span."""
-    return max(after - before for before, after in pairwise(sorted(times)) if after > begin and before < end)
+def longest(answers: Sequence[Span]) -> float:
+    """Gives the longest time without an answer."""
+    return max(after - before for before, after in pairwise(sorted(end for _, end in answers)))
 
 
-def without_a_leader(target: Target, since: float) -> list[float]:
-    """Gives how long each hand-over took from its beginning to the election, by the members' own logs."""
+def outages(target: Target, since: float, writes: Sequence[Span]) -> dict[str, list[float]]:
+    """Gives the seconds from the beginning of each hand-over, by the members' own logs, to its end.
+
+    For etcd that is the election; for the API, that a write gets through which was begun after the beginning.
+    """
     stamps: dict[str, list[float]] = {"starts to transfer leadership": [], "became leader at term": []}
     for log in target.directory.glob("machines/*/EPHEMERAL/log/etcd.log"):
         for line in log.read_text().splitlines():
             for words, found in stamps.items():
                 found += [datetime.fromisoformat(json.loads(line)["ts"]).timestamp()] if words in line else []
     begun, elected = (sorted(at for at in found if at > since) for found in stamps.values())
-    return [min(at for at in elected if at >= begin) - begin for begin in begun]
+    return {
+        "etcd": [min(at for at in elected if at >= begin) - begin for begin in begun],
+        "API": [min(end for at, end in writes if at >= begin) - begin for begin in begun],
+    }
 
 
 def handed_over(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
-    """Hands etcd's leadership on again and again; gives the seconds without a leader, and without a write.
-
-    Of the latter is taken off what the probe itself leaves open: as long a span just before, without a hand-over.
-    """
-    since, spans = time.time(), []
-    with asked(context, masters, PAUSE_S / 10) as times:
-        while len(spans) < HAND_OVERS or time.time() < since + SERIES_S:
-            for address in masters:
-                written = len(times["written"])
-                until(lambda n=written: len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
-                with context.connections.talos(address) as client:
-                    begin = time.time()
-                    spans += [(begin, time.time())] if client.etcd_forfeit_leadership() else []
-        written = len(times["written"])
-        until(lambda: len(times["written"]) > written + 30, "writes")
-    usual = median(longest(times["written"], 2 * begin - end, begin) for begin, end in spans)
-    return {
-        "etcd": without_a_leader(target, since),
-        "API": [longest(times["written"], *span) - usual for span in spans],
-    }
+    """Hands etcd's leadership on again and again; gives the `outages`."""
+    since, handed = time.time(), 0
+    with asked(context, masters, ready=False) as times:
+        for address in cycle(masters):
+            until(lambda n=len(times["written"]): len(times["written"]) > n + 30, "writes")  # type: ignore[misc]
+            if handed == HAND_OVERS:
+                break
+            with context.connections.talos(address) as client:
+                handed += bool(client.etcd_forfeit_leadership())
+    return outages(target, since, times["written"])
 
 
 def scraped(spec: Topology, target: Target) -> list[Scrape]:
@@ -155,11 +156,10 @@ def scraped(spec: Topology, target: Target) -> list[Scrape]:
 
 
 def predicted(spec: Topology, scrapes: Sequence[Scrape]) -> dict[str, list[float]]:
-    """Gives the same of the simulator, calibrated by what etcd measured meanwhile of its disks."""
+    """Gives the same of the simulator: links as the spec says, disks as etcd has measured them."""
     learnt = calibrate(spec, scrapes=scrapes)
-    print("calibrated:", {fit.name: f"{1000 * fit.interval.mid:.2f} ms" for fit in learnt.fits})
-    spec = calibrated(spec, learnt)
-    parameters = Parameters.for_topology(spec).with_rows(learnt.rows())
+    disks = [row for row in learnt.rows() if row.name.startswith("machine.")]
+    parameters = Parameters.for_topology(spec).with_rows(disks)
     text = "name: roll\nhorizon: 1h\nleaders: {etcd: master-1}\nfaults: [{at: 10m, restart: master-1}]"
     runs = simulate(spec, parse_scenario(text, spec), replicates=200, parameters=parameters).timelines
     return {
@@ -178,8 +178,9 @@ def in_ms(times: Sequence[float]) -> str:
 
 
 @pytest.mark.timeout(3600)
+@pytest.mark.parametrize("apart", ["zones", "far"])
 def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, apart: str
 ) -> None:
     # A machine starts the newest etcd on PATH: each upgrade finds one more there.
     folders = [tmp_path / f"etcd-{number}" for number in range(len(PROGRAMS))]
@@ -187,6 +188,10 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
     talos = [f"v1.13.{patch}" for patch in range(LAST_PATCH + 1 - len(PROGRAMS), LAST_PATCH + 1)]
     path = Path(moved_reference(tmp_path).origin)
     path.write_text(path.read_text().replace(f"v1.13.{LAST_PATCH}", talos[0]))
+    if apart == "far":
+        path.write_text(
+            re.sub(r"median: 0\.\d+ms, sigma: 0.35", f"median: {FAR}, sigma: 0.05", path.read_text())
+        )
     spec = load(path)
     masters = [machine.address for machine in spec.control_plane]
 
@@ -208,21 +213,23 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
             spec = replace(spec, versions=replace(spec.versions, talos=talos[number]))
             plan = plan_upgrade(spec, target, "talos")
             with opened(target, spec.name) as context:
+                since = time.time()
                 with asked(context, masters) as times:
                     run = start(plan, spec, target)
                     assert run.wait() is Outcome.DONE, run.text
                 for address in masters:
                     with context.connections.talos(address) as client:
                         assert client.etcd_status().protocol_version == version
-            at = {(row.step, row.kind): row.time for row in run.records()}
-            handed = [step for step, kind in at if "/forfeit-" in step and kind is Kind.RESULT]
+            handed = {
+                row.step for row in run.records() if "/forfeit-" in row.step and row.kind is Kind.RESULT
+            }
             assert len(handed) == 1, "only who leads hands anything over, and goes last"
-            around = longest(times["written"], at[handed[0], Kind.INTENT], at[handed[0], Kind.RESULT])
-            whole = {what: round(longest(when, 0.0, time.time()), 3) for what, when in times.items()}
-            print(f"to etcd {version}: longest seconds without {whole}; around the hand-over {around:.3f}")
-            _, begin, end = max((b - a, a, b) for a, b in pairwise(sorted(times["written"])))
-            begun = [(when, step) for (step, kind), when in at.items() if kind is Kind.INTENT and when < end]
-            print(f"  the longest began {begin - max(begun)[0]:.1f} s into {max(begun)[1]}")
+            whole = {what: round(longest(when), 3) for what, when in times.items()}
+            own = {
+                what: [round(one, 4) for one in each]
+                for what, each in outages(target, since, times["written"]).items()
+            }
+            print(f"to etcd {version}: longest seconds without {whole}; of the hand-over {own}")
         before = scraped(spec, target)
         with opened(target, spec.name) as context:
             seen = handed_over(context, masters, target)

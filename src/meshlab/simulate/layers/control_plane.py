@@ -171,23 +171,27 @@ def _server(
     frozen = either(faults.frozen_of(machine), away)
     track: Track[bool] = Track(True)
     times = {*moments([power]), *moments([frozen, broken]), *(etcd.times() if etcd else ())}
+    transfers = {one.time for one in etcd.log if one.kind == "transfer"} if etcd else set()
     able_from = 0.0
-    before = True
+    before, handed_over = True, False
     for now in sorted(t for t in times if t < horizon):
         if power.at(now) is not State.UP or broken.at(now):
             cause = power.cause_at(now) if power.at(now) is not State.UP else broken.cause_at(now)
             able_from = -1.0
             track.set(now, False, cause)
-            before = False
+            before = handed_over = False
             continue
         if able_from < 0:
             able_from = faults.with_kubelet(machine, now) + float(start.sample(streams.of(stream)))
         follows, why = _follows(etcd, machine, now)
         works = follows and not frozen.at(now)
         if works and not before:
-            back = now + float(resume.sample(streams.of(stream)))
+            later = float(resume.sample(streams.of(stream)))
+            back = now if handed_over else now + later
             track.set(max(able_from, back), True, f"the API server on {machine} answers")
         elif not works:
+            # In a hand-over no call fails, so that no client backs off: writes wait, and go on with the new leader.
+            handed_over = (now in transfers if before else handed_over) and not frozen.at(now)
             track.set(now, False, frozen.cause_at(now) if frozen.at(now) else why)
         before = works
     return track
