@@ -147,3 +147,17 @@ def test_omnictl_makes_a_service_account_and_ends_it(tmp_path: Path) -> None:
             assert refused.value.code == "UNAUTHENTICATED"
 
     asyncio.run(story())
+
+
+def test_omnictl_rotates_an_authority_and_waits_for_the_end(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 46) as here:
+            await here.bring_up()
+            before = here.worker.config.trusted("machine")
+            said = await Omnictl(here, tmp_path).run(
+                "cluster", "secret", "rotate", "talos-ca", "--name", "reference"
+            )
+            assert "rotation for TALOS_CA is completed" in said
+            assert before not in here.worker.config.trusted("machine")
+
+    asyncio.run(story())

@@ -30,6 +30,7 @@ def pod(name: str, node: str, secret: str) -> dict[str, Any]:
 def test_a_kubelet_gets_what_its_own_pods_name_and_nothing_of_another_node(tmp_path: Path) -> None:
     with Lab(tmp_path / "c", nodes=()) as lab:
         lab.stop_managers()  # they would take away pods whose node is not there
+        lab.try_kubectl("create", "serviceaccount", "default")  # unless they have made it
         for whose in ("mine", "theirs"):
             lab.kubectl("create", "secret", "generic", f"of-{whose}")
             lab.kubectl("create", "-f", "-", stdin=json.dumps(pod(whose, whose, f"of-{whose}")))

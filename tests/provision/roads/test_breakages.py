@@ -394,10 +394,6 @@ def test_a_worker_leaves(day: Day) -> None:
 
 @pytest.mark.parametrize("of", ["talos", "kubernetes"])
 def test_credentials_got_into_wrong_hands(day: Day, of: Any) -> None:
-    if day.target.mode == "omni":
-        with pytest.raises(CannotPlan, match="omnictl cluster secret rotate"):
-            Asked(rotate_ca=of).plan(day.spec, day.target)
-        return
     day.do(Asked(rotate_ca=of))
     day.whole()
 

@@ -14,6 +14,7 @@ import own_time
 from meshlab.emulate.network.addresses import loopback
 from meshlab.live.kubernetes import KubernetesError, connect
 from meshlab.live.talos.errors import TalosError
+from meshlab.live.talos.secrets_bundle import turned
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import parse
@@ -25,7 +26,6 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found
 from meshlab.provision.systems.session import opened
-from meshlab.provision.systems.strongbox.turns import turned
 from talos_site import Cluster, call, cluster, shared_bundle, until, with_kubernetes
 
 

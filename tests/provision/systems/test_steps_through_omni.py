@@ -18,6 +18,7 @@ from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniError
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.provision.maintenance.rotation.authority import plan_rotation, rotated
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
@@ -254,5 +255,37 @@ def test_a_machine_has_its_own_patch_before_it_is_in_a_cluster(tmp_path: Path) -
             await give(kind="HostnameConfig", hostname="early")
             await until(lambda: here.worker.hostname == "early", "it has its name")
             assert here.worker.stage == "maintenance"
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize(("of", "part"), [("talos", "machine"), ("kubernetes", "cluster")])
+def test_omni_is_asked_once_for_each_new_authority_and_followed_until_no_machine_knows_the_former(
+    tmp_path: Path, target: Target, cluster: Topology, of: Any, part: Any, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """These machines run no Kubernetes; what follows for pods is in `test_credentials_got_into_wrong_hands`."""
+    monkeypatch.setattr(
+        "meshlab.provision.maintenance.rotation.authority.told_to_pods", lambda *_: {"former"}
+    )
+
+    async def story() -> None:
+        async with joined(tmp_path, SUBNET) as here:
+            await here.bring_up()
+            known = [here.master.config.trusted(part)]
+            for request in ("1", "2"):
+                spec, at = replace(cluster, name="reference"), replace(here.led_to(target), mode="omni")
+                plan = await call(plan_rotation, spec, at, of)
+                ask, follow = (operation_for(plan[f"omni/{of}-{name}"]) for name in ("authority", "rotated"))
+                assert rotated(plan) == of and await call(through, here, target, ask.unmet) == ()
+                assert isinstance(await call(through, here, target, follow.probe), Absent)
+                for _ in range(2):  # as after an answer that was lost
+                    await call(through, here, target, ask.perform)
+                assert await call(through, here, target, follow.perform) == {"request": request}
+                (now,) = {one.config.trusted(part) for one in (here.master, here.worker)}
+                assert now not in known and now.count("BEGIN") == 1
+                known.append(now)
+                await until(
+                    lambda: here.omni.store.spec(types.CLUSTER_STATUS, "reference").ready, "it is ready"
+                )
 
     asyncio.run(story())

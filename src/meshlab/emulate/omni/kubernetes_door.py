@@ -215,7 +215,8 @@ class KubernetesDoor:
 
     def _context(self, cluster: str, behind: Behind) -> ssl.SSLContext:
         """Gives Omni's own proof to the API servers of a cluster: it is an administrator there."""
-        known = f"{cluster} {behind.bundle.cluster_id}"
+        trusted = behind.bundle.trusted("kubernetes")
+        known = f"{cluster} {trusted}"
         if known not in self._contexts:
             pair = pki.issue(
                 behind.bundle.kubernetes,
@@ -224,7 +225,7 @@ class KubernetesDoor:
                 organizations=("system:masters",),
             )
             self._contexts[known] = client_context(
-                behind.bundle.kubernetes.certificate.encode(),
+                trusted.encode(),
                 Pair(pair.certificate.encode(), pair.key.reveal_bytes()),
             )
         return self._contexts[known]

@@ -174,6 +174,13 @@ def _waits_for_the_cluster(document: Mapping[str, Any]) -> bool:
     return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig")
 
 
+def _rotation(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+    """Stricter: Omni takes the first request for an authority while it rotates the other one."""
+    status = store.spec(types.ROTATION_STATUS, metadata.id)
+    if status is not None and status.phase:
+        yield f'cannot modify the {metadata.type} "{metadata.id}" while a secret rotation is in progress'
+
+
 def _extensions(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
     for number, name in enumerate(spec.extensions):
         if name.removeprefix("siderolabs/") not in EXTENSIONS:
@@ -193,4 +200,5 @@ _CHECKS = {
     types.CONFIG_PATCH.name: _config_patch,
     types.EXTENSIONS.name: _extensions,
     types.MACHINE_CLASS.name: _machine_class,
+    **{kind.name: _rotation for kind in types.ROTATE.values()},
 }

@@ -48,6 +48,8 @@ OF_CLUSTER = (
     types.CLUSTER_STATUS,
     types.CLUSTER_BOOTSTRAP_STATUS,
     types.TALOS_UPGRADE_STATUS,
+    types.ROTATION_STATUS,
+    *types.ROTATE.values(),
     types.KUBERNETES_UPGRADE_STATUS,
 )
 """What is said of a cluster, and goes with it."""

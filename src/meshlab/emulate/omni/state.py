@@ -27,6 +27,7 @@ MADE = frozenset(
         types.EXTENSIONS,
         types.MACHINE_LABELS,
         types.MACHINE_CLASS,
+        *types.ROTATE.values(),
     )
 )
 CHANGED = MADE | {types.JOIN_TOKEN.name}

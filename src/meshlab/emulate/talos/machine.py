@@ -121,6 +121,11 @@ class Machine:
         return configured or self.called or f"talos-{self.hardware.uuid[:3]}-{self.hardware.uuid[-3:]}"
 
     @property
+    def restarting(self) -> bool:
+        """Whether its kubelet or its control plane starts anew for another configuration."""
+        return self._programs.locked()
+
+    @property
     def node_id(self) -> str:
         """The identity in the cluster."""
         return self.disk.node_id

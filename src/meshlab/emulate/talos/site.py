@@ -146,6 +146,9 @@ class Host(Protocol):
     called: str
 
     @property
+    def restarting(self) -> bool: ...
+
+    @property
     def node_id(self) -> str: ...
     @property
     def talos_version(self) -> str: ...

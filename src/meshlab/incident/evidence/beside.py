@@ -88,8 +88,8 @@ class _Helpers:
         self._idle: SimpleQueue[Popen[bytes] | None] = SimpleQueue()
         self._threads = ThreadPoolExecutor(count, "meshlab-reads")
         processes = [_started() for _ in range(count)]
-        for process in filter(None, processes):
-            stack.enter_context(process)
+        for started in filter(None, processes):
+            stack.enter_context(started)
         stack.callback(self._threads.shutdown, cancel_futures=True)
         for process in processes:
             self._idle.put(process)

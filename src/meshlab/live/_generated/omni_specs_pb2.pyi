@@ -49,6 +49,50 @@ class EtcdBackupStoreStatusSpec(_message.Message):
     configuration_error: str
     def __init__(self, configuration_name: _Optional[str] = ..., configuration_error: _Optional[str] = ...) -> None: ...
 
+class RotateTalosCASpec(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class RotateKubernetesCASpec(_message.Message):
+    __slots__ = ()
+    def __init__(self) -> None: ...
+
+class SecretRotationSpec(_message.Message):
+    __slots__ = ()
+    class Phase(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        OK: _ClassVar[SecretRotationSpec.Phase]
+        PRE_ROTATE: _ClassVar[SecretRotationSpec.Phase]
+        ROTATE: _ClassVar[SecretRotationSpec.Phase]
+        POST_ROTATE: _ClassVar[SecretRotationSpec.Phase]
+    OK: SecretRotationSpec.Phase
+    PRE_ROTATE: SecretRotationSpec.Phase
+    ROTATE: SecretRotationSpec.Phase
+    POST_ROTATE: SecretRotationSpec.Phase
+    class Component(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        NONE: _ClassVar[SecretRotationSpec.Component]
+        TALOS_CA: _ClassVar[SecretRotationSpec.Component]
+        KUBERNETES_CA: _ClassVar[SecretRotationSpec.Component]
+    NONE: SecretRotationSpec.Component
+    TALOS_CA: SecretRotationSpec.Component
+    KUBERNETES_CA: SecretRotationSpec.Component
+    def __init__(self) -> None: ...
+
+class ClusterSecretsRotationStatusSpec(_message.Message):
+    __slots__ = ("phase", "component", "error", "step", "status")
+    PHASE_FIELD_NUMBER: _ClassVar[int]
+    COMPONENT_FIELD_NUMBER: _ClassVar[int]
+    ERROR_FIELD_NUMBER: _ClassVar[int]
+    STEP_FIELD_NUMBER: _ClassVar[int]
+    STATUS_FIELD_NUMBER: _ClassVar[int]
+    phase: SecretRotationSpec.Phase
+    component: SecretRotationSpec.Component
+    error: str
+    step: str
+    status: str
+    def __init__(self, phase: _Optional[_Union[SecretRotationSpec.Phase, str]] = ..., component: _Optional[_Union[SecretRotationSpec.Component, str]] = ..., error: _Optional[str] = ..., step: _Optional[str] = ..., status: _Optional[str] = ...) -> None: ...
+
 class EtcdBackupConf(_message.Message):
     __slots__ = ("interval", "enabled")
     INTERVAL_FIELD_NUMBER: _ClassVar[int]

@@ -47,6 +47,14 @@ CLUSTER_MACHINE_STATUS = _kind("ClusterMachineStatuses", "ClusterMachineStatusSp
 TALOS_UPGRADE_STATUS = _kind("TalosUpgradeStatuses", "TalosUpgradeStatusSpec")
 KUBERNETES_UPGRADE_STATUS = _kind("KubernetesUpgradeStatuses", "KubernetesUpgradeStatusSpec")
 CLUSTER_BOOTSTRAP_STATUS = _kind("ClusterBootstrapStatuses", "ClusterBootstrapStatusSpec")
+ROTATE = {
+    "talos": _kind("RotateTalosCAs", "RotateTalosCASpec"),
+    "kubernetes": _kind("RotateKubernetesCAs", "RotateKubernetesCASpec"),
+}
+"""By whose authority it is: each new version of one asks for another authority."""
+ROTATION_STATUS = _kind("ClusterSecretsRotationStatuses", "ClusterSecretsRotationStatusSpec")
+ROTATED = {of: f"{PREFIX}rotate-{of}-ca-version" for of in ROTATE}
+"""Annotations of that status: the version of the request that Omni took up last."""
 LINK = _kind("Links", "SiderolinkSpec")
 """A machine as it joined; without its link Omni forgets it."""
 JOIN_TOKEN = _kind("JoinTokens", "JoinTokenSpec")
@@ -77,6 +85,8 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         CLUSTER_BOOTSTRAP_STATUS,
         TALOS_UPGRADE_STATUS,
         KUBERNETES_UPGRADE_STATUS,
+        *ROTATE.values(),
+        ROTATION_STATUS,
         LINK,
         JOIN_TOKEN,
         JOIN_TOKEN_STATUS,

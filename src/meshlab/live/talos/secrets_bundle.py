@@ -7,8 +7,8 @@ import binascii
 import secrets
 import string
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any, Literal
+from dataclasses import dataclass, field, replace
+from typing import Any, Literal, get_args
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
@@ -245,3 +245,49 @@ def _pair_at(document: Mapping[str, Any], path: str) -> CertificateAndKey:
     except ValueError as error:
         raise SecretsBundleError(f"secrets bundle: {path}.crt: {error}") from None
     return CertificateAndKey(certificate, _key_at(document, f"{path}.key"))
+
+
+Turn = Literal["accepted", "issuing", "alone"]
+TURNS: tuple[Turn, ...] = get_args(Turn)
+"""What a new authority is after each turn, so that nobody is locked out on the way: accepted beside the old one;
+issuing, and the old one still accepted; alone (siderolabs/talos v1.13.9, ``pkg/rotate/pki``)."""
+
+
+def turn_of(bundle: SecretsBundle, which: Authority) -> Turn:
+    """Give the last turn that was made; `alone` where no other authority is on its way."""
+    beside = bundle.beside.get(which)
+    return "alone" if beside is None else "issuing" if beside.former else "accepted"
+
+
+def turned(bundle: SecretsBundle, which: Authority, turn: Turn) -> SecretsBundle:
+    """Give the secrets after a turn.
+
+    Raises
+    ------
+    ValueError
+        The turn before it was not made.
+    """
+    if TURNS.index(turn) != (TURNS.index(turn_of(bundle, which)) + 1) % len(TURNS):
+        raise ValueError(f"the new authority cannot be {turn}: it is {turn_of(bundle, which)} now")
+    beside = dict(bundle.beside)
+    present = beside.pop(which, None)
+    if turn == "accepted":
+        beside[which] = Beside(_new_authority(which), former=False)
+    elif turn == "issuing":
+        assert present is not None
+        beside[which] = Beside(bundle.issuing(which), former=True)
+        issuing = present.authority
+        bundle = replace(bundle, os=issuing) if which == "os" else replace(bundle, kubernetes=issuing)
+    return replace(bundle, beside=beside)
+
+
+def newest(bundle: SecretsBundle, which: Authority) -> CertificateAndKey:
+    """Give the newest authority, which may not issue yet."""
+    beside = bundle.beside.get(which)
+    return beside.authority if beside and not beside.former else bundle.issuing(which)
+
+
+def _new_authority(which: Authority) -> CertificateAndKey:
+    if which == "os":
+        return pki.new_authority("ed25519", organization="talos")
+    return pki.new_authority("ecdsa", organization="kubernetes")

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+from meshlab.live.talos.secrets_bundle import turned
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found
-from meshlab.provision.systems.strongbox.turns import turned
 from meshlab.provision.systems.vault.planned import sign_in
 from talos_site import shared_bundle
 

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.omni.classes import allocate
+from meshlab.emulate.omni.clusters.authorities import Authorities
 from meshlab.emulate.omni.clusters.etcd_audit import EtcdAudit
 from meshlab.emulate.omni.clusters.programs import Programs
 from meshlab.emulate.omni.clusters.rollout import Rollout
@@ -66,17 +67,22 @@ class OmniCluster:
         self.programs = Programs(name, store, nodes)
         self._audit = EtcdAudit()
         self._born_with: dict[str, str] = {}
-        self.bundle: SecretsBundle | None = None
+        self._secrets: Authorities | None = None
         self._store = store
         self._machines = machines
         self._configured: dict[str, str] = {}
-        self._texts: dict[str, tuple[tuple[ClusterSettings, NodeSettings, list[str]], str]] = {}
+        self._texts: dict[str, tuple[tuple[object, ...], str]] = {}
         self._errors: dict[str, str] = {}
         self._ended: set[str] = set()
         self._leaving: dict[str, str] = {}
         """Machines that are still to be reset, with the machine set that they were in."""
         self._forgotten: dict[str, float] = {}
         """Of those whose link was removed, when the cluster lets go of them."""
+
+    @property
+    def bundle(self) -> SecretsBundle | None:
+        """Its newest secrets; None until they are made."""
+        return self._secrets.bundle if self._secrets else None
 
     def behind(self) -> Behind | None:
         """Give what its Kubernetes API is reached by; None while it has no control plane."""
@@ -111,8 +117,10 @@ class OmniCluster:
 
     async def reconcile(self) -> None:
         """Bring the machines one step nearer to what is asked for, and say how things are."""
-        if self.bundle is None:
-            self.bundle = await asyncio.to_thread(SecretsBundle.generate)
+        if self._secrets is None:
+            self._secrets = Authorities(
+                self.name, self._store, await asyncio.to_thread(SecretsBundle.generate)
+            )
         for machine_set in [] if self._going else self._of(types.MACHINE_SET):
             self._end(allocate(self._store, machine_set))
         nodes = self.nodes()
@@ -124,6 +132,7 @@ class OmniCluster:
             masters = frozenset(uuid for uuid, role in nodes.items() if role == "controlplane")
             present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
             await self.rollout.reconcile(present, masters)
+            self._secrets.reconcile(present, masters)
             await self._audit.look([present[uuid] for uuid in masters if uuid in present])
             await self.programs.reconcile(present, masters, self._ready(nodes))
         self._let_go()
@@ -251,16 +260,13 @@ class OmniCluster:
         took longer than etcd waits for its leader.
         """
         patches = self._patches(uuid)
-        of = (settings, node, patches)
+        assert self._secrets is not None
+        of = (self._secrets.of(uuid), settings, node, patches)
         known = self._texts.get(uuid)
         if known is None or known[0] != of:
-            known = of, await asyncio.to_thread(self._written, *of)
+            known = of, await asyncio.to_thread(_written, *of)
             self._texts[uuid] = known
         return known[1]
-
-    def _written(self, settings: ClusterSettings, node: NodeSettings, patches: list[str]) -> str:
-        assert self.bundle is not None
-        return patched(machine_config(self.bundle, settings, node).reveal(), patches)
 
     def _patches(self, uuid: str) -> list[str]:
         node = self._store.get(types.MACHINE_SET_NODE, uuid)
@@ -345,6 +351,10 @@ class OmniCluster:
             },
         )
         self._store.put(types.MACHINE_SET_STATUS, id, spec, labels=dict(machine_set.metadata.labels))
+
+
+def _written(bundle: SecretsBundle, settings: ClusterSettings, node: NodeSettings, patches: list[str]) -> str:
+    return patched(machine_config(bundle, settings, node).reveal(), patches)
 
 
 def _takes_configuration(machine: Host) -> bool:

@@ -116,7 +116,8 @@ class Shapes:
         codes = np.array([table.setdefault(shape, len(table)) if shape else -1 for shape in each], np.int32)[
             which
         ]
-        found = Glances(list(table), codes, *np.zeros((2, block.count)), [], np.zeros(block.count, np.int32))
+        seconds, took = np.zeros((2, block.count))
+        found = Glances(list(table), codes, seconds, took, [], np.zeros(block.count, np.int32))
         for code, shape in enumerate(table):
             _fill(found, block, shape, np.flatnonzero(codes == code))
         codes[~((found.seconds > EARLIEST) & (found.seconds < LATEST) & (found.took < LONGEST_S))] = -1

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Literal
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos.pki import prints
-from meshlab.live.talos.secrets_bundle import Authority, SecretsBundle
+from meshlab.live.talos.secrets_bundle import TURNS, Authority, SecretsBundle, Turn, turn_of
 from meshlab.live.target import Target
 from meshlab.model import Machine, State, Topology
 from meshlab.provision.cluster.connections import TALOS_SECRETS
@@ -23,8 +24,10 @@ from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.kubernetes.planned import PODS
+from meshlab.provision.systems.kubernetes.renewing import told_to_pods
+from meshlab.provision.systems.omni.rotating import last_request
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.strongbox.succession import PARTS, authorities_in
-from meshlab.provision.systems.strongbox.turns import TURNS, Turn, turn_of
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.vault.keys import INIT_REPLY, has_token
 from meshlab.provision.systems.vault.planned import CALL, VOTERS, sign_in, unseal_again
@@ -36,6 +39,10 @@ BOX = Takes(0.5, 0.3, 0.5)
 FOLLOWS: Mapping[Of, Takes] = {"talos": Takes(3.0, 0.5, 0.5), "kubernetes": Takes(45.0, 0.5, 4.0)}
 ROLLED = Takes(60.0, 0.5, 2.0)
 
+_UNTIL_THE_END = (
+    "From Omni's second turn until this run has started them anew, pods that ask the API do not know it, and none signs"
+    " in at Vault. Where the run is interrupted Omni goes on: type the same command again."
+)
 _TITLES: Mapping[Turn, tuple[str, str]] = {
     "accepted": (
         "Make a new authority of {name}, and keep it beside the present one",
@@ -66,7 +73,7 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
     Raises
     ------
     CannotPlan
-        A machine is away, or has an authority that is not ours; or Omni has the authorities. Says what to do.
+        A machine is away, or has an authority that is not ours. Says what to do.
     """
     name = f"A new certificate authority for {of.capitalize()} of {topology.name}"
     return planned(topology, target, name, partial(_write, of), same=lambda plan: rotated(plan) == of)
@@ -74,12 +81,12 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
 
 def _write(of: Of, draft: Draft, situation: Situation) -> None:
     topology, target, context = draft.topology, draft.target, situation.context
+    ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
+    workload = draft.vault() if ours and of == "kubernetes" else None
+    pods = {pod: situation.vault_pod(pod)[0] for pod in vault.pods(workload.replicas)} if workload else {}
     if draft.mode == "omni":
-        raise CannotPlan(
-            f"Omni has the authorities of {topology.name}, and rotates them itself, in the same three turns:"
-            f" `omnictl cluster secret rotate {of}-ca --name {topology.name}` (Omni 1.6 or later). `meshlab apply`"
-            " afterwards tells Vault of a new one of Kubernetes"
-        )
+        _through_omni(draft, of, context, pods)
+        return
     if of == "kubernetes" and target.kubeconfig:
         raise CannotPlan(
             f"{target.kubeconfig} would not know the new authority half-way: use a target without a kubeconfig of its"
@@ -89,9 +96,6 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
         raise CannotPlan(f"{topology.name} has no authorities yet: bring it up first")
     bundle = context.connections.talos_secrets
     _insist(context, topology.machines, bundle, OF[of])
-    ours = INIT_REPLY in context.strongbox and has_token(target, context.strongbox)
-    workload = draft.vault() if ours and of == "kubernetes" else None
-    pods = {pod: situation.vault_pod(pod)[0] for pod in vault.pods(workload.replicas)} if workload else {}
     present = turn_of(bundle, OF[of])
     turns = TURNS if present == "alone" else TURNS[TURNS.index(present) :]
     last: Sequence[str] = ()
@@ -106,7 +110,53 @@ def rotated(plan: Plan) -> Of | None:
     for step in plan:
         if step.operation == "strongbox.authority":
             return next(of for of, which in OF.items() if which == step.settings["authority"])
+        if step.operation == "omni.authority":
+            return next(of for of in OF if of == step.settings["of"])
     return None
+
+
+def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str]) -> None:
+    """Adds the steps by which Omni makes all three turns; pods learn of it afterwards, for it waits for nobody."""
+    name, count = of.capitalize(), len(draft.topology.machines)
+    try:
+        asking = {"of": of, "after": last_request(context, "asking Omni", of)}
+        former = sorted(told_to_pods(context, "asking Kubernetes")) if of == "kubernetes" else []
+    except StepFailed as error:
+        raise CannotPlan(f"which authority there is now has to be known first: {error}") from None
+    asked = draft.add(
+        f"omni/{of}-authority",
+        "omni.authority",
+        f"Have Omni give {name} a new authority",
+        "Omni has the authorities. Credentials that it gave out go through it, and stay good; those that reach"
+        " machines directly end.",
+        CALL,
+        settings=asking,
+        natural_key=f"the authority of {name} of {draft.topology.name} in Omni",
+        caution=_UNTIL_THE_END if of == "kubernetes" else "",
+    )
+    each = FOLLOWS[of]
+    done = draft.add(
+        f"omni/{of}-rotated",
+        "omni.rotated",
+        f"Wait until Omni has gone three times round {count} machines",
+        "Each accepts the new authority, gets certificates of it, and forgets the former.",
+        replace(each, median=3 * count * each.median, embedded=3 * count * each.embedded),
+        asked,
+        intent="check",
+        settings=asking | {"machines": count},
+    )
+    if of == "kubernetes":
+        told = draft.add(
+            "kubernetes/authority-told",
+            "kubernetes.authority-told",
+            "Wait until Kubernetes gives its pods the new authority",
+            "Its controllers learn of it last.",
+            ROLLED,
+            done,
+            intent="check",
+            settings={"former": former},
+        )
+        _told(draft, "issuing", _told(draft, "alone", [told], pods), pods)
 
 
 def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle, which: Authority) -> None:

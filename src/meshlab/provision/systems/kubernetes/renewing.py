@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, rolled_out
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes, resource_of
@@ -22,7 +23,10 @@ _MARK = "meshlab/authority"
 
 
 class SystemPods(Operation):
-    """Every DaemonSet and Deployment of Kubernetes itself has pods that know the present authority of the API."""
+    """Every DaemonSet and Deployment of Kubernetes itself has pods that know the present authority of the API.
+
+    That is the strongbox'; where Omni has it, the one that pods are told after `Told`.
+    """
 
     name = "kubernetes.system-pods"
     repeatable = True
@@ -36,6 +40,8 @@ class SystemPods(Operation):
     def _print(self, context: Context) -> str:
         from meshlab.live.talos.pki import prints
 
+        if TALOS_SECRETS not in context.strongbox:
+            return max(told_to_pods(context, self.step.title))
         (own,) = prints(context.connections.talos_secrets.kubernetes.certificate)
         return own
 
@@ -68,17 +74,36 @@ class SystemPods(Operation):
 
     def _told(self, context: Context) -> Probe:
         """Whether Kubernetes gives pods the present authority: its controllers learn of it last."""
-        from meshlab.live.talos.pki import prints
-
-        with kubernetes_errors(self.step.title):
-            known = context.connections.kubernetes.get("v1", "ConfigMap", "kube-root-ca.crt", NAMESPACE)
-        if self._print(context) in prints(str(known["data"]["ca.crt"])):
+        if self._print(context) in told_to_pods(context, self.step.title):
             return Found()
         return Absent("Kubernetes does not give its pods the new authority yet")
+
+
+class Told(Waiting):
+    """Kubernetes gives its pods none of the authorities that it had. Settings: `former`, their prints."""
+
+    name = "kubernetes.authority-told"
+    patience = "pods_running"
+
+    def rights(self) -> set[Right]:
+        return on_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
+
+    def look(self, context: Context) -> Probe:
+        late = told_to_pods(context, self.step.title) & set(self.settings["former"])
+        return Absent("Kubernetes still gives its pods the former authority") if late else Found()
+
+
+def told_to_pods(context: Context, what: str) -> set[str]:
+    """Gives the prints of the authorities that a pod gets which starts now."""
+    from meshlab.live.talos.pki import prints
+
+    with kubernetes_errors(what):
+        known = context.connections.kubernetes.get("v1", "ConfigMap", "kube-root-ca.crt", NAMESPACE)
+    return set(prints(str(known["data"]["ca.crt"])))
 
 
 def _mark(one: Mapping[str, Any]) -> str:
     return str((one["spec"]["template"]["metadata"].get("annotations") or {}).get(_MARK, ""))
 
 
-OPERATIONS = (SystemPods,)
+OPERATIONS = (SystemPods, Told)

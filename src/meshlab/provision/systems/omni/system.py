@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.omni import clusters, joining, leaving, upgrading
+from meshlab.provision.systems.omni import clusters, joining, leaving, rotating, upgrading
 from meshlab.provision.systems.omni.planned import omni_gone, omni_removal, omni_steps
 
 SYSTEM = System(
@@ -13,6 +13,7 @@ SYSTEM = System(
         *clusters.OPERATIONS,
         *leaving.OPERATIONS,
         *upgrading.OPERATIONS,
+        *rotating.OPERATIONS,
     ),
     bring_up=omni_steps,
     removal=omni_removal,

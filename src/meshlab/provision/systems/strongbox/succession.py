@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
+from meshlab.live.talos.secrets_bundle import newest, turn_of, turned
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
@@ -20,7 +21,6 @@ from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_error
 from meshlab.provision.systems.kubernetes.upgrading import own_containers
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.rights import Right, on_kubernetes
-from meshlab.provision.systems.strongbox.turns import newest, turn_of, turned
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 from meshlab.provision.systems.talos.group import patiently
 
