@@ -22,6 +22,7 @@ from itertools import cycle, pairwise
 from pathlib import Path
 from random import Random
 from statistics import quantiles
+from uuid import uuid4
 
 import pytest
 
@@ -69,7 +70,7 @@ Span = tuple[float, float]
 
 def written(api: KubernetesApi) -> bool:
     """Makes an object: that is one write of etcd, without a read before it."""
-    metadata = {"generateName": "probe-", "namespace": "default"}
+    metadata = {"name": f"probe-{uuid4().hex}", "namespace": "default"}
     return bool(api.replace({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
 
 
@@ -104,7 +105,7 @@ def lived_in(context: Context, master: str) -> None:
     etcd 3.7.1 panics on entries that 3.5 wrote, as long as its log has them after the last snapshot.
     """
     api, client = context.connections.kubernetes, context.connections.talos(master)
-    with client as talos, ThreadPoolExecutor(24) as pool:
+    with client as talos, ThreadPoolExecutor(16) as pool:
         enough = talos.etcd_status().raft_applied_index + SNAPSHOT_COUNT
         while talos.etcd_status().raft_applied_index <= enough:
             list(pool.map(written, [api] * 200))
