@@ -7,10 +7,13 @@ from pathlib import Path
 
 import pytest
 
+from meshlab.commands.incidents.screen import screen
 from meshlab.incident.evidence.kept.events import events
 from meshlab.incident.gathered import GATHERED, gather, gathered_in, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES, Incident, begin
+from meshlab.incident.report.facts import facts_page
+from meshlab.incident.report.markdown import markdown
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 from watching import raw_folder
@@ -97,3 +100,24 @@ def test_what_is_known_and_was_spoiled_is_said_to_be(saved: Path, tmp_path: Path
     (tmp_path / "incident" / GATHERED).write_text(json.dumps({**known, "findings": None}))
     with pytest.raises(InputError, match="is not whole: findings - read the files again"):
         gathered_in(tmp_path / "incident")
+
+
+def test_lines_that_contradict_each_other_about_time_are_both_named_to_the_reader(tmp_path: Path) -> None:
+    """One member's clock is set back by ten minutes between two elections."""
+    for name, member, minutes in (
+        ("cp-1", "a1" * 8, "20 14"),
+        ("cp-2", "b2" * 8, "20 24"),
+        ("cp-3", "c3" * 8, "20 24"),
+    ):
+        lines = []
+        for term, minute in enumerate(minutes.split(), 7):
+            log = "[logterm: 6, index: 41"
+            vote = f"{log}, vote: 0] cast MsgVote for {'b2' * 8} {log}]"
+            said = f"{member} {'became candidate' if name == 'cp-2' else vote} at term {term}"
+            lines.append(json.dumps({"level": "info", "ts": f"2026-05-01T10:{minute}:00.000Z", "msg": said}))
+        (tmp_path / f"etcd-{name}.log").write_text("\n".join(lines))
+    made = gather(sorted(tmp_path.glob("*.log")), tmp_path / "incident")
+    said = made.known["contradictions"][0]
+    assert "etcd-cp-1.log:1" in said and "etcd-cp-1.log:2" in said
+    assert "contradicts" in screen(made.known)
+    assert "contradicts" in markdown(facts_page(made.incident, made.known))

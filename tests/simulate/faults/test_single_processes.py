@@ -11,7 +11,7 @@ from meshlab.model import State, Timeline, Topology
 from meshlab.model.components import Workload
 from meshlab.model.spec import reference as read_reference
 from meshlab.parameters import Parameters
-from meshlab.simulate import Fault, Scenario, simulate
+from meshlab.simulate import Fault, Scenario, parse_scenario, simulate
 from meshlab.simulate.layers.clients import client_intervals
 from meshlab.simulate.layers.faults import apply_faults
 from meshlab.simulate.layers.processes import etcd_away
@@ -150,3 +150,12 @@ def test_a_kubelet_that_ends_once_is_not_missed_and_one_that_is_away_starts_no_c
     ended = Fault.restart("tron", 80.0, machine="worker-3")
     for timeline in histories(Fault.fail("kubelet", 60.0, 100.0, machine="worker-3"), ended):
         assert (timeline.of("tron")[1].start, timeline.of("tron")[1].end) == (80.0, 160.0)
+
+
+def test_after_a_hand_over_the_api_answers_as_soon_as_etcd_does() -> None:
+    restart = parse_scenario("name: a\nhorizon: 15m\nfaults: [{at: 100s, restart: master-1}]", reference())
+    for history in histories(*restart.faults):
+        etcd, api = (
+            [one for one in history.of(name) if not one.state.serving] for name in ("etcd", "kubernetes-api")
+        )
+        assert [(one.start, one.end) for one in api] == [(one.start, one.end) for one in etcd] != []
