@@ -167,6 +167,7 @@ def test_the_systems_pods_start_anew_once_for_an_authority(target: Target) -> No
     )
     api = Pods(bundle.kubernetes.certificate)
     with opened(target, "small") as context:
+        context.strongbox.put(TALOS_SECRETS, bundle.to_yaml())
         live = context.within(connections=SimpleNamespace(kubernetes=api, talos_secrets=bundle))  # type: ignore[arg-type]
         assert operation.probe(live) == Absent("pods of before: coredns, kube-proxy")
         operation.perform(live)

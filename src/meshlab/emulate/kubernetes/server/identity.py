@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -11,7 +12,6 @@ from meshlab.emulate.jwt import Signer
 from meshlab.emulate.kubernetes.objects import status
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.kubernetes.objects.status import ApiError, Object
-from meshlab.emulate.kubernetes.server import nodes
 from meshlab.emulate.kubernetes.storage.registry import Registry
 
 MASTERS = "system:masters"
@@ -174,7 +174,7 @@ class Authorizer:
             return True
         if what.resource.startswith(("selfsubject",)) and what.verb == "create":
             return True
-        if nodes.GROUP in user.groups and await nodes.may(user.name, what, self._registry):
+        if "system:nodes" in user.groups and await _node_may(user.name, what, self._registry):
             return True
         rules = await self.rules(user, what.namespace)
         return any(_covers(rule, what) for rule in rules)
@@ -273,3 +273,55 @@ def refuse(user: User, what: Attributes) -> ApiError:
         f'User "{user.name}" cannot {what.verb} resource "{what.resource}" in API group "{what.group}"{where}'
     )
     return status.forbidden(what.resource.partition("/")[0], what.group, what.name, why)
+
+
+_MADE = ("events", "pods", "nodes", "leases")
+"""Whose they may be is seen as they are admitted."""
+_OWN = {
+    "nodes": ("get", "update", "patch"),
+    "nodes/status": ("update", "patch"),
+    "leases": ("get", "update", "patch"),
+}
+_OF_ITS_PODS = {
+    "pods": ("get", "delete"),
+    "pods/status": ("update", "patch"),
+    "secrets": ("get",),
+    "configmaps": ("get",),
+    "persistentvolumeclaims": ("get",),
+    "serviceaccounts/token": ("create",),
+}
+
+
+async def _node_may(user: str, what: Attributes, registry: Registry) -> bool:
+    """Whether a kubelet, ``system:node:NAME``, may do something: with its own, and what its pods name.
+
+    Source: kubernetes v1.36, ``plugin/pkg/auth/authorizer/node`` and ``plugin/pkg/admission/noderestriction``.
+    Stricter: of the kinds that they allow, only those are here that the stand-in's kubelet asks for.
+    """
+    node = user.removeprefix("system:node:")
+    if what.resource == "leases" and what.namespace != "kube-node-lease":
+        return False
+    if what.resource in _MADE and what.verb == "create":
+        return True
+    if what.resource == "events":
+        return what.verb in ("update", "patch")
+    if what.resource == "pods" and what.verb in ("list", "watch"):
+        return f"spec.nodeName={node}" in what.selector.split(",")
+    if what.resource == "persistentvolumes" and what.verb == "get":
+        claim = (await registry.get(resource_named(what.resource), "", what.name))["spec"].get("claimRef")
+        if not claim:
+            return False
+        what = replace(
+            what, resource="persistentvolumeclaims", namespace=claim["namespace"], name=claim["name"]
+        )
+    if what.verb in _OWN.get(what.resource, ()):
+        return what.name == node
+    if what.verb not in _OF_ITS_PODS.get(what.resource, ()):
+        return False
+    pods = (await registry.list(resource_named("pods"), what.namespace, lambda _: True))["items"]
+    if what.resource.startswith("pods"):  # of a pod that is gone, that is said
+        return all(
+            one["spec"].get("nodeName") == node for one in pods if one["metadata"]["name"] == what.name
+        )
+    its = (json.dumps(one["spec"]) for one in pods if one["spec"].get("nodeName") == node)
+    return any(json.dumps(what.name) in spec for spec in its)
