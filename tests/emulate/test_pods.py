@@ -103,6 +103,16 @@ AGAVE = {
 SOLANA_READY = AGAVE | {"readinessProbe": {"httpGet": {"path": "/health", "port": 8899}, "periodSeconds": 1}}
 
 
+def test_an_image_that_is_published_no_more_is_not_pulled(tmp_path: Path) -> None:
+    async def scenario(it: World) -> None:
+        pod = chain_pod("solana-0", "anzaxyz/agave:v4.2.2", **AGAVE)
+        await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, {})
+        await it.until(lambda: "ErrImagePull" in it.pods.state("chains/solana-0").message)
+        assert not it.processes.running()
+
+    run(tmp_path, scenario)
+
+
 def test_a_chain_pod_runs_a_node_on_its_volume_and_is_reached_at_its_address(tmp_path: Path) -> None:
     async def scenario(it: World) -> None:
         disk = tmp_path / "disk"

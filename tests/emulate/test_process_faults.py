@@ -6,11 +6,15 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 
+import psutil
 import pytest
 
+from meshlab.emulate.faults.in_force import Faults
+from meshlab.emulate.faults.told import KERNEL
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.emulate.world_faults import Faults
+from meshlab.emulate.talos.log import KernelLog
+from meshlab.incident.gathered import gather
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
 from talos_site import until
@@ -58,6 +62,33 @@ def test_a_process_that_fails_ends_whenever_it_is_started_until_it_is_healed(tmp
     asyncio.run(story())
 
 
+def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) -> None:
+    async def story() -> None:
+        here = world(tmp_path)
+        faults, hangs = Faults(here), {"fault": "pause", "component": "etcd", "machine": "master-1"}
+        child = await here.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
+        process = psutil.Process(child.pid)
+        await faults.inject(hangs)
+        await until(lambda: process.status() == psutil.STATUS_STOPPED, "it stands")
+        with pytest.raises(MeshlabError, match="etcd on master-1 hangs; `meshlab emulate heal`"):
+            await faults.inject(hangs | {"fault": "fail"})
+        await faults.inject({"fault": "heal"})
+        await until(lambda: process.status() != psutil.STATUS_STOPPED, "it goes on")
+        await here.processes.close()
+
+    asyncio.run(story())
+
+
+@pytest.mark.parametrize("word", KERNEL)
+def test_what_a_kernel_is_made_to_say_is_read_as_that_fault(tmp_path: Path, word: str) -> None:
+    here, kernel = world(tmp_path), KernelLog()
+    here.site.machines["master-1"] = SimpleNamespace(powered=True, kernel=kernel)
+    asyncio.run(Faults(here).inject({"fault": "say", "component": "master-1", "word": word}))
+    (tmp_path / "dmesg.log").write_text("".join(kernel.lines))
+    found = gather([tmp_path / "dmesg.log"], tmp_path / "read").findings
+    assert [one.fault or one.kind for one in found] == [word]
+
+
 def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(tmp_path: Path) -> None:
     async def story() -> None:
         here, runs = world(tmp_path), ["kubelet"]
@@ -98,4 +129,4 @@ def test_what_is_no_process_is_refused_with_the_reason(
 ) -> None:
     faults = Faults(world(tmp_path))
     with pytest.raises(MeshlabError, match=why):
-        asyncio.run(faults.inject({"fault": "fail", "component": component, "machine": machine}))
+        asyncio.run(faults.inject({"fault": "pause", "component": component, "machine": machine}))

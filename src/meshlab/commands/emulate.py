@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -17,8 +18,9 @@ app = typer.Typer(
 
 Place = Annotated[str, typer.Argument(help="a machine, zone or site; or omni, discovery")]
 Other = Annotated[str, typer.Argument(help="a machine, zone or site")]
+Master = Annotated[str, typer.Argument(help="a machine of the control plane")]
 OfMachine = Annotated[
-    str | None, typer.Option("--machine", help="end only the process that a component has on this machine")
+    str | None, typer.Option("--machine", help="only the process that a component has on this machine")
 ]
 
 
@@ -182,6 +184,93 @@ def lose_disk(machine: Annotated[str, typer.Argument(help="a machine")], as_json
 def fill(group: Annotated[str, typer.Argument(help="a raft group of etcd")], as_json: Json = False) -> None:
     """Lets etcd refuse writes as at its quota, until it is healed or disarmed. Example: `meshlab emulate fill etcd`"""
     _fault({"fault": "fill", "component": group}, as_json)
+
+
+@app.command()
+def pause(
+    what: Annotated[str, typer.Argument(help="a machine; with --machine a component")],
+    machine: OfMachine = None,
+    as_json: Json = False,
+) -> None:
+    """Lets a machine hang until it is healed. Example: `meshlab emulate pause master-1`
+
+    With `--machine` only one process does: `meshlab emulate pause etcd --machine master-1`
+    """
+    _fault({"fault": "pause", "component": what, "machine": machine}, as_json)
+
+
+@app.command("stall-disk")
+def stall_disk(machine: Master, as_json: Json = False) -> None:
+    """Lets every sync of a master's etcd wait; needs strace. Example: `meshlab emulate stall-disk master-1`"""
+    _fault({"fault": "stall-disk", "component": machine}, as_json)
+
+
+class Harm(StrEnum):
+    """What can be done to a member of etcd."""
+
+    REMOVE = "remove"
+    LEARNER = "learner"
+    SPOIL = "spoil"
+    FORGET = "forget"
+    EXPIRE = "expire"
+
+
+@app.command()
+def member(
+    harm: Annotated[
+        Harm,
+        typer.Argument(
+            help="remove it while it runs; keep it a learner; spoil its log; let it forget what it acknowledged;"
+            " let its certificate expire"
+        ),
+    ],
+    machine: Master,
+    as_json: Json = False,
+) -> None:
+    """Harms a member of etcd until it is healed. Example: `meshlab emulate member remove master-2`"""
+    _fault({"fault": harm.value, "component": machine}, as_json)
+
+
+@app.command("delete-node")
+def delete_node(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+    """Deletes the Node object of a machine that lives. Example: `meshlab emulate delete-node worker-1`"""
+    _fault({"fault": "delete-node", "component": machine}, as_json)
+
+
+@app.command()
+def halt(chain: Annotated[str, typer.Argument(help="a chain's workload")], as_json: Json = False) -> None:
+    """Lets the network of a chain make no blocks. Example: `meshlab emulate halt solana`"""
+    _fault({"fault": "halt", "component": chain}, as_json)
+
+
+@app.command("say")
+def say_of(
+    word: Annotated[
+        str, typer.Argument(help="a fault that needs root: oom-kill, kernel-failed, hardware, ...")
+    ],
+    machine: Annotated[str, typer.Argument(help="a machine")],
+    as_json: Json = False,
+) -> None:
+    """Puts a fault into a machine's logs, and does nothing else. Example: `meshlab emulate say oom-kill master-2`"""
+    _fault({"fault": "say", "component": machine, "word": word}, as_json)
+
+
+@app.command()
+def seal(as_json: Json = False) -> None:
+    """Seals the active Vault, as an operator does; `meshlab apply` unseals it. Example: `meshlab emulate seal`"""
+    from meshlab.commands.bringup.mishaps import seal_vault
+
+    pod = seal_vault()
+    answer({"pod": pod}, as_json, f"{pod} is sealed")
+
+
+@app.command()
+def stop(machine: Master, as_json: Json = False) -> None:
+    """Stops an instance by the API of AWS, as a person does. Example: `meshlab emulate stop master-2`"""
+    from meshlab.commands.bringup.mishaps import stop_instance
+
+    instance = stop_instance(machine)
+    answer({"instance": instance}, as_json, f"{instance} stops; `meshlab emulate heal {machine}` starts it")
 
 
 @app.command()

@@ -17,12 +17,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.control import Control
+from meshlab.emulate.faults.in_force import Faults
 from meshlab.emulate.network.fabric import PortTaken
 from meshlab.emulate.network.sockets import listening
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
 from meshlab.emulate.world import World
-from meshlab.emulate.world_faults import Faults
 from meshlab.live.target import hold
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load

@@ -321,6 +321,7 @@ class World:
             "dial": self.fabric_address(planned.name),
             "stage": machine.stage if machine else "not there",
             "powered": self.fabric.powered(planned.name) and machine is not None and machine.powered,
+            "instance": machine.hardware.instance_id if machine else "",
             "running": [child.name for child in self.processes.running(planned.name)],
         }
 

@@ -6,8 +6,11 @@ import json
 from pathlib import Path
 from typing import Any
 
-from kubelab import Lab
+import pytest
+
+from kubelab import Lab, wait_for
 from meshlab.emulate.kubernetes.client.client import KubeError
+from meshlab.emulate.kubernetes.node import kubelet
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 
 PODS, NODES, SECRETS = map(resource_named, ("pods", "nodes", "secrets"))
@@ -67,3 +70,17 @@ def test_a_webhook_or_a_flow_schema_is_not_taken(tmp_path: Path) -> None:
             assert (
                 "no matches for kind" in lab.try_kubectl("create", "-f", "-", stdin=json.dumps(made)).stderr
             )
+
+
+def test_a_kubelet_makes_its_node_object_once_and_anew_only_when_it_starts(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    with Lab(tmp_path / "c", nodes=()) as lab, caplog.at_level("DEBUG", kubelet.log.name):
+        first = lab.run(lab.add_kubelet("mine", "a", "10.0.0.1"))
+        wait_for(lambda: "Ready" in lab.kubectl("get", "nodes"), "its node")
+        lab.kubectl("delete", "node", "mine")
+        wait_for(lambda: caplog.text.count("kubelet mine: ") > 2, "it to miss its node again and again")
+        assert not lab.get("nodes")["items"]
+        lab.run(first.stop())
+        lab.run(lab.add_kubelet("mine", "a", "10.0.0.1"))
+        wait_for(lambda: lab.get("nodes")["items"], "its node anew")

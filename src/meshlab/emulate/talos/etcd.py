@@ -34,6 +34,8 @@ class EtcdService:
     ----------
     initial_cluster
         Peer URL by member name, for the process that is about to start.
+    promoted, expired
+        Whether it gets its vote when it is a learner; whether it is started with a certificate whose time is over.
     """
 
     def __init__(self, machine: Host) -> None:
@@ -42,7 +44,7 @@ class EtcdService:
         self._go = asyncio.Event()
         self._bootstrap = self._recover = self._skip_hash_check = False
         self.initial_cluster: dict[str, str] = {}
-        self.running = False
+        self.running, self.promoted, self.expired = False, True, False
         self.voting = asyncio.Event()
 
     @property
@@ -237,7 +239,7 @@ class EtcdService:
         return True
 
     async def _promote(self, member_id: int) -> None:
-        for _, client in self._candidates():
+        for _, client in self._candidates() if self.promoted else ():
             try:
                 async with self._machine.site.etcd_membership:
                     await client.member_promote(member_id)

@@ -237,6 +237,14 @@ class ClusterHooks:
         finally:
             await client.close()
 
+    async def delete_node(self, machine: Host) -> None:
+        """Deletes a machine's Node object, as an administrator."""
+        client = self._admin(machine)
+        try:
+            await client.delete(resource_named("nodes"), "", machine.hostname)
+        finally:
+            await client.close()
+
     def api_servers(self) -> tuple[str, ...]:
         """Gives the machines whose API server runs."""
         return tuple(sorted(self._control_planes))

@@ -152,9 +152,13 @@ class KernelLog:
         self.lines: list[str] = []
 
     def write(self, message: str, facility: str = "user", level: str = "info") -> None:
-        """Add a line."""
+        """Add a line of Talos."""
+        self.put(f"[talos] {message}", facility, level)
+
+    def put(self, message: str, facility: str, level: str) -> None:
+        """Add a line as it is."""
         stamp = datetime.now(UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")
-        self.lines.append(f"{facility}: {level:>7}: [{stamp}]: [talos] {message}\n")
+        self.lines.append(f"{facility}: {level:>7}: [{stamp}]: {message}\n")
 
 
 def actor_id() -> str:

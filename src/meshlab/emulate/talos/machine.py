@@ -394,7 +394,7 @@ class Machine:
         if config.is_control_plane:
             self.etcd = EtcdService(self)
             self.etcd.start()
-            self._keep(self._start_control_plane(self.etcd))
+            self.start_control_plane(self.etcd)
 
     async def _certify(self) -> None:
         """Show the certificate of the API: a control plane's own, a worker's from a control plane's trustd."""
@@ -448,6 +448,10 @@ class Machine:
         await self._pull("machine.kubelet.image")
         await self.site.hooks.restart_kubelet(self)
         self.services.set("kubelet", "Running", "Health check successful", healthy=True)
+
+    def start_control_plane(self, etcd: EtcdService) -> None:
+        """Start the static pods as soon as the machine's etcd votes."""
+        self._keep(self._start_control_plane(etcd))
 
     async def _start_control_plane(self, etcd: EtcdService) -> None:
         await etcd.voting.wait()

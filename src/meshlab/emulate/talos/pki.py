@@ -114,7 +114,7 @@ def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
         common_name=machine.hostname,
         addresses=[*addresses(machine), "127.0.0.1"],
         names=[machine.hostname, "localhost"],
-        lifetime=YEAR,
+        lifetime=timedelta(seconds=-1) if machine.etcd is not None and machine.etcd.expired else YEAR,
     )
     return write_files(directory, authority.certificate, pair)
 

@@ -63,6 +63,7 @@ class Etcd(Protocol):
     initial_cluster: dict[str, str]
     """Peer URL by member name, for the process that is about to start."""
     running: bool
+    expired: bool
     voting: asyncio.Event
 
     @property

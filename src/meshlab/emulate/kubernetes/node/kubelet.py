@@ -253,7 +253,7 @@ class Kubelet:
         registered = False
         while True:
             try:
-                node = await self._present_node()
+                node = await self._present_node(registered)
                 if not registered:
                     registered = True
                     await self._recorder.event(node, "Normal", "Starting", "Starting kubelet.")
@@ -277,12 +277,13 @@ class Kubelet:
                 log.debug("kubelet %s: %s", self.facts.name, error)
                 await asyncio.sleep(min(1.0, self._times.status_s))
 
-    async def _present_node(self) -> Object:
+    async def _present_node(self, registered: bool) -> Object:
+        """Gives its Node object. A kubelet makes one once only (kubelet_node_status.go, ``registrationCompleted``)."""
         wanted = self._node()
         try:
             node = await self._client.get(NODES, "", self.facts.name, timeout_s=10.0)
         except KubeError as error:
-            if error.code != 404:
+            if error.code != 404 or registered:
                 raise
             return await self._client.create(NODES, wanted, timeout_s=10.0)
         if self._labelled:

@@ -7,6 +7,7 @@ rules come from the parameter table (group H.*) and are marked with its provenan
 from __future__ import annotations
 
 import json
+import math
 import os
 import secrets
 import time
@@ -139,7 +140,12 @@ class Head:
         self._height = min(self._height, chain.tip(now))
         self._follows_at = now + chain.warm_start_s / speed
         self._seen = now
+        self._halted = math.inf
         self.save(clean=False)
+
+    def halt(self, halted: bool) -> None:
+        """Lets its network make no more blocks from now on, or make them again."""
+        self._halted = self._clock() if halted else math.inf
 
     def _load(self, now: float) -> tuple[float, str]:
         try:
@@ -162,14 +168,15 @@ class Head:
         now, led = self._clock(), self._led()
         passed = min(now - max(self._seen, self._follows_at), _STEP_S) if led else 0.0
         self._seen = now
+        tip = self._chain.tip(min(now, self._halted))
         if passed > 0:
-            self._height = min(self._chain.tip(now), self._height + self._rate * passed)
+            self._height = min(tip, self._height + self._rate * passed)
         following = led and now >= self._follows_at
         return View(
             self._chain,
             now,
             int(self._height),
-            int(self._chain.tip(now)),
+            int(tip),
             following,
             25 if following or not led else 0,
             self._identity,

@@ -110,6 +110,8 @@ def run(
 ) -> None:
     """Runs a node until SIGTERM or SIGINT, then writes its head and ends in order.
 
+    From SIGUSR1 until SIGUSR2 its network makes no blocks.
+
     Parameters
     ----------
     leads, led_by
@@ -120,6 +122,8 @@ def run(
     stop = threading.Event()
     for signum in (signal.SIGTERM, signal.SIGINT):
         signal.signal(signum, lambda *_: stop.set())
+    for signum in (signal.SIGUSR1, signal.SIGUSR2):
+        signal.signal(signum, lambda number, _: head.halt(number == signal.SIGUSR1))
     threading.Thread(target=node.serve_forever, kwargs={"poll_interval": 0.1}, daemon=True).start()
     start = head.view()
     _say(

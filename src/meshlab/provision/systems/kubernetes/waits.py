@@ -41,7 +41,9 @@ class NodesReady(Waiting):
             nodes = {n["metadata"]["name"]: n for n in context.connections.kubernetes.list("v1", "Node")}
         missing = [name for name in self.settings["machines"] if name not in nodes]
         if missing:
-            return Absent(f"not registered yet: {', '.join(missing)}")
+            return Absent(
+                f"not registered yet: {', '.join(missing)} (one whose Node was deleted needs `--reboot`)"
+            )
         late = [name for name in self.settings["machines"] if not is_true(nodes[name], "Ready")]
         return Absent(f"not ready yet: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
 

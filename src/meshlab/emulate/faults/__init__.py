@@ -1,0 +1,1 @@
+"""Faults that the embedded world can be given, and their healing."""

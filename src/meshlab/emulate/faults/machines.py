@@ -1,0 +1,91 @@
+"""Faults of machines, of their Node objects and of their cloud that leave power and ways alone."""
+
+from __future__ import annotations
+
+import shutil
+from functools import partial
+
+from meshlab.emulate.faults.interface import Asked, Struck, named, powered
+from meshlab.emulate.kubernetes.client.client import KubeError
+from meshlab.emulate.talos.request import Request
+from meshlab.emulate.world import World
+from meshlab.model import MeshlabError, Zone
+
+
+async def restarts(world: World, asked: Asked) -> Struck:
+    """Reboots a machine in order."""
+    name = named(asked, "component")
+    powered(world, name).request(Request("reboot"))
+    return Struck((name,), f"{name} restarts")
+
+
+async def loses_disk(world: World, asked: Asked) -> Struck:
+    """Starts a machine anew with empty data disks."""
+    name = named(asked, "component")
+    machine = powered(world, name)
+    await power(world, name, on=False)
+    for volume in machine.directory.glob("u-*"):
+        shutil.rmtree(volume, ignore_errors=True)
+        volume.mkdir(mode=0o700)
+    await power(world, name, on=True)
+    return Struck((name,), f"{name} lost the data of its pods")
+
+
+async def skewed(world: World, asked: Asked) -> Struck:
+    """Lets a machine say that its clock is off; its processes go by the true one."""
+    name, seconds = named(asked, "component"), asked.get("seconds")
+    if not isinstance(seconds, int | float) or not abs(seconds) < 1e9:
+        raise MeshlabError(f"a clock is off by a number of seconds, not by {seconds!r}")
+    machine = powered(world, name)
+
+    async def ahead(by: float) -> None:
+        machine.clock_ahead_s = by
+
+    await ahead(float(seconds))
+    return Struck((name,), f"{name} says that its clock is off, until it boots", partial(ahead, 0.0))
+
+
+async def loses_node(world: World, asked: Asked) -> Struck:
+    """Deletes the Node object of a machine that lives; its kubelet makes another when it starts."""
+    name = named(asked, "component")
+    machine = powered(world, name)
+    try:
+        await world.hooks.delete_node(machine)
+    except KubeError as error:
+        raise MeshlabError(f"the Node object of {name} is not deleted: {error}") from None
+
+    async def undo() -> None:
+        if machine.powered:
+            await machine.restart_kubelet()
+
+    return Struck((name,), f"the Node object of {name} is deleted", undo)
+
+
+async def no_capacity(world: World, asked: Asked) -> Struck:
+    """Lets a zone launch and start no instance."""
+    name = named(asked, "component")
+    if not isinstance(world.topology[name], Zone):
+        raise MeshlabError(f"{name} is no zone: it is zones that run out of machines")
+    world.cloud.faults.insufficient_capacity(name)
+
+    async def undo() -> None:
+        world.cloud.faults.enough_capacity(name)
+
+    return Struck((name,), f"{name} launches and starts no instance", undo)
+
+
+async def weather(world: World, asked: Asked) -> Struck:
+    """Lets calls fail by a seed from now on, or none; healing leaves the weather as it is."""
+    seed = asked.get("seed")
+    if seed is not None and type(seed) is not int:
+        raise MeshlabError(f"the weather is drawn from a whole number, not from {seed!r}")
+    world.weather.change(seed)
+    return Struck((), "the weather is fair" if seed is None else f"some calls fail, by the seed {seed}")
+
+
+async def power(world: World, name: str, *, on: bool) -> None:
+    """Gives a machine power, or takes it away."""
+    world.fabric.power(name, on)
+    machine = world.site.machines.get(name)
+    if machine is not None:
+        await (machine.power_on() if on else machine.power_off())

@@ -1,0 +1,136 @@
+"""Faults of etcd's members, their data and their certificates: the real etcd says what it makes of each."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+from functools import partial
+from typing import Any
+
+from meshlab.emulate.etcd.client import EtcdClient
+from meshlab.emulate.etcd.wire import Alarm, EtcdError, EtcdUnavailable
+from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
+from meshlab.emulate.faults.processes import child_of
+from meshlab.emulate.talos.etcd import EtcdService
+from meshlab.emulate.world import World
+from meshlab.model import MeshlabError
+from meshlab.simulate.scenario.kinds.table import KINDS
+
+AGAIN_S = 0.5
+
+
+async def fills(world: World, asked: Asked) -> Struck:
+    """Raises the alarm that a database at its quota raises: etcd then refuses writes for real."""
+    name = named(asked, "component")
+    refuse(KINDS["fill"].objection(world.topology[name], world.topology))
+    try:
+        client = _member(world)
+        await client.arm(Alarm((await client.status()).member_id, "NOSPACE"))
+    except (EtcdUnavailable, EtcdError) as error:
+        raise MeshlabError(f"{name} takes no alarm now: {error}") from None
+    return Struck((name,), f"{name} refuses writes: NOSPACE", partial(_disarm, world))
+
+
+async def removed(world: World, asked: Asked) -> Struck:
+    """Takes a member that runs out of the members, as a controller or a person does by mistake."""
+    machine = await _taken_out(world, asked)
+    return Struck((machine.name,), f"{machine.name} is no member of etcd", partial(_join_anew, machine))
+
+
+async def stays_a_learner(world: World, asked: Asked) -> Struck:
+    """Lets a member join anew, and nobody promote it."""
+    machine = await _taken_out(world, asked)
+    await _join_anew(machine)
+    service = machine.etcd
+    service.promoted = False
+
+    async def undo() -> None:
+        service.promoted = True
+
+    return Struck((machine.name,), f"{machine.name} has joined etcd anew, and stays a learner", undo)
+
+
+async def spoilt(world: World, asked: Asked) -> Struck:
+    """Overwrites a piece of a member's log, and ends it."""
+    machine = _runs(world, asked)
+    await world.processes.kill(f"etcd-{machine.name}")
+    with min(machine.etcd.data_dir.glob("member/wal/*.wal")).open("r+b") as log:
+        log.seek(4096)
+        log.write(b"\x55" * 64)
+    return Struck(
+        (machine.name,), f"the log of etcd on {machine.name} is damaged", partial(_join_anew, machine)
+    )
+
+
+async def forgets(world: World, asked: Asked) -> Struck:
+    """Ends a member, and gives it the data that it had a moment before: as a disk does that lied about a sync."""
+    machine = _runs(world, asked)
+    process, data = f"etcd-{machine.name}", machine.etcd.data_dir
+    before = data.with_name("etcd.before")
+    await world.processes.pause(process)
+    await asyncio.to_thread(shutil.copytree, data, before)
+    await world.processes.resume(process)
+    await asyncio.sleep(2.0)  # leases are renewed meanwhile
+    await world.processes.kill(process)
+    shutil.rmtree(data)
+    before.rename(data)
+    text = f"etcd on {machine.name} has lost what it last acknowledged"
+    return Struck((machine.name,), text, partial(_join_anew, machine))
+
+
+async def expires(world: World, asked: Asked) -> Struck:
+    """Starts a member anew with a certificate whose time is over."""
+    machine = _runs(world, asked)
+    service = machine.etcd
+
+    async def certify(*, expired: bool) -> None:
+        service.expired = expired
+        await world.processes.kill(f"etcd-{machine.name}")
+
+    await certify(expired=True)
+    text = f"the certificate of etcd on {machine.name} has expired"
+    return Struck((machine.name,), text, partial(certify, expired=False))
+
+
+def _runs(world: World, asked: Asked) -> Any:
+    name = named(asked, "component")
+    child_of(world, "etcd", name)
+    return powered(world, name)
+
+
+async def _taken_out(world: World, asked: Asked) -> Any:
+    machine = _runs(world, asked)
+    try:
+        own = (await machine.etcd.client().status()).member_id
+        await _member(world, but=machine.name).member_remove(own)
+    except (EtcdUnavailable, EtcdError) as error:
+        raise MeshlabError(f"etcd does not let {machine.name} go now: {error}") from None
+    return machine
+
+
+async def _join_anew(machine: Any) -> None:
+    if machine.etcd is not None:
+        await machine.etcd.stop(wipe=True)
+        shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
+        machine.etcd = EtcdService(machine)
+        machine.etcd.start()
+
+
+async def _disarm(world: World) -> None:
+    """Takes the alarms back as soon as a quorum can: machines may still boot."""
+    while True:
+        try:
+            client = _member(world)
+            for alarm in await client.alarms():
+                await client.disarm(alarm)
+            return
+        except (EtcdUnavailable, EtcdError):
+            await asyncio.sleep(AGAIN_S)
+
+
+def _member(world: World, but: str = "") -> EtcdClient:
+    """Gives a client of a member that runs."""
+    for name, machine in sorted(world.site.machines.items()):
+        if name != but and (client := world.hooks.etcd(machine)) is not None:
+            return client
+    raise EtcdUnavailable("no member runs")

@@ -1,0 +1,142 @@
+"""Faults of single processes on machines that live: they end, hang, or wait for their disk."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import shutil
+import signal
+from functools import partial
+from typing import Any
+
+from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
+from meshlab.emulate.processes.processes import Child
+from meshlab.emulate.processes.tasks import again_and_again, end
+from meshlab.emulate.talos.facts import withdraw_control_plane_pods
+from meshlab.emulate.world import World
+from meshlab.model import MeshlabError, RaftGroup
+from meshlab.model.components import Service, Workload
+from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
+from meshlab.simulate.scenario.kinds.processes import no_process
+from meshlab.simulate.scenario.kinds.table import KINDS
+
+ATTACHED_S = 0.5
+"""A tracer that may not attach has ended by then."""
+
+
+async def ends(world: World, asked: Asked) -> Struck:
+    """Ends one process; one that fails is ended again whenever it is started."""
+    key = component, machine = named(asked, "component"), named(asked, "machine")
+    text, for_good = f"{process_name(*key)} ended", asked["fault"] == "fail"
+    if component == KUBELET:
+        host = powered(world, machine)
+        if host.services.get(KUBELET) is None:
+            raise MeshlabError(f"no kubelet runs on {machine}: it has no configuration yet")
+        kill, start = partial(_end_kubelet, world, host), partial(_start_kubelet, host)
+    elif _within_the_supervisor(world, component, machine):
+        host = powered(world, machine)
+        kill, start = partial(_end_api_server, world, host), partial(_start_api_server, world, host)
+    else:
+        kill, start = partial(world.processes.kill, child_of(world, *key).name), partial(asyncio.sleep, 0)
+    await kill()
+    if not for_good:
+        await start()
+        return Struck(key, text)
+    text += ", and does whenever it is started"
+    ending = asyncio.create_task(again_and_again(kill), name=text)
+
+    async def undo() -> None:
+        await end(ending)
+        await start()
+
+    return Struck(key, text, undo)
+
+
+async def hangs(world: World, asked: Asked) -> Struck:
+    """Stops one process where it stands: its connections stay open, and silent."""
+    key = named(asked, "component"), named(asked, "machine")
+    child = child_of(world, *key)
+    await world.processes.pause(child.name)
+    return Struck(key, f"{process_name(*key)} hangs", partial(tell, world, [child], signal.SIGCONT))
+
+
+async def stalls(world: World, asked: Asked) -> Struck:
+    """Lets every sync of a machine's etcd wait, and all else of it go on."""
+    name = named(asked, "component")
+    child, strace = child_of(world, "etcd", name), shutil.which("strace")
+    if strace is None:
+        raise MeshlabError("a disk is made to stall by strace, which is not on PATH: install it")
+    calls, tracer, log = "fsync,fdatasync", f"stall-{name}", world.state / f"stall-{name}.log"
+    waits = [f"--trace={calls}", f"--inject={calls}:delay_enter=1000s"]
+    started = await world.processes.spawn(
+        tracer, [strace, "-f", "-qq", "-o", "/dev/null", *waits, "-p", str(child.pid)], log=log
+    )
+    with contextlib.suppress(TimeoutError):
+        await asyncio.wait_for(started.wait(), ATTACHED_S)
+        raise MeshlabError(f"this system does not let strace hold etcd: {log.read_text().strip()[-200:]}")
+    return Struck((name,), f"etcd on {name} waits for its disk", partial(world.processes.terminate, tracer))
+
+
+async def halts(world: World, asked: Asked) -> Struck:
+    """Lets the network of a chain make no blocks; its nodes are well."""
+    name = named(asked, "component")
+    refuse(KINDS["halt"].objection(world.topology[name], world.topology))
+    chain = world.topology.workload(name)
+    nodes = [child_of(world, name, machine) for machine in chain.machines[: chain.replicas]]
+    await tell(world, nodes, signal.SIGUSR1)
+    return Struck((name,), f"the network of {name} halts", partial(tell, world, nodes, signal.SIGUSR2))
+
+
+async def tell(world: World, children: list[Child], signum: int) -> None:
+    """Sends a signal to those of some processes that still run."""
+    for child in children:
+        if child.running:
+            world.processes.send(child.name, signum)
+
+
+def child_of(world: World, component: str, machine: str) -> Child:
+    """Gives what runs of a component on a machine."""
+    topology = world.topology
+    found, _ = topology[component], topology.machine(machine)
+    refuse(no_process(component, machine, topology))
+    if isinstance(found, RaftGroup) and found.engine == "etcd":
+        name = f"etcd-{machine}"
+    elif isinstance(found, Service):
+        name = f"kube-apiserver-{machine}"
+    else:
+        kind = found.role if isinstance(found, Workload) else "vault"
+        own = (one for _, one in world.pods.containers(machine) if one.kind.value == kind)
+        name = next((one.process_name for one in own), "")
+    child = world.processes.get(name)
+    if child is None or not child.running:
+        within = _within_the_supervisor(world, component, machine)
+        why = f": it is a {world.hooks.api_server} within the supervisor" if within else ""
+        raise MeshlabError(f"no process of {component} runs on {machine}{why}")
+    return child
+
+
+def _within_the_supervisor(world: World, component: str, machine: str) -> bool:
+    found = world.topology[component]
+    serves = isinstance(found, Service) and found.role == "api" and machine in world.hooks.api_servers()
+    return serves and world.processes.get(f"kube-apiserver-{machine}") is None
+
+
+async def _end_kubelet(world: World, machine: Any) -> None:
+    await world.hooks.end_kubelet(machine)
+    said = 'Error running Containerd(kubelet), going to restart forever: task "kubelet" failed'
+    machine.services.set(KUBELET, "Waiting", said, healthy=False)
+
+
+async def _start_kubelet(machine: Any) -> None:
+    if machine.powered and machine.services.get(KUBELET):
+        await machine.restart_kubelet()
+
+
+async def _end_api_server(world: World, machine: Any) -> None:
+    withdraw_control_plane_pods(machine)
+    await world.hooks.stop_control_plane(machine)
+
+
+async def _start_api_server(world: World, machine: Any) -> None:
+    if machine.powered and machine.etcd is not None and machine.name not in world.hooks.api_servers():
+        machine.start_control_plane(machine.etcd)
