@@ -14,7 +14,7 @@ from pathlib import Path
 from meshlab.incident.causes.faults import chains, etcd, kubernetes, machines, network, vault
 from meshlab.incident.causes.faults.interface import Fault
 from meshlab.incident.causes.faults.played import PLAYED
-from meshlab.incident.causes.watched import kind_of
+from meshlab.incident.causes.watched import word_of
 from meshlab.incident.explain.candidates import candidates
 from meshlab.model.spec import reference
 
@@ -35,7 +35,7 @@ This page is made by `scripts/faults.py` of the table in `incident/causes/faults
 *Scenario* is how the simulator plays a fault, by an example on the reference cluster ([the kinds](reference.md#the-
 scenario-file)); *embedded* how the embedded cluster is given it. A scenario says what happens to the parts and not
 why, so several faults are played alike. One without a scenario is ranked by what lines say, and nothing is predicted
-of it: among them a voter that has no machine, large packets that are lost, and names that do not resolve.
+of it: among them a voter that has no machine, and large packets that are lost.
 """
 EXAMS = """## Beside the faults of SREGym and ITBench
 
@@ -85,7 +85,7 @@ def page() -> str:
 
 def _beside_theirs() -> Iterator[str]:
     cluster = reference()
-    watched = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
+    watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     for theirs, ours in THEIRS.items():
         can = (ours in PLAYED, ours in PLAYED and PLAYED[ours].injected, ours)
         apart = "a watch, or lines" if ours in watched else "lines" if ours else ""
@@ -104,6 +104,7 @@ def _told(name: str, fault: Fault) -> Iterator[str]:
         yield f"- Leads to: {', '.join(dict.fromkeys(fault.leads_to))}."
     if played := PLAYED.get(name):
         embedded = f" Embedded: `meshlab emulate {played.injected}`" if played.injected else ""
+        embedded += f" Only in what is collected: `meshlab emulate {played.said}`" if played.said else ""
         yield f"- Scenario: {' and '.join(f'`{one}`' for one in played.faults)}.{embedded}"
     yield ""
 

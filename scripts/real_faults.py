@@ -1,26 +1,29 @@
 """Breaks an embedded cluster again and again, watches it, and keeps each incident with its true cause.
 
-python scripts/real_faults.py incidents            # every fault once, and quiet watches between them
+python scripts/real_faults.py incidents            # every fault once, pairs, and quiet watches: about an hour
 python scripts/real_faults.py incidents --list     # says which, and does nothing
-meshlab incident recheck incidents                 # judges them
+python tests/incident/exams/real.py incidents      # judges them
 
-Who is hit is drawn from the seed. After each fault the cluster is healed, and brought back to its spec.
+Order, who is hit and whether it is healed while it is watched are drawn from the seed. After each fault the cluster is
+brought back to its spec, so that its logs tell of the faults before, too.
 """
 
 from __future__ import annotations
 
 import argparse
+import os
+import subprocess
 import sys
 import tempfile
+import threading
 import time
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from random import Random
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from meshlab.emulate import lifecycle
-from meshlab.emulate.control import Control
-from meshlab.incident.cases import NOTHING, Truth, keep
+from meshlab.incident.cases import CASE, NOTHING, Truth, note, truth_of
 from meshlab.incident.watch import watch
 from meshlab.live.omni.reach import management_call
 from meshlab.live.target import Target
@@ -30,106 +33,195 @@ from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.run.drive import drive
 
-CALM_S, WATCHED_S = 10.0, 55.0
-WHOLE_WITHIN_S = 600.0
+CALM_S, WATCHED_S, EVERY_S = 6.0, 48.0, 1.0
+WHOLE_WITHIN_S = 90.0
+QUIET = 5
+ON_ONE_CLUSTER = 15
 
 
 class Blow(NamedTuple):
-    """What the embedded cluster is asked to do to itself, and what that is in the vocabulary."""
+    """A fault of the vocabulary, and what follows ``meshlab emulate`` to make it; `heals` if it may end by itself."""
 
     truth: Truth
-    asked: dict[str, Any]
+    commands: tuple[str, ...]
+    heals: bool = False
 
 
-def blows(topology: Topology, chance: Random) -> Iterator[Sequence[Blow]]:
-    """Gives the faults of each incident: one, none, or two."""
+def blow(truth: str, *commands: str, heals: bool = False) -> Blow:
+    return Blow(truth_of(truth), commands, heals)
 
-    def master() -> str:
-        return chance.choice(topology.control_plane).name
 
-    def lost(name: str, kind: str = "machine-lost") -> Blow:
-        return Blow(Truth(kind, (name,)), {"fault": "fail", "component": name})
-
-    def process(kind: str, fault: str, component: str, machine: str) -> Blow:
-        return Blow(Truth(kind, (machine,)), {"fault": fault, "component": component, "machine": machine})
-
-    def cut(kind: str, a: str, b: str) -> Blow:
-        return Blow(Truth(kind, (a, b)), {"fault": "partition", "a": a, "b": b})
-
-    chain = chance.choice([one for one in topology.workloads if one.role != "vault"])
+def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
+    """Gives each fault once."""
     cloud, racks = (site.name for site in topology.sites if topology.machines_in(site.name))
-    rebooted, worker = master(), chance.choice(topology.workers).name
-    yield []
-    yield [lost(master())]
-    yield [process("ended", "fail", "etcd", master())]
-    yield [lost(worker)]
-    yield [process("ended", "restart", "vault", master())]
-    yield [Blow(Truth("nospace", ("etcd",)), {"fault": "fill", "component": "etcd"})]
-    yield [process("kubelet-away", "fail", "kubelet", chance.choice(topology.machines).name)]
-    yield []
-    yield [cut("cut-apart", cloud, racks)]
-    yield [
-        Blow(Truth("process-lost", (chain.name,)), process("", "fail", chain.name, chain.machines[0]).asked)
-    ]
-    yield [Blow(Truth("machine-restarted", (rebooted,)), {"fault": "restart", "component": rebooted})]
-    yield [lost(racks, "place-lost")]
-    yield [lost(master()), lost(chance.choice(topology.workers).name)]
+    chains = [one for one in topology.workloads if one.role != "vault"]
+    masters, workers = ([one.name for one in some] for some in (topology.control_plane, topology.workers))
+    for truth, *commands in (
+        ("machine-lost={m}", "kill {m}"),
+        ("machine-lost={w}", "kill {w}"),
+        ("machine-restarted={any}", "restart {any}"),
+        ("machine-hangs={any}", "pause {any}"),
+        ("place-lost={racks}", "kill {racks}"),
+        ("cut-apart={cloud}+{racks}", "partition {cloud} {racks}"),
+        ("one-way-path={cloud}+{racks}", "partition {cloud} {racks} --direction forward"),
+        ("slow-path={cloud}+{racks}", "delay {cloud} {racks} 120ms"),
+        ("mesh-pair-down={m}+{w}", "partition {m} {w}"),
+        ("mesh-down={any}", "partition {any} {cloud}", "partition {any} {racks}"),
+        ("provider-away=omni", "kill omni"),
+        ("disk-lost={w}", "lose-disk {w}"),
+        ("ended={m}", "kill etcd --machine {m}"),
+        ("ended={m}", "restart vault --machine {m}"),
+        ("stalled={m}", "pause etcd --machine {m}"),
+        ("api-away={m}", "kill kubernetes-api --machine {m}"),
+        ("process-lost={chain}", "kill {chain} --machine {on}"),
+        ("kubelet-away={any}", "kill kubelet --machine {any}"),
+        ("nospace=etcd", "fill etcd"),
+        ("sealed", "seal"),
+        ("removed-alive={m}", "member remove {m}"),
+        ("learner-stuck={m}", "member learner {m}"),
+        ("corrupt={m}", "member spoil {m}"),
+        ("lost-log={m}", "member forget {m}"),
+        ("certificate={m}", "member expire {m}"),
+        ("slow-disk={m}", "stall-disk {m}"),
+        ("deleted={any}", "delete-node {any}"),
+        ("chain-stands={quick}", "halt {quick}"),
+        ("terminated-by-person={m}", "stop {m}"),
+        # what is put into what is collected
+        ("clock-skew={any}", "skew {any}"),
+        ("audit-blocked={m}", "say audit-blocked {m}"),
+        ("instance-impaired={m}", "say instance-impaired {m}", "pause {m}"),
+        ("oom-kill={m}", "say oom-kill {m}", "restart vault --machine {m}"),
+        ("killed-by-oom-controller={on}", "say killed-by-oom-controller {on}", "kill {chain} --machine {on}"),
+        ("kernel-failed={m}", "say kernel-failed {m}", "kill {m}"),
+        ("connections-full={w}", "say connections-full {w}", "delay {w} {cloud} 0ms --loss 30%"),
+    ):
+        chain = chance.choice(chains)
+        names = {
+            "m": chance.choice(masters),
+            "w": chance.choice(workers),
+            "any": chance.choice(masters + workers),
+            "chain": chain.name,
+            "on": chain.machines[0],
+            "quick": chance.choice([one.name for one in chains if one.role != "ethereum"]),
+            "cloud": cloud,
+            "racks": racks,
+        }
+        made = [command.format(**names) for command in commands]
+        heals = made[0].split()[0] in ("kill", "pause", "stall-disk", "fill", "delay")
+        yield blow(truth.format(**names), *made, heals=heals and chance.random() < 0.4)
 
 
-def whole(topology: Topology, target: Target) -> None:
+def pairs(topology: Topology, chance: Random) -> Iterator[tuple[Blow, Blow]]:
+    """Gives two faults that have nothing to do with each other."""
+    one, other = (machine.name for machine in chance.sample(topology.control_plane, 2))
+    first, second = chance.sample([each for each in topology.workloads if each.role != "vault"], 2)
+    worker = first.machines[0]
+
+    def lost(name: str) -> Blow:
+        return blow(f"machine-lost={name}", f"kill {name}")
+
+    yield lost(one), lost(other)
+    yield lost(worker), lost(other)
+    yield blow(f"ended={one}", f"kill etcd --machine {one}"), blow("provider-away=omni", "kill omni")
+    yield (
+        blow(f"kubelet-away={worker}", f"kill kubelet --machine {worker}"),
+        blow(f"ended={other}", f"restart vault --machine {other}"),
+    )
+    yield blow(f"process-lost={second.name}", f"kill {second.name} --machine {second.machines[0]}"), lost(one)
+
+
+def incidents(topology: Topology, seed: int) -> dict[str, Sequence[Blow]]:
+    """Gives the faults of each incident by its name."""
+    chance = Random(seed)
+    every: list[Sequence[Blow]] = [(one,) for one in singles(topology, chance)]
+    every += [*pairs(topology, chance), *[()] * QUIET]
+    chance.shuffle(every)
+    return {
+        f"{seed}-{number:02}-{'-and-'.join(one.truth.kind for one in faults) or 'quiet'}": faults
+        for number, faults in enumerate(every)
+    }
+
+
+def whole(topology: Topology, target: Target) -> bool:
     """Applies the spec until nothing is left to do: who has just come back may not answer yet."""
     deadline = time.monotonic() + WHOLE_WITHIN_S
     while time.monotonic() < deadline:
         try:
             plan = plan_bringup(topology, target)
             if drive(plan, topology, target, lambda words: words, lambda _: None).outcome is Outcome.DONE:
-                return
+                return True
         except MeshlabError as error:
             print(f"not yet: {error}", file=sys.stderr)
         time.sleep(2.0)
-    raise SystemExit("the cluster does not become whole again")
+    return False
+
+
+def emulate(target: Target, command: str) -> None:
+    argv = [sys.executable, "-m", "meshlab", "emulate", *command.split()]
+    own = os.environ | {"MESHLAB_STATE": str(target.directory.parent)}
+    subprocess.run(argv, check=True, env=own, stdout=subprocess.DEVNULL)
 
 
 def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: Path) -> None:
-    control, to_come = Control.of(target.directory), list(faults)
+    """Watches while faults are made; an incident one of whose commands failed is not kept as a case."""
+    chance, made = Random(folder.name), threading.Event()
 
-    def strike(now: float, *_: object) -> None:
-        while to_come and now >= CALM_S:
-            control.call("/fault", to_come.pop(0).asked)
+    def strike() -> None:
+        time.sleep(CALM_S)
+        for number, fault in enumerate(faults):
+            time.sleep(chance.uniform(0.0, 10.0) if number else 0.0)
+            for command in fault.commands:
+                emulate(target, command)
+        if any(fault.heals for fault in faults):
+            time.sleep(chance.uniform(12.0, 22.0))
+            emulate(target, "heal")
+        made.set()
 
-    watch(topology, target, folder, seconds=WATCHED_S, omni=management_call(target), progress=strike)
-    control.call("/fault", {"fault": "heal"})
-    judged, _ = keep(folder, [one.truth for one in faults] or [Truth(NOTHING)])
-    print(
-        f"{folder.name}: rank {judged.rank}; first: {judged.first} ({judged.first_probability:.2f})",
-        flush=True,
+    striking = threading.Thread(target=strike)
+    watch(
+        topology,
+        target,
+        folder,
+        seconds=WATCHED_S,
+        interval_s=EVERY_S,
+        omni=management_call(target),
+        progress=lambda *_: striking.start() if striking.ident is None else None,
     )
+    striking.join()
+    emulate(target, "heal")
+    for fault in faults:
+        if fault.commands[0].startswith("stop "):
+            emulate(target, f"heal {fault.truth.components[0]}")
+    if made.is_set():
+        note(folder, [one.truth for one in faults] or [Truth(NOTHING)])
+    print(f"{folder.name}: {'kept' if made.is_set() else 'the fault was not made'}", flush=True)
 
 
 def main() -> None:
     asked = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     asked.add_argument("folder", type=Path, help="gets a folder for each incident; those that are there stay")
     asked.add_argument("--seed", type=int, default=1)
+    asked.add_argument("--part", default="1/1", metavar="K/N", help="only every Nth, from the Kth on")
     asked.add_argument("--list", action="store_true", help="only say which incidents there would be")
     options, spec = asked.parse_args(), data_file("reference.yaml")
-    topology = load(spec)
-    named = {
-        f"{options.seed}-{number:02}-{'-and-'.join(one.truth.kind for one in faults) or 'quiet'}": faults
-        for number, faults in enumerate(blows(topology, Random(options.seed)))
-    }
+    topology, (first, every) = load(spec), map(int, options.part.split("/"))
+    wanted = list(incidents(topology, options.seed).items())[first - 1 :: every]
     if options.list:
-        print("\n".join(named))
+        print("\n".join(name for name, _ in wanted))
         return
-    with tempfile.TemporaryDirectory(prefix="meshlab-") as scratch:
-        state = Path(scratch) / "state"
-        try:
-            target = lifecycle.up(spec, state=state)
-            for name, faults in named.items():
-                if not (options.folder / name / "case.json").exists():
-                    whole(topology, target)
+    left = [(name, faults) for name, faults in wanted if not (options.folder / name / CASE).exists()]
+    while left:
+        with tempfile.TemporaryDirectory(prefix="meshlab-") as scratch:
+            state, before = Path(scratch) / "embedded", len(left)
+            try:
+                target = lifecycle.up(spec, state=state)
+                while left and before - len(left) < ON_ONE_CLUSTER and whole(topology, target):
+                    name, faults = left.pop(0)
                     record(topology, target, faults, options.folder / name)
-        finally:
-            lifecycle.down(state)
+            finally:
+                lifecycle.down(state)
+            if len(left) == before:
+                raise SystemExit("the cluster does not come up")
 
 
 if __name__ == "__main__":

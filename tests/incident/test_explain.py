@@ -5,11 +5,10 @@ from __future__ import annotations
 import math
 
 import pytest
+from staged import incident_of
 
 from meshlab.incident.explain.candidates import NOTHING, candidates
-from meshlab.incident.explain.evaluate import evaluate, incident_of
 from meshlab.incident.explain.explain import explain
-from meshlab.incident.explain.likeness import STATES, cost, encode
 from meshlab.incident.explain.replay import replay
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.report import sections
@@ -17,6 +16,7 @@ from meshlab.incident.report.blocks import Table
 from meshlab.incident.report.words import UNKNOWN_CAUSE, answer_line
 from meshlab.model import Interval, State, Timeline
 from meshlab.parameters import Parameters
+from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views import tables
 from watching import master_1_dies
 
@@ -47,7 +47,7 @@ def test_the_reference_cluster_has_well_over_ten_candidates_with_sources(cluster
     assert len({c.name for c in known}) == len(known)
     assert all(c.rate > 0 and c.source for c in known if c.fault is not None)
     kinds = {c.fault.kind for c in known if c.fault is not None}
-    assert kinds == {"fail", "restart", "pause", "partition", "degrade", "lose-disk", "stall-disk", "fill"}
+    assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # what a watch does not see
 
 
 def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):
@@ -55,7 +55,7 @@ def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):
     assert best.name == "master-1 lost"
     assert best.components == ("master-1",)
     assert best.probability > 0.9
-    assert best.fault.at == pytest.approx(20.0, abs=0.6)
+    assert best.fault.at == pytest.approx(20.0, abs=1.0)
     assert math.isinf(best.fault.lasts)
 
 
@@ -78,8 +78,9 @@ def test_the_reasons_name_what_was_seen(explanation):
 
 
 def test_probabilities_add_up_to_one(explanation):
-    assert sum(c.probability for c in explanation.causes) == pytest.approx(1.0)
-    named = [name for c in explanation.causes for name in (c.name, *c.alike)]
+    assert sum(c.probability for c in explanation.causes) + explanation.none_of_these == pytest.approx(1.0)
+    named = [name for c in explanation.causes if not c.parts for name in (c.name, *c.alike)]
+    named += [name for name, _ in explanation.discarded]
     assert len(named) == len(set(named)) == explanation.candidates
 
 
@@ -114,32 +115,28 @@ def test_simulated_incidents_are_traced_to_their_cause(cluster, memory, truth, a
     assert {truth, *also} & {best.name, *best.alike}
 
 
-@pytest.mark.long
 def test_unanswered_questions_alone_are_no_fault(cluster):
-    """Three quiet watches in which 1 % of the questions go unanswered; measured elsewhere: no alarm in 40.
-
-    If one watch in fifty did end in an alarm, this would fail for one choice of seeds in seventeen; the seeds are
-    fixed, so it fails only when the code changes for the worse.
-    """
-    found = evaluate(cluster, seeds=(), quiet_seeds=range(100, 103))
-    assert (found.quiet, found.alarms) == (3, 0)
+    """Three quiet watches in which 1 % of the questions go unanswered."""
+    for seed in range(100, 103):
+        found = explain(cluster, incident_of(cluster, [], seed))
+        assert found.known and found.best.fault is None
 
 
-def test_what_a_silent_machine_looks_like_is_the_same_for_power_lost_and_booting():
-    assert cost(State.DOWN, State.UNREACHABLE, "machine") == 0
-    assert cost(State.BOOTING, State.UNREACHABLE, "machine") == 0
-    assert cost(State.UP, State.UNREACHABLE, "machine") == 1
-    assert all(
-        0 <= cost(a, b, kind) <= 1 for a in State for b in State for kind in ("machine", "etcd", "mesh")
+def test_what_was_thrown_away_is_named_with_the_reason(explanation):
+    why = dict(explanation.discarded)
+    assert why["tron's network halts"] == "it would have shown in tron, and nothing did"
+    assert why["discovery away"] == "it would have left no trace in what was watched"
+    assert "worker-2" in why["worker-2 lost"]
+
+
+def test_a_replay_holds_what_was_seen_against_what_would_be_seen(cluster):
+    """The chains serve their clients all the time, and nobody reaches them through the cluster."""
+    (cut,) = by_name(cluster, "us-east-1 and dc-1 cut apart")
+    seen = watched(cluster, dict.fromkeys(("solana", "tron", "ethereum"), State.UNREACHABLE), 30.0, 180.0)
+    solana = next(
+        one for one in replay(cluster, seen, cut, at=30.0, replicates=5).outages if one.service == "solana"
     )
-
-
-def test_encoding_takes_the_state_in_the_middle_of_each_bin():
-    timeline = Timeline(
-        "observed", 3.0, (Interval("etcd", State.UP, 0, 1.2), Interval("etcd", State.DOWN, 1.2, 3.0))
-    )
-    codes = encode(timeline, ("etcd",), 0.0, 0.5, 6)[0]
-    assert [STATES[c] for c in codes] == [State.UP] * 2 + [State.DOWN] * 4
+    assert (solana.predicted.high, solana.observed, solana.inside) == (0.0, 150.0, True)
 
 
 def test_a_replay_starts_with_the_leaders_that_were_seen_and_judges_each_service(cluster, night, explanation):

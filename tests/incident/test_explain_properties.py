@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from staged import incident_of
 
 from meshlab.incident.causes.watched import document
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation, explain
 from meshlab.incident.explain.reasons import Reasons
-from meshlab.incident.explain.staged import incident_of
 from meshlab.incident.report.words import ALL_SILENT, answer_line
 from meshlab.model import Event, InputError, Interval, State, Timeline
 from meshlab.simulate import Fault, Scenario
@@ -74,6 +74,12 @@ def test_where_no_machine_answers_the_observers_own_way_is_doubted_first(
     )
     assert found.to_dict()["all_silent"] is doubted
     assert answer_line(found).startswith(ALL_SILENT) is doubted
+
+
+def test_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
+    away = [(name, SILENT, 30.0, 35.0) for name in ("master-1", "master-2", "worker-1")]
+    found = explain(cluster, seen(cluster, 70.0, *away, ("kubernetes-api", State.DOWN, 30.0, 36.0)))
+    assert found.known and found.best.fault is None
 
 
 def within(watch, horizon):
@@ -165,10 +171,12 @@ def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
     """It was silent for 40 s, which is short for a restart; the boot id decides all the same."""
     among = named(cluster, "master-2 hangs", "master-2 restarted", "master-2 cut off")
     watch = seen(cluster, 200.0, ("master-2", SILENT, 30.0, 70.0)).only(["master-1", "master-2"])
-    booted = Event(70.0, "master-2", "master-2 has booted anew", "restart")
-    assert explain(cluster, watch, among=among, memory=memory).best.name == "master-2 hangs"
-    found = explain(cluster, replace(watch, events=(booted,)), among=among, memory=memory)
-    assert found.best.name == "master-2 restarted"
+    for then, name in ((State.UP, "master-2 hangs"), (State.BOOTING, "master-2 restarted")):
+        boots = (
+            Interval("boot of master-2", State.UP, 0.0, 30.0),
+            Interval("boot of master-2", then, 70.0, 200.0),
+        )
+        assert explain(cluster, replace(watch, parts=boots), among=among, memory=memory).best.name == name
 
 
 def test_a_watch_of_nothing_is_refused(cluster):

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
+from staged import incident_of
 
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.watched import document
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import explain
-from meshlab.incident.explain.staged import incident_of
 from meshlab.incident.observe.observed import observed
-from meshlab.model import Event, State
+from meshlab.model import Interval, State
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Scenario
 from watching import UP, asked, master_1_dies, member, written
@@ -37,7 +39,9 @@ def test_every_candidate_is_a_scenario_of_its_own(cluster):
     [
         ("etcd on master-2 ended", 6, "ended"),
         ("vault on master-3 ended", 5, "ended"),
-        ("kubernetes-api on master-2 ended", 5, "ended"),
+        ("kubernetes-api on master-2 ended", 5, "api-away"),
+        ("etcd on master-3 hangs", 5, "stalled"),
+        ("Node object of master-2 deleted", 5, "deleted"),
         ("disks of master-1 stall", 5, "slow-disk"),
         ("kubelet on master-2 away", 6, "kubelet-away"),
     ],
@@ -55,17 +59,13 @@ def test_what_ended_on_a_machine_that_lives_is_named_in_the_words_of_the_vocabul
     assert told["advice"] == [FAULTS[kind].advice.of(cause.components[0])]
 
 
-def test_a_pod_that_was_sealed_before_the_watch_began_tells_of_no_fault(cluster, memory):
+def test_a_pod_that_was_sealed_before_the_watch_began_hides_no_later_fault(cluster, memory):
     (cause,) = (one for one in of_masters(cluster) if one.name == "master-2 lost")
     watch = incident_of(cluster, cause, 4)
-    before = Event(0.0, "master-3", "Vault on master-3 is sealed", "seal")
-    found = explain(
-        cluster,
-        type(watch)(watch.origin, watch.horizon, watch.intervals, (*watch.events, before)),
-        among=of_masters(cluster),
-        memory=memory,
-    )
-    assert found.best.name == "master-2 lost"
+    others = (one for one in watch.parts if one.component != "vault on master-3")
+    sealed = replace(watch, parts=(*others, Interval("vault on master-3", State.SEALED, 0.0, watch.horizon)))
+    found = explain(cluster, sealed, among=of_masters(cluster), memory=memory)
+    assert "master-2 lost" in [one.name for one in found.best.parts or (found.best,)]
 
 
 def watch_of_etcd(cluster, still_from, writes_until=40.0):

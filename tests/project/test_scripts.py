@@ -30,6 +30,7 @@ SMALL_RUN = {
     "incidents": ("--check",),
     "mutants": ("check",),
     "notebooks": ("check",),
+    "observer": (),
     "protoc": ("--check",),
     "published": ("--count", "5"),
     "real_faults": ("incidents", "--list"),

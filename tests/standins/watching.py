@@ -30,14 +30,14 @@ def asked(
     return found
 
 
-def written(*runs: list[Sample], end: float) -> Samples:
+def written(*runs: list[Sample], end: float, interval: float = 0.5) -> Samples:
     """Gives the samples numbered as in a file, by the time they were answered."""
     ordered = sorted((s for run in runs for s in run), key=lambda s: (s.got, s.probe, s.component))
     numbered = tuple(
         Sample(s.probe, s.component, s.sent, s.got, s.outcome, s.answer, s.error, line)
         for line, s in enumerate(ordered, 2)
     )
-    return Samples(1_790_000_000.0, 0.5, numbered, ended=end)
+    return Samples(1_790_000_000.0, interval, numbered, ended=end)
 
 
 def member(name: str, leader: str, term: int, index: int) -> Answer:

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import asdict, dataclass
+from itertools import permutations, product
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.joined import explained
-from meshlab.incident.causes.watched import document, kind_of
+from meshlab.incident.causes.watched import document, word_of
 from meshlab.incident.evidence.sources.store import SOURCES
-from meshlab.incident.explain.candidates import candidates
+from meshlab.incident.explain.candidates import Candidate, candidates
 from meshlab.incident.gathered import gather, gathered_in, read_incident
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
@@ -99,6 +101,11 @@ def keep(folder: Path, truths: Sequence[Truth]) -> tuple[Judged, Path | None]:
     return judged, None
 
 
+def note(folder: Path, truths: Sequence[Truth]) -> None:
+    """Notes an incident's cause without a look at the ranking, which `recheck` takes."""
+    _write(folder, truths, Judged(None, 0.0, "", 0.0))
+
+
 def cases_in(paths: Iterable[Path]) -> list[Path]:
     """Gives the incidents that were kept in some folders, or below them."""
     found = (
@@ -117,7 +124,7 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[Truth, ...], J
     InputError
         The folder, or what was noted in it, cannot be read.
     """
-    truths, before = _read(folder)
+    truths, before = noted(folder)
     old = Incident.load(folder)
     asked = old.about.get("asked", {})
     with TemporaryDirectory(prefix="meshlab-") as scratch:
@@ -147,28 +154,46 @@ def _judged(
         found = explained(incident, parameters=Parameters.embedded() if embedded else None)
         told = document(found, incident.timeline, incident.topology)
         scenarios = {(one.behind or one).name: one.scenario for one in reversed(found.causes)}
+    entries = entries_of(told)
+    place = next((n for n, one in enumerate(entries) if holds(one, truths, incident.topology)), None)
+    first = entries[0]["name"], entries[0]["probability"]
+    if place is None:
+        return Judged(None, 0.0, *first), None
+    scenario = scenarios.get(entries[place]["name"])
+    for one in _played(truths[0], incident.topology) if scenario and len(scenario.faults) == 1 else ():
+        if scenario and one.name in entries[place]["alike"]:  # the entry goes by the name of another
+            (fault,) = scenario.faults
+            scenario = one.scenario(fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial)
+    return Judged(place + 1, entries[place]["probability"], *first), scenario
+
+
+def _played(truth: Truth, topology: Topology) -> list[Candidate]:
+    """Gives the candidates that are a true cause; all of its kind, where it is not said on what it was."""
+    known = (one for one in candidates(topology) if one.fault and word_of(one, topology) == truth.kind)
+    return [one for one in known if not truth.components or {*truth.components} == {*one.components}]
+
+
+def entries_of(told: Mapping[str, Any]) -> list[Mapping[str, Any]]:
+    """Gives the causes of a ranking's JSON with "nothing failed" and "none of what I know", the likeliest first."""
     entries = [
         *told["causes"],
         {"name": "nothing failed", "kind": NOTHING, "components": [], "probability": told["nothing_failed"]},
         {"name": "none of what I know", "kind": "", "components": [], "probability": told["none_of_these"]},
     ]
-    entries.sort(key=lambda one: -one["probability"])
-    place = next((n for n, one in enumerate(entries) if _holds(one, truths, incident.topology)), None)
-    first = entries[0]["name"], entries[0]["probability"]
-    if place is None:
-        return Judged(None, 0.0, *first), None
-    return Judged(place + 1, entries[place]["probability"], *first), scenarios.get(entries[place]["name"])
+    return sorted(entries, key=lambda one: -one["probability"])
 
 
-def _holds(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> bool:
+def holds(entry: Mapping[str, Any], truths: Sequence[Truth], topology: Topology) -> bool:
     """Says whether an entry of a ranking names these faults and no more, or cannot be told from one that does."""
+    roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
     kinds, parts = entry.get("kinds", [entry["kind"]]), set(entry["components"])
-    if all(one.kind in kinds and parts.issuperset(one.components) for one in truths):
-        roots = [link for link in entry.get("chain", ()) if link["caused_by"] is None]
-        return len(roots) <= len(truths)
-    alike = (one for one in candidates(topology) if one.fault and one.name in entry.get("alike", ()))
-    said = [(kind_of(one.fault, topology), set(one.components)) for one in alike if one.fault]
-    return len(truths) == 1 and (truths[0].kind, set(truths[0].components)) in said
+    if len(roots) <= len(truths) and all(
+        one.kind in kinds and parts.issuperset(one.components) for one in truths
+    ):
+        return True
+    names = ([one.name for one in _played(truth, topology)] for truth in truths)
+    called = {" and ".join(order) for some in product(*names) for order in permutations(some)}
+    return not called.isdisjoint(entry.get("alike", ()))
 
 
 def _write(folder: Path, truths: Sequence[Truth], judged: Judged) -> None:
@@ -176,7 +201,8 @@ def _write(folder: Path, truths: Sequence[Truth], judged: Judged) -> None:
     (folder / CASE).write_text(json.dumps(said, indent=2), encoding="utf-8")
 
 
-def _read(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
+def noted(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
+    """Gives the causes that were noted of an incident, and where they stood then; raises `InputError` without any."""
     again = "keep it again: meshlab incident keep"
     said = read_json(folder / CASE, again)
     try:

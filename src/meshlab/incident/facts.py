@@ -72,6 +72,7 @@ def _by_itself(one: Event, watch: Timeline, pairs: list[set[str]]) -> bool:
 
 def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
     machines = {machine.name for machine in topology.machines}
+    chains = {one.name for one in topology.workloads if one.role != "vault"}
     for one in watch.intervals:
         if one.state is State.UP or one.length <= LASTING_S:
             continue
@@ -86,6 +87,8 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
             kind = "no-leader"
         elif one.state is State.SEALED:
             kind = "sealed"
+        elif one.state is State.DEGRADED and one.component in chains:
+            kind = "chain-stands"
         elif _stands(one, watch):
             kind, text = (
                 "chain-stands",

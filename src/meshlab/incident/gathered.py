@@ -150,7 +150,9 @@ def read_incident(folder: Path) -> Incident:
         topology, name = load(folder / TOPOLOGY), str(said.get("name", folder.name))
         return of_watch(folder, topology, name, not_collected=(CUT_SHORT,), about=_about(said))
     known = Incident.load(folder)
-    if not (folder / SAMPLES).is_file() or known.about.get("read") == _left_in(folder):
+    if not (folder / SAMPLES).is_file() or (
+        "names" in known.about and known.about.get("read") == _left_in(folder)
+    ):
         return known
     lacking = [one for one in known.not_collected if not one.startswith(f"{LOGS}/")]
     return of_watch(
@@ -217,13 +219,20 @@ def _gathered(
     noted = tuple(
         row if (text := read.names.told(row.text)) == row.text else replace(row, text=text) for row in lines
     )
+    called = {name: list(also) for name, also in read.names.machines.items()}
+    for machine, own in samples.of("vault").items() if samples else ():
+        pods = (str(one.answer["pod"]) for one in own if one.answer.get("pod"))
+        called[machine] = list(dict.fromkeys((*called.get(machine, ()), *pods)))
     incident = replace(
         known,
         timeline=timeline(noted, of_lines, watch),
         rows=noted,
         findings=found,
         not_collected=(*known.not_collected, *unwatched),
-        about={**known.about, **({"watch": samples.source} if samples else {"gathered": True})},
+        about={
+            **known.about,
+            **({"watch": samples.source, "names": called} if samples else {"gathered": True}),
+        },
     )
     said = {
         "format": FORMAT,

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.evidence.collect import collect
 from meshlab.incident.evidence.collectors.interface import Sources
+from meshlab.incident.evidence.reached import reached
 from meshlab.incident.evidence.sources.store import LOGS
 from meshlab.incident.gathered import of_watch
 from meshlab.incident.observe.connections import Connections, connect
@@ -19,6 +21,9 @@ from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.session import AwsSession
 
 BEFORE_S = 3600.0
 """So long before a watch its evidence begins: why it breaks is often what was changed before."""
@@ -59,7 +64,10 @@ def watch(
     workspace = Workspace.of(target, topology.name)
     strongbox = Strongbox.of(workspace)
     about = {"target": target.name, "profile": "live" if target.real else "embedded"}
-    with connect(topology, target, strongbox, omni=omni, anyway=anyway) as connections:
+    with (
+        connect(topology, target, strongbox, omni=omni, anyway=anyway) as connections,
+        reached(topology, target, 0.0) as others,
+    ):
         return watch_through(
             connections,
             folder,
@@ -71,6 +79,7 @@ def watch(
             gather=gather,
             about=about,
             journal=workspace.journal,
+            aws=others.aws,
             progress=progress,
         )
 
@@ -87,6 +96,7 @@ def watch_through(
     gather: bool = True,
     about: Mapping[str, Any] | None = None,
     journal: Path | None = None,
+    aws: Callable[[], AwsSession] | None = None,
     progress: Progress | None = None,
 ) -> Incident:
     """Watches a live cluster, collects the logs of what still answers, and keeps all of it in a folder.
@@ -106,6 +116,8 @@ def watch_through(
         Kept with the incident as it is.
     journal
         Our own journal of the cluster, which is kept with the logs.
+    aws
+        Gives the account, which is asked who did what to the instances.
     """
     begin(folder, connections.topology, name or folder.name, dict(about or {}))
     observer = Observer(
@@ -121,7 +133,7 @@ def watch_through(
             m.name for m in connections.topology.machines if seen.state_at(m.name, end) is State.UNREACHABLE
         )
         sources = _held(connections, (seen.epoch or 0.0) - BEFORE_S, quiet, journal)
-        missing = collect(sources, folder / LOGS).missing
+        missing = collect(replace(sources, aws=aws), folder / LOGS).missing
     lacking = (*connections.notes, *missing)
     return of_watch(folder, connections.topology, name, notes=notes, not_collected=lacking, about=about)
 

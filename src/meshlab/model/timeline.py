@@ -111,6 +111,8 @@ class Timeline:
         How many seconds it covers, from 0. What logs tell of the time before a watch lies before 0 (`begins`).
     epoch
         Unix time of its zero, where it has one (observed and executed histories).
+    parts
+        Finer lanes, where somebody asked for them: of single members, servers and tunnels (`simulate.run.parts`).
     """
 
     origin: Origin
@@ -120,6 +122,7 @@ class Timeline:
     series: tuple[Series, ...] = ()
     epoch: float | None = None
     notes: tuple[str, ...] = field(default=())
+    parts: tuple[Interval, ...] = ()
 
     def __post_init__(self) -> None:
         ordered = tuple(sorted(self.intervals, key=lambda i: (i.component, i.start, i.end)))
@@ -182,15 +185,16 @@ class Timeline:
 
     def shifted(self, seconds: float) -> Timeline:
         """Gives the timeline with its zero moved: what was at t is at t + seconds; what is before 0 is cut."""
-        moved = [
-            replace(i, start=max(0.0, i.start + seconds), end=i.end + seconds)
-            for i in self.intervals
-            if i.end + seconds > 0
-        ]
+
+        def moved(intervals: Iterable[Interval]) -> tuple[Interval, ...]:
+            kept = (i for i in intervals if i.end + seconds > 0)
+            return tuple(replace(i, start=max(0.0, i.start + seconds), end=i.end + seconds) for i in kept)
+
         return replace(
             self,
             horizon=max(0.0, self.horizon + seconds),
-            intervals=tuple(moved),
+            intervals=moved(self.intervals),
+            parts=moved(self.parts),
             events=tuple(replace(e, time=e.time + seconds) for e in self.events if e.time + seconds >= 0),
             series=tuple(replace(s, times=tuple(t + seconds for t in s.times)) for s in self.series),
             epoch=None if self.epoch is None else self.epoch - seconds,
@@ -202,6 +206,7 @@ class Timeline:
             self,
             horizon=min(self.horizon, end),
             intervals=tuple(replace(i, end=min(i.end, end)) for i in self.intervals if i.start < end),
+            parts=tuple(replace(i, end=min(i.end, end)) for i in self.parts if i.start < end),
             events=tuple(e for e in self.events if e.time <= end),
         )
 
@@ -214,6 +219,7 @@ class Timeline:
             events=self.events + other.events,
             series=self.series + other.series,
             notes=self.notes + other.notes,
+            parts=self.parts + other.parts,
         )
 
     def __sub__(self, other: Timeline) -> tuple[Difference, ...]:
@@ -256,6 +262,7 @@ class Timeline:
                 for s in self.series
             ],
             "notes": list(self.notes),
+            **_given(parts=[_interval_dict(i) for i in self.parts]),
         }
 
     def to_json(self) -> str:
@@ -281,19 +288,8 @@ class Timeline:
             origin=data["origin"],
             horizon=horizon,
             epoch=epoch,
-            intervals=tuple(
-                Interval(
-                    _word(i["component"], "component"),
-                    State(i["state"]),
-                    _number(i["start_s"], "start_s"),
-                    _number(i["end_s"], "end_s"),
-                    _word(i.get("cause", ""), "cause"),
-                    _words(i.get("evidence", ()), "evidence"),
-                    _number(i.get("uncertainty_s", 0.0), "uncertainty_s"),
-                    _number(i.get("end_uncertainty_s", 0.0), "end_uncertainty_s"),
-                )
-                for i in data["intervals"]
-            ),
+            intervals=tuple(map(_interval, data["intervals"])),
+            parts=tuple(map(_interval, data.get("parts", ()))),
             events=tuple(
                 Event(
                     _number(e["time_s"], "time_s"),
@@ -319,6 +315,19 @@ class Timeline:
             ),
             notes=_words(data.get("notes", ()), "notes"),
         )
+
+
+def _interval(i: Mapping[str, Any]) -> Interval:
+    return Interval(
+        _word(i["component"], "component"),
+        State(i["state"]),
+        _number(i["start_s"], "start_s"),
+        _number(i["end_s"], "end_s"),
+        _word(i.get("cause", ""), "cause"),
+        _words(i.get("evidence", ()), "evidence"),
+        _number(i.get("uncertainty_s", 0.0), "uncertainty_s"),
+        _number(i.get("end_uncertainty_s", 0.0), "end_uncertainty_s"),
+    )
 
 
 def _number(value: object, what: str) -> float:

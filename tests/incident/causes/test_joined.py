@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from meshlab.incident.cases import entries_of
 from meshlab.incident.causes.joined import explained
 from meshlab.incident.causes.watched import document
 from meshlab.incident.condition import advised, watched
@@ -128,6 +129,15 @@ def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology
     assert 0.02 < told["none_of_these"] < told["causes"][0]["probability"]
 
 
+@pytest.mark.parametrize(("time", "first"), [(40.0, "audit-blocked"), (-600.0, "nothing")])
+def test_a_line_names_what_no_watch_sees_unless_it_is_of_another_time(
+    tmp_path: Path, cluster: Topology, time: float, first: str
+) -> None:
+    said = f"{stamp(time)[:-1]}.000Z [ERROR] core: failed to audit request: path=kv/data/app\n"
+    told = ranked(of_watch(kept(situation({}), tmp_path, {"vault-master-1.log": said}), cluster))
+    assert entries_of(told)[0]["kind"] == first
+
+
 def test_a_watch_is_read_with_other_files_into_one_incident(tmp_path: Path, cluster: Topology) -> None:
     watch, saved = kept(situation(LOST), tmp_path / "watch"), tmp_path / "saved"
     of_watch(watch, cluster, about={"profile": "live"})
@@ -157,14 +167,23 @@ def peers_of(name: str, down: str) -> dict[str, Any]:
 
 
 NO_TUNNEL = {("mesh", a): peers_of(a, b) for a, b in (("master-1", "worker-2"), ("worker-2", "master-1"))}
+WITHOUT_THE_THIRD = {"voters": [IDS["master-1"], IDS["master-2"]], "learners": []}
+LEARNS = {
+    ("etcd", "master-2"): {"learner": True},
+    ("etcd", "master-1"): {"voters": [IDS["master-1"], IDS["master-3"]], "learners": [IDS["master-2"]]},
+}
 STANDS = {("chain", "tron"): lambda time: {"healthy": False, "syncing": True, "lag": time / 3}}
 
 
 @pytest.mark.parametrize(
     ("changes", "kind", "components"),
     [
-        ({("etcd", "master-2"): {"learner": True}}, "learner-stuck", ["master-2"]),
-        (REMOVED, "removed-alive", ["master-3"]),
+        (LEARNS, "learner-stuck", ["master-2"]),
+        (
+            {("etcd", "master-3"): REFUSES, ("etcd", "master-1"): WITHOUT_THE_THIRD},
+            "removed-alive",
+            ["master-3"],
+        ),
         (STANDS, "chain-stands", ["tron"]),
         (NO_TUNNEL, "mesh-pair-down", ["master-1", "worker-2"]),
     ],

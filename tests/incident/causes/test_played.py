@@ -6,7 +6,7 @@ import pytest
 
 from meshlab.incident.causes.faults.played import PLAYED, Played
 from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.watched import kind_of
+from meshlab.incident.causes.watched import kind_of, word_of
 from meshlab.incident.explain.candidates import candidates
 from meshlab.model import State, Topology
 from meshlab.simulate import Scenario, parse_scenario, simulate
@@ -30,6 +30,7 @@ def test_every_kind_of_a_scenario_has_a_word_and_every_word_that_a_watch_names_i
     faults = {word: scenario(played, cluster).faults for word, played in PLAYED.items()}
     assert PLAYED.keys() <= FAULTS.keys()
     assert {fault.kind for some in faults.values() for fault in some} == KINDS.keys()
+    assert {word_of(one, cluster) for one in candidates(cluster) if one.fault} <= PLAYED.keys()
     named = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
     named |= {kind_of(fault, cluster) for some in faults.values() for fault in some}
     assert {word: kind_of(faults[word][0], cluster) for word in named} == {word: word for word in named}

@@ -246,6 +246,7 @@ def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
     ("code", "message", "error"),
     [
         (503, "error trying to reach service: dial tcp 10.244.0.7:8200: i/o timeout", Silent),
+        (503, "error trying to reach service: read: connection reset by peer", Refused),
         (
             503,
             "error trying to reach service: dial tcp 10.244.0.7:8200: connect: connection refused",

@@ -87,6 +87,7 @@ def test_the_report_has_the_sections_that_readers_ask_for(judged):
         "What was predicted, what was observed",
         "Timeline",
         "Causes, ranked by simulation",
+        "What was thrown away",
         "What the automation did",
         "How near it was",
         "What to do later",
@@ -202,7 +203,7 @@ def test_an_instant_is_not_known_to_microseconds():
 def test_a_share_of_the_ranking_is_never_said_to_be_all_of_it(files):
     assert percent(1.0) == percent(0.9951) == "more than 99 %"
     assert "100" not in percent(0.996)
-    assert "rather too sure" in files.markdown.read_text().split("## Impact")[0]
+    assert "candidate faults is: master-1 lost" in files.markdown.read_text().split("## Impact")[0]
 
 
 @pytest.mark.long
@@ -320,7 +321,7 @@ def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
 
 def test_every_candidate_has_its_row_in_the_vocabulary(cluster):
     kinds = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
-    assert kinds <= FAULTS.keys() and len(kinds) == 16
+    assert kinds <= FAULTS.keys() and len(kinds) == 22
 
 
 def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():

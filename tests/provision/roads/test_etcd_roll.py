@@ -146,6 +146,21 @@ def handed_over(context: Context, masters: Sequence[str], target: Target) -> dic
     return outages(target, since, times["written"])
 
 
+def handed_over_at_rest(context: Context, masters: Sequence[str], target: Target) -> dict[str, list[float]]:
+    """Gives the same where nothing else is written, as in the simulator, and one client writes right after each."""
+    since, writes, api = time.time(), [], context.connections.kubernetes
+    for address in cycle(masters):
+        if len(writes) == HAND_OVERS:
+            break
+        with context.connections.talos(address) as client:
+            if client.etcd_forfeit_leadership():
+                begin = time.time()
+                until(partial(written, api), "a write")
+                writes.append((begin, time.time()))
+                until(lambda: time.time() > writes[-1][1] + PAUSE_S * 4, "all members to have it")
+    return outages(target, since, writes)
+
+
 def scraped(spec: Topology, target: Target) -> list[Scrape]:
     """Gives each member's metrics, as a collection has them."""
     with reached(spec, target, 0.0) as sources:
@@ -234,11 +249,13 @@ def test_etcd_goes_from_minor_to_minor_under_a_cluster_that_serves(
         before = scraped(spec, target)
         with opened(target, spec.name) as context:
             seen = handed_over(context, masters, target)
+            at_rest = handed_over_at_rest(context, masters, target)
         meanwhile = [after.minus(then) for then, after in zip(before, scraped(spec, target), strict=True)]
         assert len(seen["etcd"]) >= HAND_OVERS
         for what, foreseen in predicted(spec, meanwhile).items():
             print(
-                f"a hand-over, {what}: seen {in_ms(seen[what])}, predicted {in_ms(foreseen)}; median and quartiles"
+                f"a hand-over, {what}: seen {in_ms(seen[what])}, at rest {in_ms(at_rest[what])},"
+                f" predicted {in_ms(foreseen)}; median and quartiles"
             )
     finally:
         lifecycle.down(tmp_path / "state")

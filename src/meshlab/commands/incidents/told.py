@@ -94,9 +94,14 @@ def found(result: PostMortem, every: bool) -> str:
         *(f"{action.kind}: {action.text} ({action.why})" for action in urgent(result.report.actions)),
         "",
         table(
-            "causes, most likely first", ["cause", "probability", "log likelihood", "looks the same"], rows
+            "causes, most likely first",
+            ["cause", "probability", "log likelihood ratio", "looks the same"],
+            rows,
         ),
     ]
-    if len(shown) < len(causes):
-        lines.append(f"and {len(causes) - len(shown)} less likely: --all")
+    discarded = result.explanation.discarded
+    if every and discarded:
+        lines += ["", table("thrown away", ["candidate", "why it was not"], [list(one) for one in discarded])]
+    elif len(shown) < len(causes) or discarded:
+        lines.append(f"and {len(causes) - len(shown)} less likely, {len(discarded)} thrown away: --all")
     return "\n".join([*lines, *about_the_observer(result.report.observed)])

@@ -2,8 +2,8 @@
 
 A simulation tells what happened to the parts; a line may tell why, or name a fault that no simulation plays. So a fact
 that names a candidate makes it likelier, and stands behind it as its reason. Other faults that facts name take their
-share of "none of what I know", if they tell the trouble that was seen. Lines are strong and not infallible; what a
-member answers of itself is all but so. The weights are estimates.
+share of "none of what I know", if they tell the trouble that was seen, and of "nothing failed", if a watch need not see
+them. Lines are strong and not infallible; their weights are estimates.
 """
 
 from __future__ import annotations
@@ -14,28 +14,40 @@ from typing import TYPE_CHECKING
 
 from meshlab.incident.causes import ranking
 from meshlab.incident.causes.consequences import fault_of
-from meshlab.incident.causes.faults.interface import SIGN
+from meshlab.incident.causes.faults.interface import CAUSE, SIGN
 from meshlab.incident.causes.faults.played import BEHIND
 from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.watched import kind_of
+from meshlab.incident.causes.watched import kinds_of, word_of
 from meshlab.incident.evidence.findings.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.evidence.findings.table import findings
+from meshlab.incident.evidence.names import Names
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation, Named, explain
 from meshlab.incident.explain.hypotheses import Progress
 from meshlab.incident.explain.together import machines_of
-from meshlab.incident.explain.window import by_state, deviating, incident_in
+from meshlab.incident.explain.window import BLIP_S, Window, check, deviating, incident_in, with_parts
 from meshlab.incident.record import Incident
+from meshlab.model import State
 from meshlab.simulate import Fault as Simulated
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
 
-ANSWERED = 100.0
-"""How many times likelier an answer to the observer makes the fault that it names."""
-BEFORE_S, AFTER_S = 120.0, 30.0
-"""A line stands behind a fault that began so long after it, or so long before."""
-_DIRECT = ("learner-stuck", "removed-alive", "chain-stands", "mesh-pair-down")
-"""What answers say, and the likelihood of states does not look at."""
+SOON_S, EARLY_S, AFTER_S = 12.0, 120.0, 30.0
+"""A line stands behind a fault that began so long after it (one of `EARLY` so long), or so long before."""
+EARLY = (
+    "terminated-by-asg",
+    "terminated-by-aws",
+    "terminated-by-person",
+    "instance-impaired",
+    "hardware",
+    "filesystem",
+)
+"""Faults that are told before they do anything."""
+ANSWERED = 0.9
+"""That a chain node which says that it gets no further is the cause, where nothing else is amiss."""
+BY_OTHERS = ("certificate",)
+"""Faults that are told by others than who has them."""
 
 
 def explained(
@@ -46,49 +58,58 @@ def explained(
     progress: Progress | None = None,
 ) -> Explanation:
     """Gives the causes of an incident that was watched, by all its evidence; raises what `explain` does."""
-    seen = incident.watched
+    seen, topology = incident.watched, incident.topology
     assert seen is not None
+    check(seen, topology)
     facts = _Facts(incident)
-    simulated = {one.name: one.fault for one in candidates(incident.topology) if one.fault}
-    favoured = {name: facts.favour(one) for name, one in simulated.items()}
-    found = explain(
-        incident.topology, seen, parameters=parameters, seed=seed, progress=progress, favoured=favoured
-    )
-    if found.first_deviation is None:
-        return found
+    words = {one: word_of(one, topology) for one in candidates(topology) if one.fault}
+    favoured = {one.name: facts.favour(one.fault, word) for one, word in words.items() if one.fault}
+    found = explain(topology, seen, parameters=parameters, seed=seed, progress=progress, favoured=favoured)
     found = replace(found, causes=tuple(replace(one, behind=facts.behind(one)) for one in found.causes))
-    return _with_named(found, facts, {kind_of(one, incident.topology) for one in simulated.values()})
+    return _with_named(found, facts, set(words.values()))
 
 
 def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanation:
-    """Gives the ranking with the faults that are named and not `played`."""
+    """Gives the ranking with the faults that are named, and that no simulation has as they were seen."""
     reason = found.best.behind if found.known else None
-    weights: list[tuple[float, ranking.Cause]] = []
-    left = found.none_of_these
-    for cause in ranking.rank(facts.found, facts.evidence).causes:
-        one, told = cause.finding, (cause.finding, *cause.explains)
-        answered = any(facts.is_direct(fact) and _key(fact) not in played for fact in told)
-        if (
-            _key(one) in played
-            or (reason and reason.proof == one.proof)
-            or not (answered or cause.fault.told > SIGN)
-        ):
-            continue
-        share = facts.share_told(cause)
-        if share >= 0.5:
-            taken = found.none_of_these * cause.probability * share
-            left -= taken
-            weights.append(
-                (taken + (ANSWERED * cause.probability if answered and share == 1 else 0.0), cause)
-            )
-    total = 1 - found.none_of_these + left + sum(weight for weight, _ in weights)
-    named = (facts.named(cause.finding, weight / total, cause.explains) for weight, cause in weights)
+    nothing = sum(one.probability for one in found.causes if one.fault is None)
+    causes = [
+        one
+        for one in ranking.rank(facts.found, facts.evidence).causes
+        if not (reason and reason.proof == one.finding.proof)
+        if facts.falls_behind(one.finding) or (_key(one.finding) not in played and one.fault.told > SIGN)
+    ]
+    unseen = [one for one in causes if one.fault.told >= CAUSE]
+    of_unknown = [
+        one.probability * share if (share := facts.share_told(one)) >= 0.5 else 0.0 for one in causes
+    ]
+    of_nothing = [one.fault.told / len(unseen) if one in unseen else 0.0 for one in causes]
+    of_all = [
+        ANSWERED / len(causes) if facts.falls_behind(one.finding) and facts.share_told(one) == 1 else 0.0
+        for one in causes
+    ]
+    rest = 1 - sum(of_all)
+    named = (
+        facts.named(one.finding, rest * (found.none_of_these * a + nothing * b) + c, one.explains)
+        for one, a, b, c in zip(causes, of_unknown, of_nothing, of_all, strict=True)
+        if a or b or c
+    )
+    left = (
+        replace(one, probability=rest * one.probability * (1.0 if one.fault else 1 - sum(of_nothing)))
+        for one in found.causes
+    )
     return replace(
         found,
-        causes=tuple(replace(one, probability=one.probability / total) for one in found.causes),
+        causes=tuple(sorted(left, key=lambda one: -one.probability)),
         named=tuple(sorted(named, key=lambda one: -one.probability)),
-        none_of_these=left / total,
+        none_of_these=rest * found.none_of_these * (1 - sum(of_unknown)),
     )
+
+
+def _given(names: object) -> dict[str, str]:
+    """Gives the machine of each other name, from what an incident has kept of them."""
+    kept = names.items() if isinstance(names, dict) else ()
+    return {str(also): str(name) for name, others in kept if isinstance(others, list) for also in others}
 
 
 def _key(one: Finding) -> str:
@@ -96,63 +117,63 @@ def _key(one: Finding) -> str:
 
 
 class _Facts:
-    """The facts of an incident's own time: `found` has none that was over before its trouble, or began after."""
+    """The facts of an incident's own time, found anew in its own lines: a log tells of the faults before it too."""
 
     def __init__(self, incident: Incident) -> None:
         seen = incident.watched
         assert seen is not None
         self._incident, self._epoch = incident, seen.epoch or 0.0
-        self.evidence = Evidence(incident.rows, incident.topology)
-        self.found: list[Finding] = []
-        self._trouble = (0.0, 0.0)
-        self._down: list[set[str]] = []
-        if deviations := deviating(by_state(seen), incident.topology):
-            window = incident_in(deviations, seen.horizon)
-            self._trouble = window.lasting[0].start, window.lasting[-1].start
-            tunnels = (one for one in seen.events if one.kind == "tunnel-down")
-            self._down = [
-                set(one.component.split("--")) for one in tunnels if window.start <= one.time <= window.end
-            ]
-            since, until = self._epoch + self._trouble[0] - AFTER_S, self._epoch + window.end
-            self.found = [
-                one
-                for one in incident.findings
-                if one.start[0] <= until
-                and (one.end is None or one.end[1] >= since or self._near(one, *self._trouble))
-            ]
+        lasting = [one for one in deviating(with_parts(seen), incident.topology) if one.length > BLIP_S]
+        window = incident_in(lasting, seen.horizon) if lasting else Window(0.0, seen.horizon, ())
+        self._trouble = (
+            (window.lasting[0].start, window.lasting[-1].start) if lasting else (SOON_S, seen.horizon)
+        )
+        since, until = (
+            self._epoch + min(window.start, self._trouble[0] - SOON_S),
+            self._epoch + window.end + AFTER_S,
+        )
+        given = _given(incident.about.get("names"))
+        names = Names(incident.topology, given)
+        names.settle()
+        own = (row for row in incident.rows if row.t_hi >= since and row.t_lo <= until)
+        rows = tuple(replace(row, component=given.get(row.component, row.component)) for row in own)
+        self.evidence = Evidence(rows, incident.topology, names)
+        self.found = [one for one in findings(self.evidence) if _key(one) not in EARLY]
+        self.found += [
+            one
+            for one in incident.findings
+            if one.start[0] <= until
+            if (_key(one) in EARLY and self._near(one, *self._trouble))
+            or (self._is_watched(one) and (one.end is None or one.end[1] >= since))
+        ]
 
     def _at(self, one: Finding) -> float | None:
         return None if one.start == UNKNOWN else sum(one.start) / 2 - self._epoch
 
     def _near(self, one: Finding, first: float, last: float) -> bool:
-        return one.start[1] - self._epoch >= first - BEFORE_S and one.start[0] - self._epoch <= last + AFTER_S
+        before = EARLY_S if _key(one) in EARLY else SOON_S
+        return one.start[1] - self._epoch >= first - before and one.start[0] - self._epoch <= last + AFTER_S
 
     def _is_watched(self, one: Finding) -> bool:
         return all(map(self._incident.is_sample, one.proof))
 
-    def is_direct(self, one: Finding) -> bool:
-        """Says whether an answer names a fault that the likelihood of states knows nothing of."""
-        return self._is_watched(one) and _key(one) in _DIRECT
+    def falls_behind(self, one: Finding) -> bool:
+        """Says whether a chain node says by itself that it gets no further, while its network does."""
+        return self._is_watched(one) and one.kind == "chain-stands" and one.state is State.SYNCING
 
     def weight(self, one: Finding) -> float:
-        """Gives how many times likelier a fact makes the fault that it names."""
-        return ANSWERED if self._is_watched(one) else 1 + FAULTS[_key(one)].told / ranking.BY_ITSELF
+        """Gives how many times likelier a line makes the fault that it names."""
+        return 1 + FAULTS[_key(one)].told / ranking.BY_ITSELF
 
-    def favour(self, fault: Simulated) -> float:
-        """Gives how many times likelier the facts make a fault; a cut is unlikely where other tunnels are down."""
-        if fault.kind == "partition" and self._down:
-            topology = self._incident.topology
-            a, b = (
-                {one.name for name in side for one in topology.machines_in(name)} for side in fault.groups[:2]
-            )
-            if not any(pair & a and pair & b for pair in self._down):
-                return 1 / ANSWERED
-        return max(map(self.weight, self.naming(fault)), default=1.0)
+    def favour(self, fault: Simulated, word: str) -> float:
+        """Gives how many times likelier the lines make a fault."""
+        telling = (one for one in self.naming(fault, word) if FAULTS[_key(one)].told > SIGN)
+        return max(map(self.weight, telling), default=1.0)
 
-    def naming(self, fault: Simulated, when: tuple[float, float] | None = None) -> list[Finding]:
-        """Gives the facts that name a fault, or a reason for it. What the simulation is held against counts once."""
+    def naming(self, fault: Simulated, word: str, when: tuple[float, float] | None = None) -> list[Finding]:
+        """Gives the facts of lines that name a fault, or a reason for it."""
         topology = self._incident.topology
-        kind, machines = kind_of(fault, topology), machines_of(fault, topology)
+        machines = machines_of(fault, topology)
 
         def is_on(one: Finding) -> bool:
             ends = set(one.component.split("--"))
@@ -160,22 +181,23 @@ class _Facts:
                 return ends == {
                     machine.name for name in fault.names for machine in topology.machines_in(name)
                 }
-            return not ends.isdisjoint((*machines, *fault.targets))
+            if _key(one) in BY_OTHERS:
+                return "etcd" in fault.targets
+            return not ends.isdisjoint((*machines, *fault.names))
 
         return [
             one
             for one in self.found
-            if fault_of(one) and _key(one) in (kind, *BEHIND.get(kind, ())) and is_on(one)
-            if self.is_direct(one)
-            or (not self._is_watched(one) and self._near(one, *(when or self._trouble)))
+            if fault_of(one) and _key(one) in (word, *BEHIND.get(word, ())) and is_on(one)
+            if not self._is_watched(one) and self._near(one, *(when or self._trouble))
         ]
 
     def behind(self, cause: Cause) -> Named | None:
         """Gives the reason that a fact names for a single fault: of several, the most telling, and the first."""
         if cause.fault is None or cause.parts:
             return None
-        own = kind_of(cause.fault, self._incident.topology)
-        reasons = [one for one in self.naming(cause.fault, (cause.fault.at,) * 2) if _key(one) != own]
+        (own,) = kinds_of(cause, self._incident.topology)
+        reasons = [one for one in self.naming(cause.fault, own, (cause.fault.at,) * 2) if _key(one) != own]
         best = max(reasons, key=self.weight, default=None)
         return self.named(best, cause.probability) if best and FAULTS[_key(best)].told > SIGN else None
 

@@ -3,14 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import zip_longest
 from typing import Any
 
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.ranking import MOST_PROOF, SURE
 from meshlab.incident.evidence.kept.events import rfc3339
+from meshlab.incident.explain.candidates import Candidate, candidates
 from meshlab.incident.explain.explain import Cause, Explanation, Named
 from meshlab.incident.explain.together import machines_of
 from meshlab.model import Interval, Timeline, Topology
+from meshlab.model.components import Service
 from meshlab.simulate import Fault as Simulated
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
@@ -39,7 +42,10 @@ def kind_of(fault: Simulated, topology: Topology) -> str:
             return "mesh-pair-down" if len(fault.names) == 2 else "mesh-down"
         return "one-way-path" if fault.direction == "forward" else "cut-apart"
     if fault.machine and fault.kind in ("fail", "restart", "pause"):
-        return "kubelet-away" if KUBELET in fault.targets else "ended"
+        (name,) = fault.targets
+        if name == KUBELET or isinstance(topology[name], Service):
+            return "kubelet-away" if name == KUBELET else "api-away"
+        return "stalled" if fault.kind == "pause" else "ended"
     if fault.kind != "fail":
         return _KINDS[fault.kind]
     (name,) = fault.targets
@@ -50,6 +56,18 @@ def kind_of(fault: Simulated, topology: Topology) -> str:
     return "process-lost" if name in {one.name for one in topology.workloads} else "provider-away"
 
 
+def word_of(candidate: Candidate, topology: Topology) -> str:
+    """Gives the vocabulary's word for a candidate that is a fault."""
+    assert candidate.fault is not None
+    return candidate.word or kind_of(candidate.fault, topology)
+
+
+def kinds_of(cause: Cause, topology: Topology) -> list[str]:
+    """Gives the vocabulary's word for each fault of a cause."""
+    both = zip_longest(cause.scenario.faults, cause.words)
+    return [word or kind_of(fault, topology) for fault, word in both]
+
+
 def document(found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
     """Gives the causes for JSON, each with the samples that speak for it and against it."""
     causes = [_cause(one, found, observed, topology) for one in found.causes if one.fault]
@@ -57,28 +75,43 @@ def document(found: Explanation, observed: Timeline, topology: Topology) -> dict
     causes.sort(key=lambda one: -one["probability"])
     best = causes[0] if causes and (found.known or found.first_named) else None
     row, where = (FAULTS[best["kind"]], best["components"][0]) if best else (None, "")
-    close = best is not None and best["probability"] < SURE
-    between = [one["name"] for one in causes[:2]]
     return {
         "causes": causes,
         "none_of_these": found.none_of_these,
         "nothing_failed": sum(one.probability for one in found.causes if one.fault is None),
-        "decide_by": [{"between": between, "command": row.look.format(where)}] if row and close else [],
+        "decide_by": _deciding(causes, topology) if best else [],
         "advice": [row.advice.of(where)] if row else [],
-        "quiet": found.first_deviation is None,
+        "quiet": found.first_deviation is None and not found.named,
     }
+
+
+def _deciding(causes: Sequence[dict[str, Any]], topology: Topology) -> list[dict[str, Any]]:
+    """Gives what to look at where the first is not sure, or looks like another: where that other would show."""
+    best, *others = causes
+    alike = [one for one in candidates(topology) if one.name in best["alike"][:1]]
+    rivals = [(one.name, word_of(one, topology), one.components[0]) for one in alike]
+    if best["probability"] < SURE:
+        rivals += [(one["name"], one["kind"], one["components"][0]) for one in others[:1]]
+    own = FAULTS[best["kind"]].look.format(best["components"][0])
+    return [
+        {
+            "between": [best["name"], name],
+            "command": "; ".join(dict.fromkeys((own, FAULTS[kind].look.format(where)))),
+        }
+        for name, kind, where in rivals
+    ]
 
 
 def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topology) -> dict[str, Any]:
     """Gives a fault that was simulated; where a line names its reason, that is the cause, and the fault follows."""
-    kinds = [kind_of(fault, topology) for fault in cause.scenario.faults]
-    told = [one for one in found.deviations if _told(one, cause)]
+    kinds = kinds_of(cause, topology)
+    told = [one for one in found.deviations if cause.why.tells(one)]
     said = {
         **cause.to_dict(),
         "kind": kinds[0],
         "kinds": kinds,
         "at": _instant(cause.fault.at if cause.fault else None, observed),
-        "chain": _chain(cause, kinds, told, topology),
+        "chain": _chain(cause, kinds, [one for one in told if observed.of(one.component)], topology),
         "for": _lines(told),
         "against": _lines(one for one in found.deviations if one not in told),
     }
@@ -86,7 +119,8 @@ def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topol
         return said
     reason, (first, *rest) = _named(cause.behind, observed), said["chain"]
     return said | {
-        **{key: reason[key] for key in ("kind", "name", "components")},
+        **{key: reason[key] for key in ("kind", "name")},
+        "components": list(dict.fromkeys((*reason["components"], *said["components"]))),
         "kinds": [reason["kind"], *kinds],
         "chain": [*reason["chain"], first | {"caused_by": reason["kind"]}, *rest],
         "for": [*reason["for"], *said["for"]],
@@ -135,18 +169,13 @@ def _chain(
     followed: dict[tuple[str, str], str] = {}
     for one in told:
         if one.component not in cause.components:
-            by = next((kind for part, kind in zip(parts, kinds, strict=True) if _told(one, part)), kinds[-1])
+            by = next(
+                (kind for part, kind in zip(parts, kinds, strict=True) if part.why.tells(one)), kinds[-1]
+            )
             followed.setdefault((str(one.state), one.component), by)
     return chain + [
         {"kind": state, "components": [name], "caused_by": by} for (state, name), by in followed.items()
     ]
-
-
-def _told(one: Interval, cause: Cause) -> bool:
-    """Says whether a deviation is among those that a cause's simulation has too."""
-    return any(
-        name == one.component and one.start < end and start < one.end for name, start, end in cause.why.told
-    )
 
 
 def _lines(deviations: Iterable[Interval]) -> list[dict[str, Any]]:

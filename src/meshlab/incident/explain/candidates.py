@@ -9,10 +9,12 @@ from itertools import combinations
 
 from meshlab.model import Disk, Distribution, Machine, Topology
 from meshlab.model.components import Component
+from meshlab.simulate.run.parts import Part, Sort
 from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 _YEAR = 31557600.0
+_SORTS: dict[str, Sort] = {"etcd": "etcd", "hashicorp": "vault"}
 
 # Rates that no spec states, per year. All are estimates [E]: they order causes that look alike and do no more.
 UNPLANNED_RESTART = 0.3
@@ -41,6 +43,18 @@ FULL = 0.05
 """Databases of etcd that reach their quota, per cluster. [E]"""
 STALL = 0.3
 """Spells in which a machine's disks let every write wait, per machine. [E]"""
+HANGS = 0.2
+"""Members of etcd and Vault whose process stands still, per process. [E]"""
+SEALED = 0.3
+"""Pods of Vault that are sealed while they run, by people or for an error, per pod. [E]"""
+MEMBERSHIP = 0.05
+"""Members of etcd that are removed while they run, per member; as many stay learners. [E]"""
+NO_NODE = 0.02
+"""Node objects that are deleted under a machine that lives, per machine. [E]"""
+HALTS = 0.3
+"""Halts of a chain's whole network, per chain; Solana had seven in five years, others none. [E]"""
+LEARNER = "learner-stuck"
+DAY_S = 86400.0
 SLOW_LATENCY_S = 0.05
 SLOW_LOSS = 0.02
 
@@ -62,7 +76,9 @@ class Candidate:
     components
         What a person would look at: the names of what broke.
     shows
-        Where one of these was well all the time it cannot have been, and is not simulated; empty: it always is.
+        Where those of these lanes that were watched were well all the time, it cannot have been and is not simulated.
+    word
+        What the vocabulary calls it, where its fault does not say that.
     """
 
     name: str
@@ -72,6 +88,12 @@ class Candidate:
     repair: Distribution | None = None
     components: tuple[str, ...] = ()
     shows: tuple[str, ...] = ()
+    word: str = ""
+
+    @property
+    def learners(self) -> tuple[str, ...]:
+        """The machines that are simulated as no members of etcd, and run as learners: they count as little."""
+        return self.components if self.word == LEARNER else ()
 
     @property
     def lasting(self) -> bool:
@@ -95,16 +117,15 @@ class Candidate:
         """Logarithm of the probability that it lasts as long as that, given how long was watched after it.
 
         For one that never ended while it was watched: the probability that a repair takes longer. For one of
-        length `lasts`: the probability of a length within a quarter of it. A share `TRANSIENT` of all faults goes
-        away by itself, after any time (lengths are then equally likely in each of four ranges).
+        length `lasts`: the probability of a length that fits as well (2 s, and a tenth, either way). A share
+        `TRANSIENT` of all faults goes away by itself, after any time from a second to a day.
         """
         if self.repair is None:
             return 0.0
-        if math.isinf(lasts):
-            share = 1 - _cdf(self.repair, watched)
-        else:
-            share = _cdf(self.repair, lasts * 1.25) - _cdf(self.repair, lasts * 0.75)
-        return math.log((1 - TRANSIENT) * share + TRANSIENT / 4)
+        low, high = (watched, math.inf) if math.isinf(lasts) else (0.9 * lasts - 2.0, 1.1 * lasts + 2.0)
+        repaired = (1.0 if math.isinf(high) else _cdf(self.repair, high)) - _cdf(self.repair, low)
+        passing = math.log(min(max(high, 2.0), DAY_S) / min(max(low, 1.0), DAY_S / 2)) / math.log(DAY_S)
+        return math.log((1 - TRANSIENT) * repaired + TRANSIENT * passing)
 
 
 NOTHING = Candidate("nothing failed", None, 0.0, "the quiet cluster itself")
@@ -116,7 +137,9 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
     Machines lost, restarted, hanging, cut off; zones and sites lost; each pair of places cut, both ways and one way;
     the paths between sites slow; a tunnel between two machines down, one of which is a voter; Omni and the discovery
     service away; a worker's data disk lost, a chain node's process lost; on a master that lives the process of etcd, of
-    the API server or of Vault ended, and its disks stalled; a machine's kubelet away; etcd at its quota.
+    the API server or of Vault ended, and its disks stalled; a machine's kubelet away; etcd at its quota;
+    a member that hangs, is sealed, was removed or stays a learner; a Node object deleted; a chain's network halted;
+    the way to one worker slow.
     """
     return (
         NOTHING,
@@ -131,6 +154,9 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
         *_stalls(topology),
         *_kubelets(topology),
         *_quotas(topology),
+        *_members(topology),
+        *_nodes(topology),
+        *_chains(topology),
     )
 
 
@@ -274,12 +300,11 @@ def _programs(topology: Topology) -> Iterator[Candidate]:
 
 def _processes(topology: Topology) -> Iterator[Candidate]:
     """One process on a machine that lives; a Vault pod ends once, and is sealed or open again whatever ended it."""
-    shown = {"etcd": "etcd", "hashicorp": "vault"}
-    places = [
-        (group.name, name, shown[group.engine]) for group in topology.raft_groups for name in group.voters
+    places: list[tuple[str, str, Sort]] = [
+        (group.name, name, _SORTS[group.engine]) for group in topology.raft_groups for name in group.voters
     ]
     places += [
-        (one.name, name, name) for one in topology.services if one.role == "api" for name in one.members
+        (one.name, name, "api") for one in topology.services if one.role == "api" for name in one.members
     ]
     for component, machine, where in places:
         once = where == "vault"
@@ -290,7 +315,7 @@ def _processes(topology: Topology) -> Iterator[Candidate]:
             "[E] ends of single processes",
             None if once else Distribution.lognormal(30.0, 2.0, "[E]"),
             (machine,),
-            (where,),
+            (Part.of(where, machine).name, machine if where == "api" else where),
         )
 
 
@@ -305,7 +330,7 @@ def _stalls(topology: Topology) -> Iterator[Candidate]:
                 "[E] disks that stall",
                 Distribution.lognormal(60.0, 1.5, "[E]"),
                 (machine,),
-                (machine, "etcd", "kubernetes-api"),
+                (Part.of("etcd", machine).name, machine, "etcd", "kubernetes-api"),
             )
 
 
@@ -318,7 +343,7 @@ def _kubelets(topology: Topology) -> Iterator[Candidate]:
             "[E] kubelets that hang or keep ending",
             Distribution.lognormal(600.0, 1.5, "[E]"),
             (machine.name,),
-            (machine.name,),
+            (Part.of("kubelet", machine.name).name, machine.name),
         )
 
 
@@ -334,6 +359,72 @@ def _quotas(topology: Topology) -> Iterator[Candidate]:
                 Distribution.lognormal(3600.0, 1.0, "[E]"),
                 (group.name,),
                 ("etcd", "kubernetes-api"),
+            )
+
+
+def _members(topology: Topology) -> Iterator[Candidate]:
+    """Members of raft groups whose machines live."""
+    people = Distribution.lognormal(1800.0, 1.0, "[E]")
+    for group in topology.raft_groups:
+        sort = _SORTS[group.engine]
+        for machine in group.voters:
+            name, on = process_name(group.name, machine), (machine,)
+            shows = (Part.of(sort, machine).name, Part.of("member", machine).name, sort)
+            hangs, brief = (
+                Fault.pause(group.name, 0.0, machine=machine),
+                Distribution.lognormal(60.0, 1.5, "[E]"),
+            )
+            yield Candidate(
+                f"{name} hangs", hangs, HANGS / _YEAR, "[E] processes that stand still", brief, on, shows
+            )
+            if sort == "vault":
+                sealed = Fault("seal", 0.0, (group.name,), machine=machine)
+                yield Candidate(
+                    f"{name} sealed", sealed, SEALED / _YEAR, "[E] pods that are sealed", people, on, shows
+                )
+            elif len(group.voters) > 1:
+                removed = Fault("remove", 0.0, (group.name,), machine=machine)
+                one = Candidate(
+                    f"{name} removed",
+                    removed,
+                    MEMBERSHIP / _YEAR,
+                    "[E] changes of members",
+                    people,
+                    on,
+                    shows,
+                )
+                yield from (one, replace(one, name=f"{name} stays a learner", word=LEARNER))
+
+
+def _nodes(topology: Topology) -> Iterator[Candidate]:
+    for name in (machine.name for machine in topology.machines):
+        yield Candidate(
+            f"Node object of {name} deleted",
+            Fault("delete-node", 0.0, (name,)),
+            NO_NODE / _YEAR,
+            "[E] Node objects that are deleted",
+            Distribution.lognormal(1800.0, 1.0, "[E]"),
+            (name,),
+            (Part.of("node", name).name,),
+        )
+
+
+def _chains(topology: Topology) -> Iterator[Candidate]:
+    """Networks that halt, and slow ways to single machines: only those to a chain's are measured."""
+    chains = [one for one in topology.workloads if one.role != "vault" and one.machines]
+    hours, minutes = (Distribution.lognormal(median, 1.0, "[E]") for median in (5 * 3600.0, 1800.0))
+    for name in (one.name for one in chains):
+        halts = Fault.halt(name, 0.0)
+        yield Candidate(
+            f"{name}'s network halts", halts, HALTS / _YEAR, "[E] halts of chains", hours, (name,), (name,)
+        )
+    sites = {machine.site for machine in topology.control_plane}
+    for name in dict.fromkeys(one.machines[0] for one in chains):
+        for site in sorted(sites - {topology.machine(name).site}):
+            slow = Fault.degrade(name, site, 0.0, latency=SLOW_LATENCY_S, loss=SLOW_LOSS)
+            rate, shows = SLOW_SHARE * CUT_OFF / _YEAR, (Part.of("way", name).name,)
+            yield Candidate(
+                f"slow path {name} to {site}", slow, rate, "[E] slow ways", minutes, (name, site), shows
             )
 
 

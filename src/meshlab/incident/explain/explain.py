@@ -6,34 +6,33 @@ import math
 import time as clock
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.incident.explain.candidates import NOTHING, Candidate, candidates
-from meshlab.incident.explain.hypotheses import Memory, Progress, scenario_of
-from meshlab.incident.explain.ranking import Ranked
+from meshlab.incident.explain.hypotheses import Memory, Progress, Stage, scenario_of
+from meshlab.incident.explain.likelihood import Seen, seen
+from meshlab.incident.explain.looks import Looks, fitted, sorts_of
 from meshlab.incident.explain.reasons import Reasons, reasons
-from meshlab.incident.explain.search import Search
+from meshlab.incident.explain.scores import ALIKE, Ranked, Scales
+from meshlab.incident.explain.search import SLOW_LAGS, Found, Search
 from meshlab.incident.explain.window import (
     BLIP_S,
     Window,
     all_silent,
-    by_state,
     check,
     deviating,
     incident_in,
+    leaders,
+    with_parts,
+    without_stalls,
 )
-from meshlab.model import Interval, Timeline, Topology
+from meshlab.model import Distribution, Interval, Timeline, Topology
 from meshlab.model.units import duration
+from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
-if TYPE_CHECKING:
-    from meshlab.parameters import Parameters
-
-TELLS = 2.0
-"""A cause has something to say of what was seen when it is that much likelier than nothing at all."""
-ALIKE = 1.0
-"""Two causes whose log likelihoods differ by less than this in every component, and by less than 1.5 in all,
-cannot be told apart."""
+PEOPLE = Distribution.lognormal(300.0, 1.5)
+"""Seconds until people unseal Vault in one incident: whatever is usual, they may come at once, or not at all."""
 
 
 @dataclass(frozen=True)
@@ -63,7 +62,7 @@ class Cause:
     probability
         Posterior among all candidates, that of those in `alike` included.
     score
-        Log likelihood of what was seen (a composite one: compare it, do not believe it to the digit).
+        By how much likelier it makes what was seen than that nothing failed (natural logarithm).
     rate_per_year
         How often such a fault happens; of two at once, how often they come within one such incident by chance.
     alike
@@ -74,6 +73,8 @@ class Cause:
         Of two faults at once, each as it would be alone, in the order in which they came.
     behind
         What a line says that it came of: a machine is lost because its Auto Scaling group ended it.
+    words
+        What the vocabulary calls each of its faults, where the scenario does not say it.
     """
 
     name: str
@@ -88,6 +89,7 @@ class Cause:
     components: tuple[str, ...] = ()
     parts: tuple[Cause, ...] = ()
     behind: Named | None = None
+    words: tuple[str, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -113,7 +115,8 @@ class Explanation:
     `named` are faults that no simulation plays and that the evidence names, the likeliest first. `none_of_these` is the
     probability that it was yet another; with those of all the others it adds up to one.
     `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
-    them worked, which nothing that it saw can tell.
+    them worked, which nothing that it saw can tell. `discarded` are the candidates that were thrown away, each
+    with the reason.
     """
 
     causes: tuple[Cause, ...]
@@ -126,6 +129,7 @@ class Explanation:
     none_of_these: float = 0.0
     all_silent: bool = False
     named: tuple[Named, ...] = ()
+    discarded: tuple[tuple[str, str], ...] = ()
 
     @property
     def known(self) -> bool:
@@ -151,11 +155,7 @@ class Explanation:
     @property
     def first_sign(self) -> Interval | None:
         """The first deviation that the likeliest cause explains; the first of all where it explains none."""
-        for seen_so in self.deviations:
-            for component, start, end in self.best.why.told:
-                if component == seen_so.component and seen_so.start < end and start < seen_so.end:
-                    return seen_so
-        return self.deviations[0] if self.deviations else None
+        return next(filter(self.best.why.tells, self.deviations), next(iter(self.deviations), None))
 
     @property
     def unexplained(self) -> tuple[Interval, ...]:
@@ -175,6 +175,7 @@ class Explanation:
                 for i in self.deviations
             ],
             "cannot_tell": list(self.cannot_tell),
+            "discarded": [{"name": name, "why": why} for name, why in self.discarded],
             "candidates": self.candidates,
             "simulations": self.simulations,
             "seconds": self.seconds,
@@ -192,6 +193,7 @@ def explain(
     favoured: Mapping[str, float] | None = None,
     progress: Progress | None = None,
     memory: Memory | None = None,
+    looks: Looks | None = None,
 ) -> Explanation:
     """Gives the candidate faults ranked by how well their simulation tells what was observed.
 
@@ -212,6 +214,8 @@ def explain(
         Called with (done, of, what).
     memory
         A dictionary in which simulations are kept for the next explanation on the same topology and parameters.
+    looks
+        The model of the observer; by default the one that was fitted.
 
     Raises
     ------
@@ -220,27 +224,50 @@ def explain(
     """
     started = clock.monotonic()
     check(observed, topology)
-    known = tuple(among) if among is not None else candidates(topology)
-    if NOTHING not in known:
-        known = (NOTHING, *known)
-    observed = by_state(observed)
+    known = [one for one in (candidates(topology) if among is None else among) if one.fault]
+    observed, looks = without_stalls(with_parts(observed), topology), looks or fitted()
     deviations = deviating(observed, topology)
     if not deviations:
-        return _quiet(observed, len(known), clock.monotonic() - started)
+        return _quiet(observed, len(known) + 1, clock.monotonic() - started)
     window = incident_in(deviations, observed.horizon)
-    search = Search(topology, observed, window, known, parameters, seed, progress, memory, favoured or {})
-    ranked = search.ranked()
+    what = seen(observed, sorts_of(topology), window, looks)
+    if not what.troubles:
+        return _quiet(observed, len(known) + 1, clock.monotonic() - started, window.deviations)
+    first = what.troubles[0].start
+    stage = staged(topology, observed, window, first, parameters, seed, {} if memory is None else memory)
+    found = Search(stage, Scales(what, looks), window, known, favoured or {}, progress).found()
+    causes = [
+        *_Entries(found, what, stage, observed.horizon).grouped(favoured or {}),
+        _nothing(found, what, observed),
+    ]
     return Explanation(
-        _grouped(ranked, search),
+        tuple(sorted(causes, key=lambda one: (-one.probability, one.name))),
         window.deviations,
-        min(search.onsets),
-        len(search.known),
-        search.simulations,
+        first,
+        len(known) + 1,
+        found.simulations,
         clock.monotonic() - started,
         _notes(window, deviations, observed),
-        1.0 - sum(entry.probability for entry in ranked),
+        found.none_of_these,
         all_silent(window.deviations, topology),
+        discarded=tuple(found.discarded.items()),
     )
+
+
+def staged(
+    topology: Topology,
+    observed: Timeline,
+    window: Window,
+    first: float,
+    parameters: Parameters | None,
+    seed: int,
+    memory: Memory,
+) -> Stage:
+    """Gives the stage for the faults of a window whose `first` trouble began at so many seconds."""
+    table = (parameters or Parameters.defaults()).joined(topology)
+    table = table.with_value("vault.unseal-by-people", PEOPLE, "[E] one incident")
+    watched = 2.0 ** math.ceil(math.log2(window.end - first + SLOW_LAGS[-1]))
+    return Stage(topology, table, watched, leaders(observed, topology, max(0.0, first - 1.0)), seed, memory)
 
 
 def _notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -> tuple[str, ...]:
@@ -254,59 +281,62 @@ def _notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -
     return tuple(notes)
 
 
-def _grouped(ranked: Sequence[Ranked], search: Search) -> tuple[Cause, ...]:
-    """Causes that would have looked the same become one, named by the likeliest of them."""
-    left = list(ranked)
-    quiet = next((entry.score.total for entry in ranked if entry.quiet), -math.inf)
-    causes: list[Cause] = []
-    while left:
-        head, *left = left
-        tells = not head.quiet and head.score.total > quiet + TELLS
-        favoured = search.favoured.get(head.name, 1.0)  # other evidence may tell them apart
-        as_likely = (entry for entry in left if search.favoured.get(entry.name, 1.0) == favoured)
-        alike = [entry for entry in as_likely if _look_alike(head, entry)] if tells else []
-        left = [entry for entry in left if entry not in alike]
-        causes.append(_cause(head, alike, search))
-    return tuple(sorted(causes, key=lambda c: (-c.probability, c.name)))
+@dataclass(frozen=True)
+class _Entries:
+    """Makes causes of what a search has found in a watch of `horizon` seconds."""
+
+    found: Found
+    what: Seen
+    stage: Stage
+    horizon: float
+
+    def grouped(self, favoured: Mapping[str, float]) -> list[Cause]:
+        """Causes that would have looked the same become one, named by the likeliest; lines may tell them apart."""
+        left, causes = list(self.found.ranked), []
+        while left:
+            head, *left = left
+            as_likely = (one for one in left if favoured.get(one.name, 1.0) == favoured.get(head.name, 1.0))
+            alike = {one.name: one for one in as_likely if _look_alike(head, one)}
+            left = [one for one in left if one.name not in alike]
+            causes.append(self._cause(head, list(alike.values())))
+        return causes
+
+    def _cause(self, head: Ranked, alike: Sequence[Ranked]) -> Cause:
+        scenario = scenario_of(head.parts, max(0.0, head.score.time), self.horizon, self.stage.initial)
+        parts = [part.candidate for part in head.parts]
+        together = (head.parts[-1].after + 1.0) ** (len(parts) - 1)
+        return Cause(
+            head.name,
+            scenario.faults[0],
+            scenario,
+            head.probability + sum(entry.probability for entry in alike),
+            head.score.evidence - self.found.quiet,
+            math.prod(one.rate for one in parts) * together * 31557600.0,
+            "; ".join(dict.fromkeys(one.source for one in parts)),
+            reasons(self.what, head.score),
+            tuple(entry.name for entry in alike),
+            tuple(dict.fromkeys(name for one in parts for name in one.components)),
+            tuple(self._cause(self.found.alone[one.name], ()) for one in parts) if len(parts) > 1 else (),
+            words=tuple(one.word for one in parts),
+        )
 
 
 def _look_alike(a: Ranked, b: Ranked) -> bool:
-    if b.quiet or len(a.parts) != len(b.parts):
-        return False
-    apart = abs(a.score.by_component - b.score.by_component)
-    return bool(apart.max() < ALIKE and abs(a.score.total - b.score.total) < 1.5)
+    apart = a.score.by_lane - b.score.by_lane
+    return len(a.parts) == len(b.parts) and bool(max(abs(apart).max(), abs(apart.sum())) < ALIKE)
 
 
-def _cause(head: Ranked, alike: Sequence[Ranked], search: Search) -> Cause:
-    scenario = scenario_of(head.parts, max(0.0, head.score.time), search.observed.horizon, search.initial)
-    parts = [part.candidate for part in head.parts]
-    together = (search.window.end - search.window.start) ** (len(parts) - 1)
-    return Cause(
-        head.name,
-        scenario.faults[0] if scenario.faults else None,
-        scenario,
-        head.probability + sum(entry.probability for entry in alike),
-        head.score.total,
-        math.prod(one.rate for one in parts) * together * 31557600.0,
-        "; ".join(dict.fromkeys(one.source for one in parts)),
-        reasons(search.what, head.score),
-        tuple(entry.name for entry in alike),
-        tuple(dict.fromkeys(name for one in parts for name in one.components)),
-        tuple(_cause(search.alone[one.name], (), search) for one in parts) if len(parts) > 1 else (),
-    )
+def _nothing(found: Found, what: Seen, observed: Timeline) -> Cause:
+    missed = tuple(f"{one.component} {one.state} for {duration(one.length)}" for one in what.troubles)
+    scenario, why = Scenario(NOTHING.name, observed.horizon), Reasons((), missed, ())
+    return Cause(NOTHING.name, None, scenario, found.nothing_failed, 0.0, 0.0, NOTHING.source, why)
 
 
-def _quiet(observed: Timeline, known: int, seconds: float) -> Explanation:
-    watched = f"nothing deviated in {duration(observed.horizon)}"
+def _quiet(observed: Timeline, known: int, seconds: float, blips: tuple[Interval, ...] = ()) -> Explanation:
+    how = f" for more than {duration(BLIP_S)}" if blips else ""
+    why = Reasons((f"nothing deviated{how} in {duration(observed.horizon)}",), (), ())
     cause = Cause(
-        NOTHING.name,
-        None,
-        Scenario(NOTHING.name, observed.horizon),
-        1.0,
-        0.0,
-        0.0,
-        NOTHING.source,
-        Reasons((watched,), (), ()),
+        NOTHING.name, None, Scenario(NOTHING.name, observed.horizon), 1.0, 0.0, 0.0, NOTHING.source, why
     )
     note = "a fault that leaves no trace in what was looked at cannot be excluded"
-    return Explanation((cause,), (), None, known, 0, seconds, (note,))
+    return Explanation((cause,), blips, blips[0].start if blips else None, known, 0, seconds, (note,))

@@ -1,107 +1,109 @@
-"""What an observer would see of a simulated history, from outside and through the cluster's own API."""
+"""What an observer should see of a simulated history, from outside and through the cluster's own API."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING, Literal, get_args
+from collections.abc import Callable, Collection, Sequence
+from typing import Literal, get_args
 
-from meshlab.incident.explain.likeness import STATES, UNSEEN, codes_at
-from meshlab.incident.observe.readings import STILL_S
-from meshlab.model import Event, State, Timeline, Topology
-from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
+from meshlab.model import Interval, State, Timeline, Topology
+from meshlab.simulate.run.parts import Part, Sort
 from meshlab.simulate.scenario.scenario import Fault
+from meshlab.simulate.tracks import Track, moments
 
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-API = "kubernetes-api"
-STATIC_PODS_S = 10.0
-"""Until Talos has noticed that an API server is not ready, or is again: it asks the kubelet every 15 s."""
-NOTICED_S = {"etcd": 0.0, KUBELET: 0.0, API: STATIC_PODS_S}
-"""Until Talos has noticed that one of these has ended: its own services at once."""
-HEALTH_S = 25.0
-"""Until Talos has noticed that etcd waits for its disk: it looks every 20 s and waits 15 s for an answer."""
 View = Literal["outside", "with the control plane"]
 """Where the observer stands. From outside it reaches each machine by a way of its own, so one that is cut off answers;
 beside the control plane it is cut off from the same machines. It is one of the two for all machines at once."""
 VIEWS: tuple[View, ...] = get_args(View)
+Lanes = dict[str, Track[State]]
+_WELL: Track[State] = Track(State.UP)
+_UP, _DOWN, _DEGRADED, _SILENT = State.UP, State.DOWN, State.DEGRADED, State.UNREACHABLE
 
 
-def codes_seen(
-    timeline: Timeline,
-    topology: Topology,
-    faults: Sequence[Fault],
-    components: tuple[str, ...],
-    times: NDArray[np.float64],
-    view: View,
-) -> NDArray[np.uint8]:
-    """Gives state codes [component, time] of a simulated history as an observer meets it.
+def expected(
+    history: Timeline, topology: Topology, faults: Sequence[Fault], view: View, learners: Collection[str] = ()
+) -> Lanes:
+    """Gives the lanes that an observer should not find up all the time, of a history with its parts.
 
-    The observer asks machines directly, and pods through the Kubernetes API. So: a hanging machine is as silent as one
-    without power, while one that its control plane cannot reach may still answer the observer (see `View`); a pod on a
-    machine that the control plane cannot reach is unreachable, although its own clients may be served; and nothing is
-    known of pods while the API is away, but for an API that only refuses writes. A machine on which etcd, the API
-    server or the kubelet has ended says that it is not ready. Members of etcd and Vault whose disks stall answer
-    questions about themselves as if they were well; only the log of etcd's stands still.
+    The observer asks machines directly, and pods through the Kubernetes API. So a hanging machine is as silent as one
+    without power, while one that its control plane cannot reach may still answer (see `View`); and a pod that no API
+    server reaches is unreachable, although its own clients may be served. A machine whose etcd, API server or kubelet
+    is amiss says that it is not ready. A pod of Vault answers for itself as if it were well also where it has lost its
+    leader or its disk, and a write finds the API servers that answer.
+
+    Parameters
+    ----------
+    learners
+        Machines that were simulated as no members of etcd, and run as learners.
     """
-    import numpy
+    lanes = _tracks((*history.intervals, *history.parts))
 
-    machines = tuple(machine.name for machine in topology.machines)
-    rows = tuple(dict.fromkeys((*components, *machines, API)))
-    codes = codes_at(timeline, rows, times)
-    place = {name: number for number, name in enumerate(rows)}
-    down, cut, up = (STATES.index(s) for s in (State.DOWN, State.UNREACHABLE, State.UP))
-    away = codes[place[API]] == down
-    for fault in faults:
-        if fault.kind == "fill":
-            away &= (times < fault.at) | (times >= fault.until)
+    def of(sort: Sort, machine: str) -> Track[State]:
+        return lanes.get(Part.of(sort, machine).name, _WELL)
+
+    def put(name: str, rule: Callable[..., State], *tracks: Track[State]) -> None:
+        lanes[name] = _WELL
+        if not all(track is _WELL for track in tracks):
+            lanes[name] = made = Track(_UP)
+            for time in moments(tracks):
+                made.set(time, rule(*(track.at(time) for track in tracks)))
+
+    for name in learners:
+        put(
+            Part.of("member", name).name, lambda own: _UP if own is _UP else State.SYNCING, of("member", name)
+        )
+        lanes.pop(Part.of("etcd", name).name, None)
+    hanging = {fault.targets[0] for fault in faults if fault.kind == "pause" and not fault.machine}
+    for name in (machine.name for machine in topology.machines):
+        answers = view == "outside" and name not in hanging
+        within = (of(sort, name) for sort in ("api", "etcd", "member", "kubelet"))
+        put(name, _reached if answers else _machine, lanes.get(name, _WELL), *within)
+    pods = []
     for workload in topology.workloads:
-        name = workload.group or workload.name
-        if name not in place:
-            continue
-        own = codes[place[name]]
-        if workload.role != "vault" and len(workload.machines) == 1:
-            hidden = codes[place[workload.machines[0]]] == cut
-            own[hidden & (own == up)] = cut
-        own[away] = UNSEEN
-    for fault in faults:
-        if fault.kind == "stall-disk":
-            stalls, over = times >= fault.at, times < fault.until
-            for name in {"etcd", "vault"} & place.keys():
-                codes[place[name], stalls & over] = up
-            for name, late in (("etcd", STILL_S), (fault.targets[0], HEALTH_S)):
-                if name in place:
-                    _not_whole(codes[place[name]], (times >= fault.at + late) & over)
-        elif fault.machine and fault.targets[0] in NOTICED_S:
-            late = NOTICED_S[fault.targets[0]]
-            process = process_name(fault.targets[0], fault.machine)
-            _not_whole(codes[place[fault.machine]], codes_at(timeline, (process,), times - late)[0] == down)
-    hanging = {name for fault in faults if fault.kind == "pause" for name in fault.targets}
-    for name in machines:
-        own = codes[place[name]]
-        own[own == cut] = up if view == "outside" and name not in hanging else down
-    wanted = numpy.array([place[name] for name in components], dtype=int)
-    kept: NDArray[np.uint8] = codes[wanted]
-    return kept
+        if workload.role == "vault":
+            for name in workload.machines[: workload.replicas]:
+                put(Part.of("vault", name).name, _pod, of("vault", name), of("way", name))
+                pods.append(of("vault", name))
+        elif workload.machines:
+            put(workload.name, _pod, lanes.get(workload.name, _WELL), of("way", workload.machines[0]))
+    for machine in topology.machines:
+        put(
+            Part.of("way", machine.name).name,
+            lambda way: _DEGRADED if way is _DEGRADED else _UP,
+            of("way", machine.name),
+        )
+    put("vault", _vault, lanes.get("vault", _WELL), *pods)
+    put("kubernetes-api", lambda own: _UP if own.serving else own, lanes.get("kubernetes-api", _WELL))
+    answering = sorted(
+        one.name for one in topology.machines if all(s.serving for s in lanes[one.name].values)
+    )
+    pairs = (Part.of("tunnel", a, b).name for a in answering for b in answering if a < b)
+    put("mesh", lambda *own: _DEGRADED if _DOWN in own else _UP, *(lanes.get(pair, _WELL) for pair in pairs))
+    return {name: track for name, track in lanes.items() if track.values != [_UP]}
 
 
-SAID = ("seal", "kubelet-away")
-"""What is said of one process by its name: a pod of Vault that it is sealed, a machine that its kubelet is away."""
+def _tracks(intervals: Sequence[Interval]) -> Lanes:
+    lanes: Lanes = {}
+    for one in intervals:
+        if one.state is not _UP or one.component in lanes:
+            lanes.setdefault(one.component, Track(_UP)).set(one.start, one.state)
+    return lanes
 
 
-def said_of(timeline: Timeline, faults: Sequence[Fault]) -> tuple[Event, ...]:
-    """Gives what is said of processes that ended on machines that live, on which machine and since when."""
-    found: dict[tuple[str, str], Event] = {}
-    for fault in faults:
-        for one in timeline.of(process_name(fault.targets[0], fault.machine)) if fault.machine else ():
-            away = fault.targets[0] == KUBELET and one.state is State.DOWN
-            kind = "kubelet-away" if away else "seal" if one.state is State.SEALED else ""
-            if kind:
-                found.setdefault((fault.machine, kind), Event(one.start, fault.machine, one.cause, kind))
-    return tuple(found.values())
+def _machine(own: State, api: State, *services: State) -> State:
+    if not own.serving:
+        return _SILENT
+    return _DEGRADED if api is _DOWN or any(one is not _UP for one in services) else _UP
 
 
-def _not_whole(codes: NDArray[np.uint8], when: NDArray[np.bool_]) -> None:
-    """Lets what is up say meanwhile that something is amiss."""
-    codes[when & (codes == STATES.index(State.UP))] = STATES.index(State.DEGRADED)
+def _reached(own: State, *within: State) -> State:
+    return _machine(_UP if own is _SILENT else own, *within)
+
+
+def _pod(own: State, way: State) -> State:
+    return _SILENT if way is _DOWN else own
+
+
+def _vault(own: State, *pods: State) -> State:
+    if not own.serving and own is not _DOWN:
+        return own
+    return _UP if all(pod is _UP for pod in pods) else _DEGRADED

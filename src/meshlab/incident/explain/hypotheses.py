@@ -1,25 +1,17 @@
-"""Hypotheses: each candidate, for each length that it may have had, simulated once; kept as the states seen."""
+"""Hypotheses: each candidate, for each length that it may have had, simulated; kept as what an observer should see."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property
-from typing import TYPE_CHECKING
 
 from meshlab.incident.explain.candidates import Candidate
-from meshlab.incident.explain.eyes import VIEWS, View, codes_seen, said_of
-from meshlab.incident.explain.grid import Grid, bins
-from meshlab.incident.explain.likeness import STATES
-from meshlab.incident.explain.window import BLIP_S
-from meshlab.model import Interval, State, Topology
+from meshlab.incident.explain.eyes import VIEWS, Lanes, View, expected
+from meshlab.incident.explain.likelihood import Stretch
+from meshlab.model import Topology
+from meshlab.parameters import Parameters
+from meshlab.simulate.run.run import histories
 from meshlab.simulate.scenario.scenario import Scenario
-
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-    from meshlab.parameters import Parameters
 
 LEAD_S = 5.0
 """Quiet seconds before the fault in every simulation; the history before them is the same, so it is not run."""
@@ -46,137 +38,66 @@ def scenario_of(parts: Sequence[Part], at: float, horizon: float, initial: Mappi
 
 @dataclass(frozen=True)
 class Hypothesis:
-    """Faults, and what an observer sees of them: `codes` are states [replicate, component, bin].
-
-    The bins lie between `edges`; the first fault comes `LEAD_S` after the first of them. `said` is what
-    machines that live say of single processes (`eyes.SAID`), by machine.
-    """
+    """Faults, and what an observer should see in each replicate; they begin and end at `edges`."""
 
     parts: tuple[Part, ...]
     view: View
-    edges: NDArray[np.float64] = field(repr=False)
-    codes: NDArray[np.uint8] = field(repr=False)
-    said: frozenset[tuple[str, str]] = frozenset()
+    edges: tuple[float, ...]
+    horizon: float
+    replicates: tuple[Lanes, ...] = field(repr=False)
 
     @property
     def name(self) -> str:
         return " and ".join(part.candidate.name for part in self.parts)
 
-    @cached_property
-    def touched(self) -> tuple[int, ...]:
-        """The rows in which some replicate is ever anything but up: the others need no second look."""
-        up = STATES.index(State.UP)
-        return tuple(int(row) for row in (self.codes != up).any(axis=(0, 2)).nonzero()[0])
 
-    def places(self, times: Sequence[float], grid: Grid) -> NDArray[np.int64]:
-        """Gives the bin of `codes` [time, bin of the grid], for each time at which the first fault may have come."""
-        import numpy
+@dataclass(frozen=True)
+class Stage:
+    """Where faults are played: for how many seconds after the first, and who leads before it.
 
-        since = grid.times - numpy.asarray(times)[:, None] + LEAD_S
-        places: NDArray[np.int64] = numpy.searchsorted(self.edges[1:-1], since, side="right")
-        return places
-
-
-def imagine(
-    topology: Topology,
-    wanted: Iterable[tuple[Part, ...]],
-    components: tuple[str, ...],
-    *,
-    watched: float,
-    initial: Mapping[str, str],
-    replicates: int,
-    seed: int,
-    parameters: Parameters | None,
-    progress: Progress | None = None,
-    memory: Memory | None = None,
-) -> list[Hypothesis]:
-    """Simulates faults, alone or together; where what is seen depends on where the observer stands, there are two.
-
-    Parameters
-    ----------
-    components
-        What was looked at: the rows of the states.
-    watched
-        Seconds to simulate after the first fault.
-    memory
-        What was simulated before for this topology and these parameters; what is new is added to it.
+    `parameters` are joined with the topology. `memory` has what was simulated before on both; what is new is added.
     """
-    runs = list(wanted)
-    found: list[Hypothesis] = []
-    for number, parts in enumerate(runs):
-        if progress:
-            progress(number, len(runs), " and ".join(part.candidate.name for part in parts))
-        key = (
-            tuple((part.candidate.name, part.lasts, part.after) for part in parts),
-            (components, watched, tuple(sorted(initial.items())), replicates, seed),
+
+    topology: Topology
+    parameters: Parameters
+    watched: float
+    initial: Mapping[str, str]
+    seed: int
+    memory: Memory
+
+    def play(self, parts: tuple[Part, ...], replicates: int) -> tuple[Hypothesis, ...]:
+        """Simulates faults; where what is seen depends on where the observer stands, there are two hypotheses."""
+        faults = tuple((part.candidate.name, part.lasts, part.after) for part in parts)
+        key = (faults, self.watched, tuple(sorted(self.initial.items())), replicates, self.seed)
+        if key not in self.memory:
+            self.memory[key] = self._played(parts, replicates)
+        return self.memory[key]
+
+    def _played(self, parts: tuple[Part, ...], replicates: int) -> tuple[Hypothesis, ...]:
+        horizon = LEAD_S + self.watched
+        scenario = scenario_of(parts, LEAD_S, horizon, self.initial)
+        drawn = histories(self.topology, scenario, self.parameters, replicates=replicates, seed=self.seed)
+        edges = tuple(
+            sorted({t for fault in scenario.faults for t in (fault.at, fault.until) if t < horizon})
         )
-        held = memory.get(key) if memory is not None else None
-        if held is None:
-            held = _simulated(topology, parts, components, watched, initial, replicates, seed, parameters)
-            if memory is not None:
-                memory[key] = held
-        found += held
-    if progress:
-        progress(len(runs), len(runs), "")
-    return found
+        learners = [name for part in parts for name in part.candidate.learners]
+        cut = any(fault.kind == "partition" for fault in scenario.faults)
+        found: list[Hypothesis] = []
+        for view in VIEWS if cut else VIEWS[:1]:
+            lanes = tuple(expected(one, self.topology, scenario.faults, view, learners) for one in drawn)
+            if not found or lanes[0].keys() != found[0].replicates[0].keys():
+                found.append(Hypothesis(parts, view, edges, horizon, lanes))
+        return tuple(found)
 
 
-def _simulated(
-    topology: Topology,
-    parts: tuple[Part, ...],
-    components: tuple[str, ...],
-    watched: float,
-    initial: Mapping[str, str],
-    replicates: int,
-    seed: int,
-    parameters: Parameters | None,
-) -> tuple[Hypothesis, ...]:
-    import numpy
+def lengths_seen(troubles: Iterable[Stretch], start: float, end: float, most: int = 2) -> list[float]:
+    """Gives how long a fault that began at `start` may have lasted, by when its troubles were over before `end`.
 
-    from meshlab.simulate import simulate
-
-    horizon = LEAD_S + watched
-    scenario = scenario_of(parts, LEAD_S, horizon, initial)
-    prediction = simulate(topology, scenario, replicates=replicates, seed=seed, parameters=parameters)
-    changes = {LEAD_S} | {t for fault in scenario.faults for t in (fault.at, fault.until) if t < horizon}
-    edges = bins(0.0, horizon, tuple(sorted(changes)))
-    times = (edges[1:] + edges[:-1]) / 2
-    said = frozenset((one.component, one.kind) for one in said_of(prediction.timelines[0], scenario.faults))
-    found: list[Hypothesis] = []
-    for view in VIEWS:
-        codes = numpy.stack(
-            [
-                codes_seen(timeline, topology, scenario.faults, components, times, view)
-                for timeline in prediction.timelines
-            ]
-        )
-        if not found or (codes != found[0].codes).any():
-            found.append(Hypothesis(parts, view, edges, codes, said))
-    return tuple(found)
-
-
-def lengths_seen(
-    deviations: Iterable[Interval], start: float, end: float, own: Iterable[Interval] = (), most: int = 3
-) -> tuple[float, ...]:
-    """Gives how long a fault may have lasted, from what was over before `end`.
-
-    Parameters
-    ----------
-    start
-        When the trouble began.
-    own
-        The deviations of what the fault is on: beside another fault it may have begun later.
+    What was over when it had lasted longest comes first.
     """
-    over = (i for i in deviations if i.length > 1.0 and i.end - start > 0.5 and i.end < end - 1.0)
-    kept = _apart((round(i.end - start, 2) for i in over), ())[:most]
-    lengths = (round(i.length, 2) for i in own if i.length > BLIP_S and i.end < end - 1.0)
-    return (*kept, *_apart(lengths, kept)[:1])
-
-
-def _apart(lengths: Iterable[float], known: Sequence[float]) -> list[float]:
-    """Gives the lengths, longest first, that are not nearly another one."""
+    over = sorted((one for one in troubles if start + 1.0 < one.end < end - 1.0), key=lambda one: -one.length)
     kept: list[float] = []
-    for length in sorted({*lengths}, reverse=True):
-        if all(abs(length - other) > 0.15 * other for other in (*known, *kept)):
+    for length in (float(round(one.end - start)) for one in over):
+        if all(abs(length - other) > 1.0 + 0.1 * other for other in kept):
             kept.append(length)
-    return kept
+    return kept[:most]

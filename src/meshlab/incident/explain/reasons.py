@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from meshlab.incident.explain.grid import FINEST_S
-from meshlab.incident.explain.likeness import STATES, UNSEEN
-from meshlab.incident.explain.ranking import Score, Seen, Stretch, mismatch
-from meshlab.model import State
+from meshlab.incident.explain.likelihood import Seen
+from meshlab.incident.explain.looks import SIGNS
+from meshlab.incident.explain.scores import Score
+from meshlab.incident.explain.window import BLIP_S
+from meshlab.model import Interval
 from meshlab.model.units import duration
 
-GOOD, BAD = 0.3, 0.6
-"""A stretch is told when its mismatch is below this share of it, and missed when it is above that."""
+LIKELY = 0.4
+"""A sign is foretold where so many of the replicates expect it."""
 
 
 @dataclass(frozen=True)
@@ -26,6 +27,13 @@ class Reasons:
     would_show: tuple[str, ...]
     told: tuple[tuple[str, float, float], ...] = ()
 
+    def tells(self, trouble: Interval) -> bool:
+        """Says whether the simulation has a trouble too."""
+        return any(
+            name == trouble.component and trouble.start < end and start < trouble.end
+            for name, start, end in self.told
+        )
+
     def __str__(self) -> str:
         parts = []
         if self.explains:
@@ -39,56 +47,30 @@ class Reasons:
 
 def reasons(what: Seen, score: Score) -> Reasons:
     """Gives the reasons for and against a hypothesis at its best time."""
+    import numpy
+
     explains: list[str] = []
     misses: list[str] = []
     would_show: list[str] = []
     told: list[tuple[str, float, float]] = []
-    places = score.hypothesis.places([score.time], what.grid)[0]
-    window = score.hypothesis.codes[:, :, places]
+    foretold = score.foretold
     for row, stretches in enumerate(what.stretches):
-        if not stretches:
-            continue
-        seconds = _medians(mismatch(what, score.hypothesis, score.time, row))
-        for number, stretch in enumerate(stretches):
-            length = stretch.length
-            typical = seconds[number]
-            if stretch.state is not State.UP:
-                if _troubled(window[:, row, stretch.first : stretch.last]):
-                    told.append((stretch.component, stretch.start, stretch.end))
-                allowance = GOOD * length + FINEST_S
-                if typical <= allowance:
-                    explains.append(_words(stretch, length))
-                elif typical >= BAD * length and length > 2 * FINEST_S:
-                    misses.append(_words(stretch, length))
-            elif typical > max(2.0, 2 * float(what.scales[row][number])):
-                state = _commonest(window[:, row, stretch.first : stretch.last])
-                would_show.append(f"{stretch.component} {state} (about {duration(typical)})")
+        lane = foretold.expected[foretold.rows.index(row)] if row in foretold.rows else None
+        for one in stretches:
+            words = f"{one.component} {one.state} for {duration(one.length)}"
+            if lane is None:
+                misses += [words] if one.sign else []
+                continue
+            times = numpy.linspace(one.start, one.end, 40) - score.time
+            shares = numpy.array([numpy.interp(times, foretold.instants, own) for own in lane.T])
+            troubled = shares[0] < 1 - LIKELY
+            brief = one.length < 5 * BLIP_S and score.gains[score.best, row] > 0
+            if one.sign and (troubled.mean() > LIKELY or brief):
+                explains.append(words)
+                told.append((one.component, one.start, one.end))
+            elif one.sign:
+                misses.append(words)
+            elif (seconds := one.length * (shares[0] < LIKELY / 2).mean()) > 2 * BLIP_S:
+                state = SIGNS[what.sorts[row]][1 + int(shares[1:].sum(axis=1).argmax())]
+                would_show.append(f"{one.component} {state} (about {duration(round(seconds))})")
     return Reasons(tuple(explains), tuple(misses), tuple(would_show), tuple(told))
-
-
-def _words(stretch: Stretch, length: float) -> str:
-    return f"{stretch.component} {stretch.state} for {duration(length)}"
-
-
-def _medians(seconds: object) -> list[float]:
-    """Gives the median over the replicates for each stretch."""
-    import numpy
-
-    found: list[float] = numpy.median(numpy.asarray(seconds), axis=0).tolist()
-    return found
-
-
-def _troubled(codes: object) -> bool:
-    """Says whether a window of the simulation is not well for the better part."""
-    import numpy
-
-    return bool((numpy.asarray(codes) != STATES.index(State.UP)).mean() > 0.5)
-
-
-def _commonest(codes: object) -> str:
-    """Names the state other than up that a window shows most."""
-    import numpy
-
-    counts = numpy.bincount(numpy.asarray(codes).ravel(), minlength=UNSEEN + 1)
-    counts[STATES.index(State.UP)] = counts[UNSEEN] = 0
-    return str(STATES[int(counts.argmax())]) if counts.any() else "not up"

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.explain import Cause
+from meshlab.incident.explain.eyes import VIEWS, expected
 from meshlab.incident.explain.window import by_state
 from meshlab.incident.observe.observed import initial_leaders
 from meshlab.model import Estimate, State, Timeline, Topology
+from meshlab.parameters import Parameters
 from meshlab.simulate import Prediction, simulate
+from meshlab.simulate.run.run import histories
 from meshlab.simulate.scenario.scenario import Scenario
+from meshlab.simulate.tracks import Track
 
-if TYPE_CHECKING:
-    from meshlab.parameters import Parameters
+THROUGH_EYES = 20
+"""So many replicates are looked at as the observer would."""
 
 
 @dataclass(frozen=True)
@@ -97,11 +101,28 @@ def replay(
     leaders = {**_known_leaders(observed, topology), **scenario.initial}
     scenario = replace(scenario, horizon=observed.horizon, initial=leaders)
     prediction = simulate(topology, scenario, replicates=replicates, seed=seed, parameters=parameters)
-    return Replay(scenario, prediction, observed, outages(prediction, observed))
+    table = (parameters or Parameters.defaults()).joined(topology)
+    drawn = histories(topology, scenario, table, replicates=min(replicates, THROUGH_EYES), seed=seed)
+    lanes = [expected(one, topology, scenario.faults, VIEWS[0]) for one in drawn]
+    seeming = {
+        name: [_away(own.get(name), scenario.horizon) for own in lanes] for name in prediction.services
+    }
+    return Replay(scenario, prediction, observed, outages(prediction, observed, seeming))
 
 
-def outages(prediction: Prediction, observed: Timeline) -> tuple[Outage, ...]:
-    """Gives each service's outage as predicted and as observed."""
+def _away(lane: Track[State] | None, horizon: float) -> float:
+    spans = lane.spans(horizon) if lane else ()
+    return sum(end - start for start, end, state, _ in spans if not state.serving)
+
+
+def outages(
+    prediction: Prediction, observed: Timeline, seeming: Mapping[str, Sequence[float]] | None = None
+) -> tuple[Outage, ...]:
+    """Gives each service's outage as predicted and as observed.
+
+    `seeming` are the seconds for which each would seem away to the observer, in some replicates. Where they lie apart
+    from those of its own clients, what was observed is held against them.
+    """
     found = []
     for service, outlook in prediction.services.items():
         method = f"{prediction.replicates} replicates, seed {prediction.seed}"
@@ -116,8 +137,13 @@ def outages(prediction: Prediction, observed: Timeline) -> tuple[Outage, ...]:
         blur = sum(2 * i.uncertainty for i in known if not i.state.serving)
         unseen = max(0.0, observed.horizon - sum(i.length for i in known))
         late = _late(observed, service)
-        inside = outlook.p05 - blur <= seen + unseen + late and seen <= outlook.p95 + blur
-        note = _note(observed, service, unseen, late)
+        low, high, note = outlook.p05, outlook.p95, _note(observed, service, unseen, late)
+        seems = (seeming or {}).get(service)
+        if seems and (min(seems) > high or max(seems) < low):
+            low, high = min(seems), max(seems)
+            through = f"it would seem away from here for {low:.3g} to {high:.3g} s"
+            note = "; ".join(filter(None, (note, through)))
+        inside = low - blur <= seen + unseen + late and seen <= high + blur
         found.append(Outage(service, estimate, outlook.mean, seen, blur, unseen, inside, note, late))
     return tuple(found)
 

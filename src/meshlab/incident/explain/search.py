@@ -4,216 +4,176 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 from meshlab.incident.explain.candidates import Candidate
-from meshlab.incident.explain.grid import Grid
-from meshlab.incident.explain.hypotheses import Hypothesis, Memory, Part, Progress, imagine, lengths_seen
-from meshlab.incident.explain.ranking import Ranked, Seen, over_time, seen
-from meshlab.incident.explain.together import Pair, likely_pairs, machines_of
-from meshlab.incident.explain.window import Window, deviates, without_blips
-from meshlab.model import Timeline, Topology
-from meshlab.parameters import Parameters
+from meshlab.incident.explain.hypotheses import Part, Progress, Stage, lengths_seen
+from meshlab.incident.explain.scores import Ranked, Scales
+from meshlab.incident.explain.together import Pair, likely_pairs
+from meshlab.incident.explain.window import Window
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
-Wanted = Mapping[tuple[Part, ...], Pair | None]
-
-LAGS = (-1.0, -0.5, 0.0, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 6.0, 8.0, 11.0, 15.0, 20.0, 30.0, 45.0, 60.0)
-"""Seconds by which a fault may precede the first deviation that was seen."""
-APART_S = 1.5
-"""Trouble that began so long after other trouble may have a beginning of its own."""
-NEAR = (-1.0, -0.5, 0.0, 0.5, 1.0)
+LAGS = (-1.0, -0.5, 0.0, 0.5, 1.0, 2.0, 3.0, 4.5, 6.5, 9.0, 12.0, 16.0, 21.0, 28.0, 40.0, 60.0)
+"""Seconds by which a fault may precede a trouble that was seen."""
+SLOW_LAGS = (90.0, 130.0, 180.0, 240.0, 310.0)
+"""And more for the first: Talos gives a peer up after minutes."""
+APART_S, ONSETS = 2.0, 6
+"""Trouble that began so long after other trouble may have a beginning of its own; so many are tried."""
+NEAR = (-1.5, -0.75, 0.0, 0.75, 1.5)
 """Seconds by which two faults together are moved about the time at which the first fits best."""
-SCREEN, REFINE = 4, 24
+SCREEN, REFINE = 3, 12
 """Replicates of the first look at every candidate, and of the second at those that are left."""
-KEEP, WITHIN = 5, 14.0
+KEEP, WITHIN = 6, 9.0
 """How many are looked at again, and how far behind the best they may be (natural logarithm)."""
+SHORTER = 14
+"""Of so many candidates it is tried whether they were over before the end."""
 QUIET = 0.5
 """Prior probability that nothing failed at all: somebody asks because something looked odd."""
-OTHERS = 0.02
+OTHERS = 0.05
 """Share of faults that are none of the candidates."""
-FREE = 1e-4
-"""Probability that such a fault shows in just this stretch of a component: it may show anything, so little of each."""
+
+
+@dataclass(frozen=True)
+class Found:
+    """What a search comes to: its entries, the likeliest first; what is left for nothing and for none of them.
+
+    `alone` has each candidate that tells of some trouble, with the length at which it fits best; `discarded` says of
+    each other why it does not. `quiet` is the log likelihood that nothing failed.
+    """
+
+    ranked: tuple[Ranked, ...]
+    nothing_failed: float
+    none_of_these: float
+    quiet: float
+    alone: Mapping[str, Ranked]
+    discarded: Mapping[str, str]
+    simulations: int
 
 
 class Search:
-    """One explanation under way: `what` was seen in the `window`, and which candidates are `known`.
-
-    `alone` has each candidate by name, with the length and at the time at which it fits best.
-    """
+    """One explanation under way; `favoured` says by a candidate's name how many times likelier lines make it."""
 
     def __init__(
         self,
-        topology: Topology,
-        observed: Timeline,
+        stage: Stage,
+        scales: Scales,
         window: Window,
         known: Sequence[Candidate],
-        parameters: Parameters | None,
-        seed: int,
-        progress: Progress | None,
-        memory: Memory | None,
         favoured: Mapping[str, float],
+        progress: Progress | None,
     ) -> None:
-        self.topology, self.window, self.favoured = topology, window, favoured
-        troubled = {i.component for i in window.deviations}
-        self.known = [one for one in known if not one.shows or troubled.intersection(one.shows)]
-        self.observed = without_blips(observed, window, topology)
-        self.parameters, self.seed, self.progress, self.memory = parameters, seed, progress, memory
-        changes = [t for i in window.lasting for t in (i.start, i.end) if window.start <= t < window.end]
-        self.what: Seen = seen(
-            self.observed, topology, Grid.over(observed.components, window.start, window.end, changes)
-        )
-        self.initial = leaders(observed, topology, window.start)
-        self.onsets = onsets(window)
-        self.times = sorted(
-            {onset - lag for onset in self.onsets for lag in LAGS if onset - lag < window.end}
-        )
-        self.watched = 10.0 * math.ceil((window.end - min(self.onsets) + LAGS[-1] + 1.0) / 10.0)
-        self.rates = sum(candidate.rate for candidate in known) or 1.0
-        self.simulations = 0
-        self.alone: dict[str, Ranked] = {}
+        self._stage, self._scales, self._window, self._progress = stage, scales, window, progress
+        self._known, self._favoured = known, favoured
+        self._troubles = scales.what.troubles
+        first = onsets(scales)
+        times = {onset - lag for onset in first for lag in LAGS} | {min(first) - lag for lag in SLOW_LAGS}
+        self._times = sorted({round(4 * time) / 4 for time in times})
+        self._rates = sum(candidate.rate for candidate in known) or 1.0
+        self._simulations = 0
 
-    def ranked(self) -> list[Ranked]:
-        """Gives all that was tried with its probability, the likeliest first.
-
-        What their sum is short of one is the probability that it was none of them.
-        """
-        single: dict[tuple[Part, ...], Pair | None] = {(Part(one, math.inf),): None for one in self.known}
-        tried = self._try(single, SCREEN)
-        alone = _best(tried)
-        shorter: Wanted = {
-            (Part(one, lasts),): None
-            for one in (entry.parts[0].candidate for entry in alone if entry.score.tells)
-            for lasts in self._lengths(one)
+    def found(self) -> Found:
+        """Simulates and weighs."""
+        troubled = {one.component for one in self._troubles}
+        watched = set(self._scales.what.names)
+        discarded = {
+            one.name: f"it would have shown in {' or '.join(shows)}, and nothing did"
+            for one in self._known
+            if (shows := [name for name in one.shows if name in watched]) and troubled.isdisjoint(shows)
         }
-        single.update(shorter)
-        tried += self._try(shorter, SCREEN)
+        tried = self._try(
+            {(Part(one, math.inf),): None for one in self._known if one.name not in discarded}, SCREEN
+        )
+        telling = {entry.name for entry in tried if self._scales.tells(entry.score)}
+        discarded |= {entry.name: self._why_not(entry) for entry in tried if entry.name not in telling}
+        tried = [entry for entry in tried if entry.name in telling]
+        tried += self._try(
+            {(part,): None for entry in _promising(tried) for part in self._shorter(entry)}, SCREEN
+        )
         alone = _best(tried)
-        self.alone = {entry.name: entry for entry in alone}
-        found = self._again(alone, single)
-        best = max(entry.weight for entry in found)
-        pairs: Wanted = {
-            pair.parts: pair
-            for pair in likely_pairs(_beside(tried), self.what, self.topology)
-            if pair.hoped > best - WITHIN
-        }
-        if pairs:
-            found += self._again(self._look(pairs, SCREEN), pairs)
-        none = self._none_of_these()
-        top = max(none, *(entry.weight for entry in found))
-        weights = [math.exp(entry.weight - top) for entry in found]
-        total = sum(weights) + math.exp(none - top)
-        found = [replace(entry, probability=w / total) for entry, w in zip(found, weights, strict=True)]
-        return sorted(found, key=lambda entry: (-entry.probability, entry.name))
+        found = self._again(alone, {})
+        quiet = self._scales.quiet()
+        rest = [math.log(QUIET) + quiet, math.log((1 - QUIET) * OTHERS) + self._scales.unknown(self._times)]
+        best = max((*rest, *(entry.weight for entry in found)))
+        hoped = likely_pairs(tried, self._scales.what, self._stage.topology, best - WITHIN / 2)
+        if pairs := {pair.parts: pair for pair in hoped}:
+            found += self._again(_best(self._try(pairs, SCREEN)), pairs, best)
+        top = max((best, *(entry.weight for entry in found)))
+        total = sum(math.exp(weight - top) for weight in (*rest, *(entry.weight for entry in found)))
+        found = [replace(entry, probability=math.exp(entry.weight - top) / total) for entry in found]
+        nothing, none = (math.exp(weight - top) / total for weight in rest)
+        ranked = tuple(sorted(found, key=lambda entry: (-entry.probability, entry.name)))
+        return Found(
+            ranked, nothing, none, quiet, {one.name: one for one in alone}, discarded, self._simulations
+        )
 
-    def _again(self, looked: list[Ranked], wanted: Wanted) -> list[Ranked]:
+    def _why_not(self, entry: Ranked) -> str:
+        names = [self._scales.what.names[row] for row in entry.score.foretold.rows]
+        if not names:
+            return "it would have left no trace in what was watched"
+        more = f" and {len(names) - 3} more" if len(names) > 3 else ""
+        return f"it explains nothing that was seen; it shows otherwise, in {', '.join(names[:3])}{more}"
+
+    def _again(
+        self, looked: list[Ranked], pairs: Mapping[tuple[Part, ...], Pair], best: float = -math.inf
+    ) -> list[Ranked]:
         """Simulates the best more often; the others stay as they are."""
-        best = max(entry.weight for entry in looked)
+        best = max((best, *(entry.weight for entry in looked)))
         again = [entry for entry in looked if entry.weight > best - WITHIN][:KEEP]
-        refined = self._look({entry.parts: wanted[entry.parts] for entry in again}, REFINE)
-        names = {entry.name for entry in refined}
-        return refined + [entry for entry in looked if entry.name not in names]
+        refined = _best(self._try({entry.parts: pairs.get(entry.parts) for entry in again}, REFINE))
+        return refined + looked[len(again) :]
 
-    def _none_of_these(self) -> float:
-        """Gives the logarithm of prior and likelihood of a fault that is no candidate."""
-        total = math.log((1 - QUIET) * OTHERS) + math.log(FREE) * len((*self.what.booted, *self.what.said))
-        for stretches, well in zip(self.what.stretches, self.what.well, strict=True):
-            for one, log in zip(stretches, well.tolist(), strict=True):
-                odd = deviates(one.state, one.component, self.topology)
-                total += max(log, math.log(FREE)) if odd else log
-        return total
+    def _try(self, wanted: Mapping[tuple[Part, ...], Pair | None], replicates: int) -> list[Ranked]:
+        found = []
+        for number, (parts, pair) in enumerate(wanted.items()):
+            if self._progress:
+                self._progress(number, len(wanted), " and ".join(part.candidate.name for part in parts))
+            views = self._stage.play(parts, replicates)
+            for hypothesis in views:
+                score = self._scales.score(
+                    hypothesis, [pair.time + lag for lag in NEAR] if pair else self._times
+                )
+                prior = pair.prior if pair else self._prior(parts[0], score.time)
+                found.append(Ranked(score, prior - math.log(len(views))))
+        if self._progress and wanted:
+            self._progress(len(wanted), len(wanted), "")
+        self._simulations += len(wanted) * replicates
+        return found
 
-    def _look(self, wanted: Wanted, replicates: int) -> list[Ranked]:
-        """Simulates and scores; gives the best of each."""
-        return _best(self._try(wanted, replicates))
-
-    def _try(self, wanted: Wanted, replicates: int) -> list[Ranked]:
-        hypotheses = imagine(
-            self.topology,
-            wanted,
-            self.what.grid.components,
-            watched=self.watched,
-            initial=self.initial,
-            replicates=replicates,
-            seed=self.seed,
-            parameters=self.parameters,
-            progress=self.progress,
-            memory=self.memory,
-        )
-        self.simulations += len(wanted) * replicates
-        pairs = ((hypothesis, wanted[hypothesis.parts]) for hypothesis in hypotheses)
-        return [self._weigh_pair(one, pair) if pair else self._weigh(one) for one, pair in pairs]
-
-    def _weigh(self, hypothesis: Hypothesis) -> Ranked:
-        (part,) = hypothesis.parts
+    def _prior(self, part: Part, time: float) -> float:
         candidate = part.candidate
-        times = self._times(candidate) if candidate.fault is not None else [self.onsets[0]]
-        on = {*candidate.components, *machines_of(candidate.fault, self.topology)}
-        on &= {i.component for i in self.window.lasting}  # who was well all the time tells no time
-        own = [row for row, name in enumerate(self.what.grid.components) if name in on]
-        score, beside, evidence = over_time(self.what, hypothesis, times, own)
-        if candidate.fault is None:
-            return Ranked(score, math.log(QUIET), evidence, beside)
-        share = math.log((1 - QUIET) * max(candidate.rate, 1e-15) / self.rates)
-        share += math.log(self.favoured.get(candidate.name, 1.0))
-        prior = share + candidate.log_length(part.lasts, self.window.end - score.time)
-        return Ranked(score, prior, evidence, beside, float(beside.by_component[own].sum()))
-
-    def _times(self, candidate: Candidate) -> list[float]:
-        """Gives when a fault may have begun: around the first trouble, and, beside another, around that of its own."""
-        own = [i.start for i in self.window.lasting if i.component in candidate.components]
-        apart = [start for start in own if all(abs(start - onset) > APART_S for onset in self.onsets)]
-        return sorted(
-            {*self.times, *(start - lag for start in apart for lag in LAGS if start - lag < self.window.end)}
+        share = (
+            (1 - QUIET) * max(candidate.rate, 1e-15) / self._rates * self._favoured.get(candidate.name, 1.0)
         )
+        return math.log(share) + candidate.log_length(part.lasts, self._window.end - time)
 
-    def _weigh_pair(self, hypothesis: Hypothesis, pair: Pair) -> Ranked:
-        """Weighs two faults: each may have come at any of the times, and few of them are tried."""
-        score, beside, evidence = over_time(self.what, hypothesis, [pair.time + lag for lag in NEAR])
-        return Ranked(score, pair.prior, evidence - 2 * math.log(len(self.times) / len(NEAR)), beside)
-
-    def _lengths(self, candidate: Candidate) -> list[float]:
-        """Gives how long a fault may have lasted that was over before the end."""
-        if not candidate.lasting:
+    def _shorter(self, entry: Ranked) -> list[Part]:
+        """Gives a candidate with the lengths that it may have had where it was over before the end."""
+        candidate, names = entry.parts[0].candidate, self._scales.what.names
+        own = {names[row] for row in entry.score.foretold.rows}
+        troubles = [one for one in self._troubles if one.component in own]
+        if not candidate.lasting or not troubles:
             return []
-        lengths: list[float] = []
-        own = [i for i in self.window.deviations if i.component in candidate.components]
-        for length in lengths_seen(self.window.deviations, self.onsets[0], self.window.end, own):
-            lengths.append(length)
-            boot = self._boot(candidate)
-            if boot and length - boot > 0.5:
-                lengths.append(length - boot)  # it was back before it had booted
-            elif boot and candidate.fault and candidate.fault.machine:
-                lengths.append(0.5)  # a process that ended once
-        return lengths
+        lengths = lengths_seen(troubles, troubles[0].start, self._window.end)
+        back = self._back(candidate)
+        sooner = (back, back / 2) if back > 4.0 else (back,) if back > 1.0 else ()
+        lengths += [max(0.5, round(length - by)) for length in lengths for by in sooner]
+        return [Part(candidate, length) for length in dict.fromkeys(lengths)]
 
-    def _boot(self, candidate: Candidate) -> float:
-        """Median seconds that the machines of a failed place need to boot, or a process to be started anew; else 0."""
-        if candidate.fault is None or candidate.fault.kind != "fail":
+    def _back(self, candidate: Candidate) -> float:
+        """Gives the median seconds that the machines of a failed place need to boot, or a process to start; else 0."""
+        fault, topology, table = candidate.fault, self._stage.topology, self._stage.parameters
+        if fault is None or fault.kind != "fail":
             return 0.0
-        if candidate.fault.machine:
-            return self._anew(candidate.fault.targets[0])
-        if not any(name in self.topology for name in candidate.components):
-            return 0.0
-        machines = [m for name in candidate.components for m in self.topology.machines_in(name)]
-        if not machines:
-            return 0.0
-        key = f"machine.{machines[0].name}.boot"
-        table = self.parameters
-        if table is not None:
-            table = table.joined(self.topology)
-            if key in table:
-                return table.distribution(key).quantile(0.5)
-        return machines[0].boot.quantile(0.5)
-
-    def _anew(self, component: str) -> float:
-        """Median seconds until a process of etcd, of the API or a kubelet that ended once is there again."""
-        table = self.parameters or Parameters.defaults()
-        if component == KUBELET:
+        if fault.targets[0] == KUBELET:
             return table.value("etcd.service-restart")
-        if any(group.name == component for group in self.topology.raft_groups):
+        if fault.machine and any(group.name == fault.targets[0] for group in topology.raft_groups):
             return table.value("etcd.service-restart") + table.distribution("etcd.start").quantile(0.5)
-        return table.distribution("apiserver.restart").quantile(0.5)
+        if fault.machine:
+            return table.distribution("apiserver.restart").quantile(0.5)
+        if any(one.name == fault.targets[0] for one in topology.workloads):
+            return table.value("pod.backoff")
+        machines = topology.machines_in(fault.targets[0])
+        return table.distribution(f"machine.{machines[0].name}.boot").quantile(0.5) if machines else 0.0
 
 
 def _best(entries: Iterable[Ranked]) -> list[Ranked]:
@@ -226,33 +186,18 @@ def _best(entries: Iterable[Ranked]) -> list[Ranked]:
     return sorted(best.values(), key=lambda entry: (-entry.weight, entry.name))
 
 
-def _beside(entries: Iterable[Ranked]) -> list[Ranked]:
-    """Gives each candidate as it would be beside another fault: so long, and then, as what it is on says."""
-    best: dict[str, Ranked] = {}
-    for entry in entries:
-        held = best.get(entry.name)
-        if held is None or (round(entry.told), entry.weight) > (round(held.told), held.weight):
-            best[entry.name] = entry
-    return [replace(entry, score=entry.beside) for entry in best.values()]
+def _promising(entries: Iterable[Ranked]) -> list[Ranked]:
+    """Gives those that fit best as they are, and those that tell most of what was seen, whatever else they foretell."""
+    best = _best(entries)
+    telling = sorted(best, key=lambda one: -one.prior - float(one.score.gains.clip(min=0).sum(axis=1).max()))
+    return list({one.name: one for one in (*best[: SHORTER // 2], *telling[: SHORTER // 2])}.values())
 
 
-def onsets(window: Window, most: int = 3) -> tuple[float, ...]:
-    """Gives the instants around which the fault is looked for, weightiest first: where the longest deviation began,
-    where the first that is no mere blip began, and the first of all (which may be an unanswered question)."""
-    longest = max(window.deviations, key=lambda i: (i.length, -i.start))
+def onsets(scales: Scales) -> list[float]:
+    """Gives the instants around which a fault is looked for: where the first trouble began, and the longest."""
+    troubles = scales.what.troubles
     found: list[float] = []
-    for interval in (longest, *window.lasting[:2], window.deviations[0]):
-        if all(abs(interval.start - other) > APART_S for other in found):
-            found.append(interval.start)
-    return tuple(found[:most])
-
-
-def leaders(observed: Timeline, topology: Topology, time: float) -> dict[str, str]:
-    """Gives who led each raft group at an instant, by group; none where nobody knew."""
-    voters = {group.name: group.voters for group in topology.raft_groups}
-    found: dict[str, str] = {}
-    for event in observed.events:
-        name = event.text.split()[0] if event.kind in ("leader", "election") and event.text else ""
-        if event.time <= time and name in voters.get(event.component, ()):
-            found[event.component] = name
-    return found
+    for one in (troubles[0], *sorted(troubles, key=lambda one: -one.length)):
+        if all(abs(one.start - other) > APART_S for other in found):
+            found.append(one.start)
+    return found[:ONSETS]

@@ -6,76 +6,84 @@ import math
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
-from typing import TYPE_CHECKING
 
 from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.hypotheses import Part, scenario_of
-from meshlab.incident.explain.likeness import SERVICES
-from meshlab.incident.explain.ranking import Ranked, Seen
+from meshlab.incident.explain.likelihood import Seen
+from meshlab.incident.explain.scores import ALIKE, WITHIN_S, Ranked
 from meshlab.model import Topology
 from meshlab.simulate.scenario.checks import faults_findings
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault
 
-if TYPE_CHECKING:
-    import numpy as np
-    from numpy.typing import NDArray
-
-PAIRS = 40
-"""So many pairs are simulated at most."""
-ADDS = 4.0
-"""The second has to make what was seen that much likelier (natural logarithm) than either does alone."""
-FOLLOWS = 0.02
-"""Share of faults that bring another one on the same machine with them, within one incident. [E]"""
+FIRSTS, PAIRS = 3, 12
+"""To so many of the best a second is looked for; so many pairs are simulated at most."""
+TWO = 0.2
+"""How often a fault that somebody asks about has another beside it, over the prior of that one. [E]"""
+FOLLOWS = 3.0
+"""How many times likelier that is on the same machine. [E]"""
+EXACT_S = 3.0
+"""The seconds within which the second has to come to fit."""
+BY_BOTH = 3.0
+"""What is hoped for (natural logarithm) in a lane that both touch and neither tells: two may bring about the rest."""
 
 
 @dataclass(frozen=True)
 class Pair:
     """Two faults, the first of them at `time`. `prior` is the logarithm of theirs, `hoped` what their weight may be."""
 
-    parts: tuple[Part, Part]
+    parts: tuple[Part, ...]
     time: float
     prior: float
     hoped: float
 
 
-def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology) -> list[Pair]:
-    """Gives the pairs that may tell what was seen, the most promising first.
+def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology, above: float) -> list[Pair]:
+    """Gives the pairs whose weight may be `above` something, the most promising first.
 
-    Parameters
-    ----------
-    alone
-        Each candidate by itself, with the length and at the time at which it fits best.
-
-    Notes
-    -----
     What only one of two faults touches is as with that one alone. What both touch is told at least as well as by the
-    better of the two. A service may fail by both in a way that neither shows: half of what is missing there is granted.
+    better of the two.
     """
     import numpy
 
-    held = [one for one in alone if not one.quiet]
-    if len(held) < 2:
-        return []
-    gains = numpy.array([one.score.by_component for one in held]) - what.untouched
-    touched = numpy.zeros(gains.shape, dtype=bool)
-    for row, one in enumerate(held):
-        touched[row, list(one.score.hypothesis.touched)] = True
-    services = numpy.array([name in SERVICES for name in what.grid.components])
-    watched = what.grid.end - what.grid.start
-    found = []
-    for number, first in enumerate(held):
-        evidence = _together(gains, touched, number, services, what.untouched)
-        for other, second in enumerate(held):
-            if (first.score.time, number) >= (second.score.time, other):
-                continue
-            if evidence[other] < max(first.score.total, second.score.total) + ADDS:
-                continue
-            prior = _prior(first, second, watched, topology)
-            parts = (first.parts[0], replace(second.parts[0], after=second.score.time - first.score.time))
-            found.append(Pair(parts, first.score.time, prior, prior + float(evidence[other])))
-    found.sort(key=lambda pair: -pair.hoped)
-    return list(islice((pair for pair in found if _possible(pair, topology)), PAIRS))
+    troubled = numpy.array([any(one.sign for one in own) for own in what.stretches])
+    alone = _unlike(alone)
+    ordered = sorted(alone, key=lambda one: -one.prior - float(one.score.telling.clip(min=-1).sum()))
+    found: dict[frozenset[str], Pair] = {}
+    for first in {one.name: one for one in reversed(ordered[:FIRSTS])}.values():
+        place = first.score.most
+        gains, time = first.score.gains[place], float(first.score.times[place])
+        base = float((first.score.logs[place] - gains).sum()) + math.log(EXACT_S / WITHIN_S)
+        for second in (one for one in alone if one.name != first.name):
+            own = second.score.gains
+            shared = (gains != 0) & (own != 0)
+            better = numpy.maximum(numpy.maximum(gains, own), numpy.where(troubled, BY_BOTH, -numpy.inf))
+            together = numpy.where(shared, better, gains + own).sum(axis=1)
+            then = int(together.argmax())
+            new = float((own[then] - gains.clip(min=0)).clip(min=0).sum())
+            prior = _prior(first, second, topology)
+            pair = _pair(
+                (time, first), (float(second.score.times[then]), second), prior, prior + base + together[then]
+            )
+            key = frozenset((first.name, second.name))
+            if new > BY_BOTH and pair.hoped > max(above, found[key].hoped if key in found else above):
+                found[key] = pair
+    likely = sorted(found.values(), key=lambda pair: -pair.hoped)
+    return list(islice((pair for pair in likely if _possible(pair, topology)), PAIRS))
+
+
+def _unlike(entries: Sequence[Ranked]) -> list[Ranked]:
+    """Gives of those that tell the same, and are wrong in the same, the one that happens most often."""
+    kept: list[Ranked] = []
+    for one in sorted(entries, key=lambda one: -one.prior):
+        if not any(abs(one.score.telling - other.score.telling).max() < ALIKE for other in kept):
+            kept.append(one)
+    return kept
+
+
+def _pair(one: tuple[float, Ranked], other: tuple[float, Ranked], prior: float, hoped: float) -> Pair:
+    (time, first), (then, second) = sorted((one, other), key=lambda each: (each[0], each[1].name))
+    return Pair((first.parts[0], replace(second.parts[0], after=then - time)), time, prior, float(hoped))
 
 
 def _possible(pair: Pair, topology: Topology) -> bool:
@@ -89,31 +97,9 @@ def _possible(pair: Pair, topology: Topology) -> bool:
     return next(faults_findings(scenario, topology), None) is None
 
 
-def _together(
-    gains: NDArray[np.float64],
-    touched: NDArray[np.bool_],
-    number: int,
-    services: NDArray[np.bool_],
-    untouched: NDArray[np.float64],
-) -> NDArray[np.float64]:
-    """Gives the log likelihood to be hoped for of one fault together with each of all."""
-    import numpy
-
-    better = numpy.maximum(gains[number], gains)
-    better = numpy.where(services, (better - untouched) / 2, better)
-    both = touched[number] & touched
-    total: NDArray[np.float64] = (
-        numpy.where(both, better, gains[number] + gains).sum(axis=1) + untouched.sum()
-    )
-    return total
-
-
-def _prior(first: Ranked, second: Ranked, watched: float, topology: Topology) -> float:
-    """Gives the logarithm of the first fault's prior times the chance that the second comes in the same window."""
-    a, b = first.parts[0].candidate, second.parts[0].candidate
-    shared = machines_of(a.fault, topology) & machines_of(b.fault, topology)
-    chance = b.rate * watched + (FOLLOWS if shared else 0.0)
-    return first.prior + math.log(min(1.0, max(chance, 1e-15))) + b.log_length(second.parts[0].lasts, watched)
+def _prior(first: Ranked, second: Ranked, topology: Topology) -> float:
+    a, b = (machines_of(one.parts[0].candidate.fault, topology) for one in (first, second))
+    return first.prior + second.prior + math.log(TWO * (FOLLOWS if a & b else 1.0) * EXACT_S / WITHIN_S)
 
 
 def machines_of(fault: Fault | None, topology: Topology) -> frozenset[str]:

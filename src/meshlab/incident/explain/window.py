@@ -5,17 +5,19 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
-from meshlab.incident.explain.likeness import SERVICES, cost, kind_of
+from meshlab.incident.explain.looks import SERVICES
 from meshlab.model import InputError, Interval, Machine, State, Timeline, Topology
+from meshlab.simulate.run.parts import Part
 
-DEVIATES = 0.3
-"""How unlike a healthy one a component looks that is taken to deviate."""
-BLIP_S = 2.0
+BLIP_S = 3.0
 """A deviation no longer than this may be a question or two that went unanswered."""
+STALL_S = 8.0
+"""An observer stands still for no longer."""
 ALL_SILENT_S = 10.0
 """Shorter than this, all machines are silent to a busy observer that is still making its connections."""
-AROUND_S = 60.0
+BEFORE_S, AFTER_S = 320.0, 60.0
 """Seconds before and after the trouble that are looked at too: that others were well is evidence."""
 APART_S = 600.0
 """Trouble that came so long after all other was over is an incident of its own."""
@@ -74,15 +76,48 @@ def by_state(observed: Timeline) -> Timeline:
     return replace(observed, intervals=tuple(kept))
 
 
+def with_parts(observed: Timeline) -> Timeline:
+    """Gives the timeline with the lanes of single parts among its own, each by its states."""
+    own = {one.component for one in observed.parts}
+    lanes = (*(one for one in observed.intervals if one.component not in own), *observed.parts)
+    return by_state(replace(observed, intervals=lanes, parts=()))
+
+
+def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
+    """Gives the lanes without the brief troubles of moments in which several machines were silent together.
+
+    Machines do not fail together and come back within seconds: so it looks when the observer or its way stands still.
+    """
+    names = (one.name for one in topology.machines)
+    of = {lane: name for name in names for lane in (name, Part.of("etcd", name).name)}
+    brief = [one for one in observed.intervals if one.state is not State.UP and one.length <= STALL_S]
+    silent = sorted(
+        (one for one in brief if one.state is State.UNREACHABLE and one.component in of),
+        key=lambda one: one.start,
+    )
+    stalls = [
+        (one.start, max(one.end, other.end))
+        for one, other in pairwise(silent)
+        if other.start < one.end and of[one.component] != of[other.component]
+    ]
+    doubted = {
+        one for one in brief if any(one.start < end + 1.0 and start < one.end for start, end in stalls)
+    }
+    return replace(observed, intervals=tuple(one for one in observed.intervals if one not in doubted))
+
+
 def deviating(observed: Timeline, topology: Topology) -> tuple[Interval, ...]:
-    """Gives the stretches in which a component did not look well, by the time they began."""
-    odd = (i for i in observed.intervals if deviates(i.state, i.component, topology))
+    """Gives the stretches in which a component did not look well, by the time they began.
+
+    A boot id stays another for ever, and is trouble only when it has just become one.
+    """
+    boots = {Part.of("boot", machine.name).name for machine in topology.machines}
+    odd = (
+        replace(i, end=min(i.end, i.start + 2 * BLIP_S)) if i.component in boots else i
+        for i in observed.intervals
+        if i.state is not State.UP
+    )
     return tuple(sorted(odd, key=lambda i: (i.start, i.component)))
-
-
-def deviates(state: State, component: str, topology: Topology) -> bool:
-    """Says whether a component that looks like this does not look well."""
-    return cost(State.UP, state, kind_of(component, topology)) >= DEVIATES
 
 
 def all_silent(deviations: Sequence[Interval], topology: Topology) -> bool:
@@ -105,25 +140,17 @@ def incident_in(deviations: Sequence[Interval], horizon: float) -> Window:
         else:
             groups.append([one])
     chosen = max(groups, key=lambda group: sum(i.length for i in group))
-    start = max(0.0, chosen[0].start - AROUND_S)
-    end = min(horizon, max(i.end for i in chosen) + AROUND_S)
+    start = max(0.0, chosen[0].start - BEFORE_S)
+    end = min(horizon, max(i.end for i in chosen) + AFTER_S)
     return Window(start, end, tuple(i for i in deviations if i.start < end and i.end > start))
 
 
-def without_blips(observed: Timeline, window: Window, topology: Topology) -> Timeline:
-    """Gives the timeline without the blips that are far from every change that lasted.
-
-    In an hour some hundred questions go unanswered for no reason of the cluster's; they say nothing of the cause.
-    """
-    near = [time for i in window.lasting for time in (i.start, i.end)]
-    kept: list[Interval] = []
-    for one in observed.intervals:
-        last = kept[-1] if kept and kept[-1].component == one.component else None
-        blip = one.length <= BLIP_S and deviates(one.state, one.component, topology)
-        if last is None or last.end < one.start:
-            kept.append(one)
-        elif (blip and all(abs(one.start - time) > AROUND_S for time in near)) or last.state is one.state:
-            kept[-1] = replace(last, end=one.end)
-        else:
-            kept.append(one)
-    return replace(observed, intervals=tuple(kept))
+def leaders(observed: Timeline, topology: Topology, time: float) -> dict[str, str]:
+    """Gives who led each raft group at an instant, by group; none where nobody knew."""
+    voters = {group.name: group.voters for group in topology.raft_groups}
+    found: dict[str, str] = {}
+    for event in observed.events:
+        name = event.text.split()[0] if event.kind in ("leader", "election") and event.text else ""
+        if event.time <= time and name in voters.get(event.component, ()):
+            found[event.component] = name
+    return found

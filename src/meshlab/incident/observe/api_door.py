@@ -173,6 +173,8 @@ class ApiDoor:
                 "kubeconfig", f"cannot be used: {error}", "fetch it again from a control-plane machine"
             ) from None
         self.patience_s = patience_s
+        self.servers = () if relay else tuple(endpoints)
+        """The machines whose API servers can be asked one by one."""
         self._names = list(endpoints)
         self._endpoints = {
             name: _Endpoint(

@@ -11,11 +11,13 @@ from urllib.parse import urlsplit
 
 from meshlab.incident.observe.api_door import PATIENCE_S, ApiDoor
 from meshlab.incident.observe.live_probes import (
+    ApiServerProbe,
     ChainProbe,
     EtcdProbe,
     MachineProbe,
     ManagementProbe,
     MeshProbe,
+    NodesProbe,
     PodLine,
     TalosLine,
     VaultProbe,
@@ -78,7 +80,8 @@ class Connections:
                 if machine.name in masters:
                     found.append(EtcdProbe(machine.name, self._line(machine.name)))
         if self.door is not None:
-            found.append(WriteProbe(self.door))
+            found += (WriteProbe(self.door), NodesProbe(self.door))
+            found += (ApiServerProbe(name, self.door) for name in self.door.servers)
             found += self._pods(self.door)
         if self.omni is not None:
             found.append(ManagementProbe(self.omni))

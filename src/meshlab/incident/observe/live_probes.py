@@ -17,18 +17,26 @@ from meshlab.live.no_way import NoWay
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
 
-MEMBERS_EVERY = 10
+LATE_ANSWERS = 3
+"""After so many questions in a row that were not answered in time, a connection is given up."""
+MEMBERS_EVERY = 5
 """Of so many questions to a member of etcd one asks for its list of members too."""
+HEIGHT_EVERY = 4
+"""Of so many questions to a chain node one asks for its height too."""
 BOOT_EVERY = 4
 """The boot id is read with every fourth answer, and with the first after a silence."""
 
 
 class TalosLine:
-    """One machine's Talos client, made anew after a silence (a new connection sooner finds a machine that is back)."""
+    """One machine's Talos client, made anew after a silence: a new connection sooner finds a machine that is back.
+
+    Not at the first late answers: a machine that is busy would be made busier by every handshake.
+    """
 
     def __init__(self, make: Callable[[], TalosClient]) -> None:
         self._make = make
         self._client: TalosClient | None = None
+        self._late = 0
 
     def ask(self, question: Callable[[TalosClient], Any]) -> Any:
         """Puts a question.
@@ -47,10 +55,13 @@ class TalosLine:
         try:
             if self._client is None:
                 self._client = self._make()
-            return question(self._client)
+            answer, self._late = question(self._client), 0
+            return answer
         except TalosError as error:
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
-                self.drop()
+                self._late += 1
+                if error.code != "DEADLINE_EXCEEDED" or self._late % LATE_ANSWERS == 0:
+                    self.drop()
                 raise Silent(f"{error.code}: {error.message}"[:200]) from None
             raise Refused(f"{error.code}: {error.message}"[:200]) from None
         except (NoWay, OSError) as error:  # a machine's own failures are TalosErrors; this is on our side
@@ -191,6 +202,41 @@ class WriteProbe:
                 raise Refused(f"{reply.endpoint}: {reply.message}", {"code": reply.status})
 
 
+class ApiServerProbe:
+    """Whether the API server of one machine is ready."""
+
+    kind = "api-server"
+
+    def __init__(self, machine: str, door: ApiDoor) -> None:
+        self.component = machine
+        self._door = door
+
+    def ask(self) -> Mapping[str, Any]:
+        reply = self._door.read("/readyz", self.component)
+        if reply.status in (401, 403):
+            raise NoPath(reply.message)
+        return {"ready": reply.status == 200}
+
+
+class NodesProbe:
+    """Which machines have a Node object, by what an API server has in its cache."""
+
+    kind = "nodes"
+    component = "kubernetes-api"
+
+    def __init__(self, door: ApiDoor) -> None:
+        self._door = door
+
+    def ask(self) -> Mapping[str, Any]:
+        try:
+            reply = self._door.ask("GET", "/api/v1/nodes?resourceVersion=0")
+        except Silent as error:
+            raise NoPath(f"the API is away: {error}") from None
+        if reply.status != 200:
+            raise NoPath(reply.message)
+        return {"nodes": sorted(str(one["metadata"]["name"]) for one in reply.data.get("items") or ())}
+
+
 class PodLine:
     """The way to a pod through the API's proxy."""
 
@@ -234,7 +280,7 @@ class PodLine:
         text = reply.message
         if reply.status == 404:
             raise Refused(f"there is no such pod: {text}")
-        if "refused" in text:
+        if "refused" in text or "reset by peer" in text:
             raise Refused(f"nothing listens in the pod: {text}")
         if reply.status in (502, 503, 504) and not text.startswith("etcdserver"):
             raise Silent(text)
@@ -279,9 +325,21 @@ class ChainProbe:
         self.component = workload
         self._line = line
         self._ask = {"solana": self._solana, "ethereum": self._ethereum, "tron": self._tron}[role]
+        self._role = role
+        self._asked = 0
 
     def ask(self) -> Mapping[str, Any]:
-        return self._ask()
+        began = time.monotonic()
+        answer = {
+            **self._ask(),
+            "waited_s": round(time.monotonic() - began, 4),
+            "block_s": BLOCK_S[self._role],
+        }
+        self._asked += 1
+        if self._role in _HEIGHT and self._asked % HEIGHT_EVERY == 1:
+            with suppress(Silent, Refused, NoPath, KeyError, ValueError):
+                answer["height"] = int(str(self._call(_HEIGHT[self._role])["result"]), 0)
+        return answer
 
     def _call(self, method: str) -> dict[str, Any]:
         reply = self._line.ask("POST", "/", {"jsonrpc": "2.0", "id": 1, "method": method, "params": []})
@@ -313,11 +371,18 @@ class ChainProbe:
         raw = (reply.data.get("block_header") or {}).get("raw_data") or {}
         if "timestamp" not in raw:
             raise Refused(f"HTTP {reply.status} without a block")
-        lag = max(0.0, (time.time() - float(raw["timestamp"]) / 1000) / TRON_BLOCK_S)
-        return {"healthy": lag <= TRON_BEHIND, "syncing": lag > TRON_BEHIND, "lag": round(lag, 1)}
+        lag = max(0.0, (time.time() - float(raw["timestamp"]) / 1000) / BLOCK_S["tron"])
+        behind = lag > TRON_BEHIND
+        return {
+            "healthy": not behind,
+            "syncing": behind,
+            "lag": round(lag, 1),
+            "height": raw.get("number", 0),
+        }
 
 
-TRON_BLOCK_S = 3.0
+BLOCK_S = {"solana": 0.4, "ethereum": 12.0, "tron": 3.0}
+_HEIGHT = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
 TRON_BEHIND = 20
 """Blocks behind which a Tron node counts as syncing: about the distance to the solid block (parameters.md H)."""
 

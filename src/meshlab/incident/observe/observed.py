@@ -11,6 +11,7 @@ from typing import Any, TypeVar
 from meshlab.incident.observe import readings
 from meshlab.incident.observe.changes import Changes, listed
 from meshlab.incident.observe.groups import judge_etcd, judge_mesh, judge_vault, spare_of_etcd, spare_of_vault
+from meshlab.incident.observe.parts import part_marks
 from meshlab.incident.observe.pieces import Mark, Piece, at, fuse, pieces, without_blips
 from meshlab.incident.observe.samples import Sample, Samples
 from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
@@ -28,7 +29,7 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
     `unreachable`, but a Vault pod that is asked through an API that is away is simply not known.
     """
     end = samples.horizon
-    stale = 3 * samples.interval + 2.5  # a question may wait its own time-out before the next is asked
+    stale = 4 * samples.interval + 2.5  # a question may wait its own time-out before the next is asked
     view = _View(samples, topology, end, stale)
     intervals = [*view.singles(), *view.groups()]
     return Timeline(
@@ -38,6 +39,7 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
         events=tuple(Changes(samples, topology, view.member_names, view.silent_at).events()),
         series=(*view.series(), *view.spare()),
         epoch=samples.epoch,
+        parts=tuple(view.parts()),
         notes=(
             f"seen by asking every {samples.interval:g} s; a change lies midway between the two answers that show it",
             *busy(samples),
@@ -101,10 +103,11 @@ class _View:
             if sample.answered and sample.answer.get("leader") == sample.answer.get("member_id")
         )
         grown = {name: readings.growth(asked) for name, asked in samples.of("etcd").items()}
-        self.members = {
-            name: self._pieces(readings.etcd_marks(asked, heard, _others(grown, name)))
+        self.answers = {
+            name: readings.etcd_marks(asked, heard, _others(grown, name))
             for name, asked in samples.of("etcd").items()
         }
+        self.members = {name: self._pieces(marks) for name, marks in self.answers.items()}
         self.pods = {
             name: self._pieces(readings.vault_marks(asked)) for name, asked in samples.of("vault").items()
         }
@@ -150,6 +153,22 @@ class _View:
                 views, lambda time, seen: judge_mesh(self.topology, seen, frozenset(self.silent_at(time)))
             )
             yield from self._intervals("mesh", without_blips(found, self.samples.interval / 2))
+
+    def parts(self) -> Iterator[Interval]:
+        """Single members, servers and tunnels."""
+        silences = {
+            name: [(one.start, one.end) for one in found if one.value is State.UNREACHABLE]
+            for name, found in self.machines.items()
+        }
+
+        def silent(name: str, time: float) -> bool:
+            return any(start <= time < end for start, end in silences.get(name, ()))
+
+        seen: set[str] = set()
+        for part, marks in part_marks(self.samples, self.topology, self.answers, self.member_names, silent):
+            if part.name not in seen:  # two chains on one machine tell of the same way
+                seen.add(part.name)
+                yield from self._intervals(part.name, self._pieces(marks))
 
     def _group(self, name: str) -> RaftGroup | None:
         return next((group for group in self.topology.raft_groups if group.name == name), None)

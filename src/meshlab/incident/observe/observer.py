@@ -16,6 +16,8 @@ Progress = Callable[[float, float, str], None]
 """Called with (seconds watched, seconds to watch, what is silent now)."""
 
 
+SELDOM = {"nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
+"""Probes that are asked only once in so many intervals: they cost more, and others tell the time."""
 BUSY_S = 0.1
 """A machine that wakes a thread later than this is busy with something else."""
 CROWDED_EVERY_S = 5.0
@@ -144,7 +146,7 @@ class Observer:
                 self._log.append(sample)
             except ValueError:  # closed: the watch ended while this question was open
                 return
-            due = max(due + self.interval_s, self.now)
+            due = max(due + self.interval_s * SELDOM.get(probe.kind, 1), self.now)
 
     def _watch_itself(self) -> None:
         """Writes down when this machine was too busy to be on time: late answers may be its own doing then."""

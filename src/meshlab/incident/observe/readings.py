@@ -233,7 +233,24 @@ def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
 
 def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
     """A chain node by its own health call through the API's pod proxy."""
-    return answered_marks(samples, _chain)
+    marks: list[Mark[State]] = []
+    height, since, still = None, 0.0, 0.0
+    for mark in answered_marks(samples, _chain):
+        answer = mark.sample.answer
+        if mark.value is not State.UP:
+            height, still = None, 0.0
+        elif "height" in answer:
+            height, since = answer["height"], since if answer["height"] == height else mark.sample.got
+            still = mark.sample.sent - since
+        if still > stands_after(float(answer.get("block_s", 0.0))):
+            mark = replace(mark, value=State.DEGRADED, why="it says that it is healthy, and has no new block")
+        marks.append(mark)
+    return marks
+
+
+def stands_after(block_s: float) -> float:
+    """Gives the seconds without a new block after which a chain stands: five blocks, and no less than eight."""
+    return max(8.0, 5 * block_s)
 
 
 def _chain(sample: Sample) -> tuple[State | None, str]:

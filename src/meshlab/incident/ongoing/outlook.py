@@ -12,11 +12,10 @@ from meshlab.incident.causes.watched import document
 from meshlab.incident.condition import advised, watched
 from meshlab.incident.evidence.kept.events import rfc3339
 from meshlab.incident.explain.explain import Explanation
-from meshlab.incident.explain.window import deviates
 from meshlab.incident.observe.observed import busy
 from meshlab.incident.observe.samples import Samples
 from meshlab.incident.ongoing.silence import goes_on, silences
-from meshlab.model import Timeline, Topology
+from meshlab.model import State, Timeline, Topology
 from meshlab.planning.advise import Advice
 
 Known = Mapping[str, Any]
@@ -75,11 +74,11 @@ def state(samples: Samples, seen: Timeline, topology: Topology) -> dict[str, Any
         "not_well": {
             one.component: {"state": str(one.state), "since": rfc3339(epoch + one.start), "why": one.cause}
             for one in seen.intervals
-            if one.end >= seen.horizon and deviates(one.state, one.component, topology)
+            if one.end >= seen.horizon and one.state is not State.UP
         },
         "happened": [
             {"at": rfc3339(epoch + time), "component": component, "text": text}
-            for time, component, text in sorted(_happened(seen, topology))
+            for time, component, text in sorted(_happened(seen))
         ],
         "parts": len(seen.components),
         "notes": list(busy(samples)),
@@ -102,11 +101,11 @@ def joined(known: Known, ranking: Known | None) -> dict[str, Any]:
     }
 
 
-def _happened(seen: Timeline, topology: Topology) -> Iterator[tuple[float, str, str]]:
+def _happened(seen: Timeline) -> Iterator[tuple[float, str, str]]:
     """Each part that was not well any more, or well again, and each event since the watch began."""
     troubled = set()
     for one in seen.intervals:
-        odd = deviates(one.state, one.component, topology)
+        odd = one.state is not State.UP
         if odd or one.component in troubled:
             yield one.start, one.component, f"{one.state}: {one.cause}" if one.cause else str(one.state)
         if odd:

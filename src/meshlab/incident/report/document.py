@@ -91,6 +91,7 @@ def build_report(
             sections.pictures(),
             sections.changes(incident),
             sections.causes(explanation),
+            sections.discarded(explanation),
             sections.automation(incident),
             sections.margin(incident),
             sections.to_do(
@@ -124,10 +125,10 @@ def _otherwise(
 
 
 def _title(incident: Incident, explanation: Explanation) -> str:
-    if explanation.first_deviation is None:
-        happened = "nothing deviated"
-    elif explanation.first_named:
+    if explanation.first_named:
         happened = explanation.first_named.name
+    elif explanation.first_deviation is None:
+        happened = "nothing deviated"
     elif not explanation.known:
         happened = f"the cause is {UNKNOWN_CAUSE}"
     else:

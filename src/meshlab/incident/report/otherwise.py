@@ -45,6 +45,14 @@ def by_kms(topology: Topology) -> Topology:
     return changed
 
 
+def with_pre_vote(topology: Topology) -> Topology:
+    """Gives the topology with members that ask whether they could win before they call an election."""
+    changed = topology
+    for group in topology.raft_groups:
+        changed = changed.with_component(replace(group, prevote=True))
+    return changed
+
+
 def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
     """Gives the change to this many of something; a design that has them already stays as it is."""
 
@@ -59,6 +67,7 @@ def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
 CHANGES: tuple[tuple[str, Callable[[Topology], Topology]], ...] = (
     ("five masters", _more("masters", "5")),
     ("Vault unsealed by a KMS key", by_kms),
+    ("pre-vote in every raft group", with_pre_vote),
     ("Vault on the workers", lambda topology: DIMENSIONS["vault"].change(topology, "workers")),
     ("two nodes of each chain", _more("chain-replicas", "2")),
 )

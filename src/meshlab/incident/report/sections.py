@@ -46,9 +46,6 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
     observed = incident.timeline
     blocks: list[Block] = []
     first = explanation.first_sign
-    if first is None:
-        blocks.append(Statement(f"Nothing deviated in {duration(observed.horizon)} of watching."))
-        return Section("Summary", tuple(blocks))
     if explanation.all_silent:
         blocks.append(Statement(f"{_sentence(ALL_SILENT)} What follows holds only if it was not."))
     if named := explanation.first_named:
@@ -56,11 +53,16 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
             f"The most likely cause is: {named.name} ({percent(named.probability)}; read, and not simulated)"
         )
         blocks.append(Statement(f"{said}: {named.text}.", named.proof))
-    else:
-        blocks.append(Statement(_cause_sentence(explanation.best, explanation)))
+    elif first is not None:
+        blocks.append(Statement(_cause_sentence(explanation.best, explanation), first.evidence))
+    if first is None:
+        blocks.append(Statement(f"Nothing deviated in {duration(observed.horizon)} of watching."))
+        return Section("Summary", tuple(blocks))
     if explanation.known and (reason := explanation.best.behind):
         blocks.append(Statement(f"It came about because {reason.name}: {reason.text}.", reason.proof))
-    blocks += [Statement(f"{line}.") for line in outage_lines(table, foreseen=explanation.known)]
+    for line in outage_lines(table, foreseen=explanation.known):
+        lane = (one for one in observed.of(line.partition(":")[0]) if one.state is not State.UP)
+        blocks.append(Statement(f"{line}.", _first_lines(lane)[:2]))
     blocks.append(
         Statement(
             f"The first sign was seen at {moment(observed, first.start)}: {first.component} became {first.state}"
@@ -91,13 +93,12 @@ def _cause_sentence(best: Cause, explanation: Explanation) -> str:
     if not explanation.known:
         return (
             f"The cause is {UNKNOWN_CAUSE} ({percent(explanation.none_of_these)}): none of {explanation.candidates - 1}"
-            f" faults that were simulated explains what was seen. The nearest of them: {best.name} ({share})."
-        )
+            " candidate faults explains what was seen."
+        ) + f" The nearest of them: {best.name} ({share})." * bool(best.fault)
     if best.fault is None:
         return f"Most likely nothing failed ({share}): a few questions may go unanswered for no reason."
     text = (
-        f"The most likely cause of {explanation.candidates - 1} candidate faults is: {best.name} ({share} of the"
-        " ranking, which takes components as independent and is rather too sure)."
+        f"The most likely cause of {explanation.candidates - 1} candidate faults is: {best.name} ({share})."
     )
     if best.alike:
         text += (
@@ -209,6 +210,7 @@ def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
     """Which parts were well again, and which not; only the last trouble of each counts."""
     observed = incident.timeline
     last = {one.component: one for one in explanation.deviations if one.length > BLIP_S}
+    last = {name: one for name, one in last.items() if observed.of(name)}
     back = {
         name: one
         for name, one in last.items()
@@ -350,7 +352,7 @@ def causes(explanation: Explanation) -> Section:
     none = unknown_share(explanation)
     blocks: list[Block] = [
         Table(
-            ("rank", "cause", "probability", "began", "lasted", "a year", "log likelihood"),
+            ("rank", "cause", "probability", "began", "lasted", "a year", "log likelihood ratio"),
             tuple(
                 (
                     str(n),
@@ -369,15 +371,20 @@ def causes(explanation: Explanation) -> Section:
             )
             + ((("", UNKNOWN_CAUSE, none, "", "", "", ""),) if none else ()),
             f"The first of {explanation.candidates} candidates, by {explanation.simulations} simulations"
-            f" in {duration(explanation.seconds)}.",
+            f" in {duration(explanation.seconds)}. The ratio is to that of nothing having failed.",
         )
     ]
     for number, cause in enumerate(explanation.causes[:3], 1):
         why = cause.why
-        if why.explains:
-            blocks.append(Statement(f"{number}. {cause.name} - speaks for it: {'; '.join(why.explains)}."))
-        if why.misses:
-            blocks.append(Statement(f"{number}. {cause.name} - does not explain: {'; '.join(why.misses)}."))
+        lasting = [one for one in explanation.deviations if one.length > BLIP_S]
+        for words, some, told in (
+            ("speaks for it", why.explains, True),
+            ("does not explain", why.misses, False),
+        ):
+            lines = _first_lines(one for one in lasting if why.tells(one) is told)[:4]
+            blocks += (
+                [Statement(f"{number}. {cause.name} - {words}: {'; '.join(some)}.", lines)] if some else []
+            )
         if why.would_show:
             blocks.append(
                 Statement(
@@ -385,6 +392,16 @@ def causes(explanation: Explanation) -> Section:
                 )
             )
     return Section("Causes, ranked by simulation", tuple(blocks))
+
+
+def discarded(explanation: Explanation) -> Section:
+    """The candidates that were thrown away, and why."""
+    table = Table(
+        ("candidate", "why it was not"), explanation.discarded, "Candidates that tell of no trouble seen."
+    )
+    return Section(
+        "What was thrown away", (table if table.rows else Statement("No candidate was."),), folded=True
+    )
 
 
 def automation(incident: Incident) -> Section:

@@ -80,13 +80,14 @@ def answer_line(explanation: Explanation) -> str:
 
 def _ranked_first(explanation: Explanation) -> str:
     best = explanation.best
-    if explanation.first_deviation is None:
-        return "nothing deviated: there is nothing to explain"
     if named := explanation.first_named:
         return f"most likely: {named.name} ({percent(named.probability)} of the ranking; not simulated): {cited(named)}"
+    if explanation.first_deviation is None:
+        return "nothing deviated: there is nothing to explain"
     if not explanation.known:
         none = percent(explanation.none_of_these)
-        return f"the cause is {UNKNOWN_CAUSE} ({none}); the nearest, which does not explain it: {best.name}"
+        nearest = f"; the nearest, which does not explain it: {best.name}" if best.fault else ""
+        return f"the cause is {UNKNOWN_CAUSE} ({none}){nearest}"
     if best.fault is None:
         return f"most likely nothing failed ({percent(best.probability)}): questions may go unanswered for no reason"
     alike = f"; cannot be told from: {', '.join(best.alike)}" if best.alike else ""

@@ -33,8 +33,9 @@ if TYPE_CHECKING:
 class ControlPlane:
     """What the control plane does: the API's intervals, when it answers at all, which pods are told to go.
 
-    ``servers`` says when each API server answers, ``listed`` when KubePrism offers it, ``no_pods`` when it makes no new
-    pods, ``no_node`` when a machine has no Node object to which they could go.
+    ``servers`` says when each API server answers, ``runs`` when nobody has ended or stopped its process, ``listed``
+    when KubePrism offers it, ``no_pods`` when it makes no new pods, ``no_node`` when a machine has no Node object to
+    which they could go.
     """
 
     intervals: list[Interval] = field(default_factory=list)
@@ -43,6 +44,7 @@ class ControlPlane:
     contact: dict[str, Track[bool]] = field(default_factory=dict)
     events: list[Event] = field(default_factory=list)
     servers: dict[str, Track[bool]] = field(default_factory=dict)
+    runs: dict[str, Track[bool]] = field(default_factory=dict)
     listed: dict[str, Track[bool]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: Track(False))
     no_node: dict[str, Track[bool]] = field(default_factory=dict)
@@ -83,7 +85,9 @@ def run_control_plane(
     api = next((s for s in topology.services if s.role == "api"), None)
     if api is None:
         return found
-    servers = {m: _server(m, api, topology, parameters, faults, etcd, streams, horizon) for m in api.members}
+    away = {m: api_server_away(api.name, m, faults, parameters, streams) for m in api.members}
+    servers = {m: _server(m, api, away[m], parameters, faults, etcd, streams, horizon) for m in api.members}
+    found.runs = {m: unless(Track(True), either(away[m], faults.broken_of(api.name))) for m in api.members}
     own = etcd.spec.name if etcd else ""
     listed = {m: _listed(m, api.name, own, servers[m], faults, parameters, streams) for m in api.members}
     found.servers, found.listed = servers, listed
@@ -153,7 +157,7 @@ def _controller(
 def _server(
     machine: str,
     api: Service,
-    topology: Topology,
+    away: Track[bool],
     parameters: Parameters,
     faults: Faults,
     etcd: Group | None,
@@ -167,7 +171,6 @@ def _server(
         parameters.distribution("apiserver.etcd-return"),
     )
     power, broken = faults.power_of(machine), faults.broken_of(api.name)
-    away = api_server_away(api.name, machine, faults, parameters, streams)
     frozen = either(faults.frozen_of(machine), away)
     track: Track[bool] = Track(True)
     times = {*moments([power]), *moments([frozen, broken]), *(etcd.times() if etcd else ())}

@@ -63,7 +63,7 @@ def peer_state(overlay: Overlay, a: str, b: str) -> Track[PeerState]:
                 changes.append((time + overlay.constants.endpoint, "down", f"no handshake with {b} since"))
     track: Track[PeerState] = Track("up")
     latest = 0.0
-    for time, state, cause in sorted(changes, key=lambda change: change[0]):
+    for time, state, cause in sorted(changes, key=lambda change: (change[0], change[1] == "up")):
         if state == "down" and track.at(time) == "up" and cause.startswith("no handshake"):
             continue  # it was met before the endpoint's time was over
         track.set(max(time, latest), state, cause)

@@ -17,6 +17,7 @@ from meshlab.simulate.layers.quorums import Group, run_group
 from meshlab.simulate.layers.seals import vault_pods
 from meshlab.simulate.layers.underlay import Underlay
 from meshlab.simulate.layers.workloads import run_chains
+from meshlab.simulate.run.parts import Layers, part_lanes
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Process
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario
 from meshlab.simulate.streams import Streams
@@ -35,8 +36,9 @@ def replicate(
     underlay: Underlay,
     seed: int,
     number: int,
+    parts: bool = False,
 ) -> Timeline:
-    """Gives what happens in one replicate: layer upon layer, none looking up."""
+    """Gives what happens in one replicate: layer upon layer, none looking up; with `parts` of those too."""
     horizon = scenario.horizon
     streams = Streams(seed, number)
     faults = apply_faults(topology, scenario, parameters, streams)
@@ -68,10 +70,12 @@ def replicate(
         topology, parameters, faults, overlay, next(iter(groups.values()), None), streams, horizon
     )
     intervals += control.intervals
+    vault = None
     for spec in topology.raft_groups:
         if spec.engine == "hashicorp":
             pods = vault_pods(spec, topology, parameters, faults, control, streams, horizon)
             events += pods.events
+            vault = vault or (spec.name, pods)
             group(spec, pods.unsealed, sealed=pods.sealed, voting=pods.voting)
             running |= {(spec.name, machine): track for machine, track in pods.unsealed.items()}
             sealed |= {(spec.name, machine): track for machine, track in pods.sealed.items()}
@@ -91,7 +95,9 @@ def replicate(
     events += control.events + overlay.events
     outages = client_outages(topology, parameters, faults, control, seen, streams, horizon)
     told = tuple(e for e in events if e.time < horizon)
-    return Timeline("predicted", horizon, tuple(intervals), told, as_series(outages))
+    layers = Layers(topology, faults, overlay, control, next(iter(groups.values()), None), vault, horizon)
+    finer = tuple(part_lanes(layers)) if parts else ()
+    return Timeline("predicted", horizon, tuple(intervals), told, as_series(outages), parts=finer)
 
 
 def _etcd_running(

@@ -87,6 +87,17 @@ def simulate(
     )
 
 
+def histories(
+    topology: Topology, scenario: Scenario, parameters: Parameters, *, replicates: int, seed: int
+) -> list[Timeline]:
+    """Gives the replicates that `simulate` draws, each with the lanes of its single parts (`Timeline.parts`).
+
+    The scenario is taken as checked, and the parameters as joined with the topology.
+    """
+    underlay = build_underlay(topology, scenario)
+    return [replicate(topology, scenario, parameters, underlay, seed, n, True) for n in range(replicates)]
+
+
 def _parts(
     topology: Topology,
     scenario: Scenario,

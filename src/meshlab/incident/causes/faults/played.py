@@ -13,15 +13,17 @@ class Played(NamedTuple):
     """One example on the reference cluster.
 
     `faults` are those of a scenario file, without their `at`; `injected` is what follows ``meshlab emulate``, empty
-    where the embedded cluster cannot be given the fault.
+    where the embedded cluster cannot be given the fault. `said` follows it too, and puts into what is collected what
+    no process can be given without root.
     """
 
     faults: tuple[str, ...]
     injected: str = ""
+    said: str = ""
 
 
-def _as(*faults: str, injected: str = "") -> Played:
-    return Played(faults, injected)
+def _as(*faults: str, injected: str = "", said: str = "") -> Played:
+    return Played(faults, injected, said)
 
 
 _MACHINE_LOST = _as("fail: master-2", injected="kill master-2")
@@ -29,51 +31,58 @@ _REPLACED = _as("fail: master-2, for: 5m", "lose-disk: master-2")
 _ENDS_ONCE = _as("restart: vault, machine: master-2", injected="restart vault --machine master-2")
 _ETCD_ENDS = _as("fail: etcd, machine: master-2", injected="kill etcd --machine master-2")
 _POD_ENDS = _as("fail: tron, machine: worker-3", injected="kill tron --machine worker-3")
-_NO_MEMBER = _as("remove: etcd, machine: master-2")
 _NO_KUBELET = _as("pause: kubelet, machine: worker-1")
 _NO_PODS = _as("refuse-pods: kubernetes-api")
-_NO_NODE = _as("delete-node: worker-1")
+_NO_NODE = _as("delete-node: worker-1", injected="delete-node worker-1")
 _LOSSY = _as("degrade: [worker-1, us-east-1], loss: 30%", injected="delay worker-1 us-east-1 0ms --loss 30%")
-_STALLED = _as("stall-disk: master-1, for: 1m")
+_STALLED = _as("stall-disk: master-1, for: 1m", injected="stall-disk master-1")
 _TOO_OLD = _as("fail: ethereum, for: 2h")
 
 PLAYED: dict[str, Played] = {
     # etcd
     "slow-disk": _STALLED,
     "nospace": _as("fill: etcd", injected="fill etcd"),
-    "corrupt": _ETCD_ENDS,
+    "corrupt": _as(*_ETCD_ENDS.faults, injected="member spoil master-2"),
+    "lost-log": _as(*_ETCD_ENDS.faults, injected="member forget master-2"),
     "peer-lost": _ETCD_ENDS,
-    "removed-alive": _NO_MEMBER,
-    "learner-stuck": _NO_MEMBER,
+    "removed-alive": _as("remove: etcd, machine: master-2", injected="member remove master-2"),
+    "learner-stuck": _as("remove: etcd, machine: master-2", injected="member learner master-2"),
     "diskless": _as("lose-disk: master-2"),
     # Vault
-    "sealed": _as("seal: vault, machine: master-2"),
-    "audit-blocked": _as("block-audit: vault, for: 12m"),
+    "sealed": _as("seal: vault, machine: master-2", injected="seal"),
+    "audit-blocked": _as("block-audit: vault, for: 12m", said="say audit-blocked master-2"),
     "removed-by-autopilot": _as("remove: vault, machine: master-2"),
-    "disruptive-rejoin": _as("pause: vault, machine: master-2, for: 30s"),
+    "disruptive-rejoin": _as(
+        "pause: vault, machine: master-2, for: 30s", injected="pause vault --machine master-2"
+    ),
     # machines
     "machine-lost": _MACHINE_LOST,
-    "kernel-failed": _MACHINE_LOST,
+    "kernel-failed": _MACHINE_LOST._replace(said="say kernel-failed master-2"),
     "instance": _MACHINE_LOST,
+    "terminated-by-person": _as("fail: master-2", injected="stop master-2"),
+    "instance-impaired": _as(
+        "pause: master-2", injected="pause master-2", said="say instance-impaired master-2"
+    ),
     "machine-restarted": _as("restart: master-2", injected="restart master-2"),
-    "machine-hangs": _as("pause: master-2"),
-    "stalled": _as("pause: master-2, for: 20s"),
+    "machine-hangs": _as("pause: master-2", injected="pause master-2"),
+    "stalled": _as("pause: etcd, machine: master-2, for: 20s", injected="pause etcd --machine master-2"),
     "place-lost": _as("fail: us-east-1a", injected="kill us-east-1a"),
     "disk-lost": _as("lose-disk: worker-1", injected="lose-disk worker-1"),
-    "hardware": _as("lose-disk: worker-1", injected="lose-disk worker-1"),
+    "hardware": _as("lose-disk: worker-1", injected="lose-disk worker-1", said="say hardware worker-1"),
     "terminated-by-asg": _REPLACED,
     "terminated-by-aws": _REPLACED,
     "no-instance": _as("fail: master-2, for: 8h", "lose-disk: master-2, for: 8h"),
     "ended": _ENDS_ONCE,
-    "oom-kill": _ENDS_ONCE,
-    "killed-by-oom-controller": _ENDS_ONCE,
+    "oom-kill": _ENDS_ONCE._replace(said="say oom-kill master-2"),
+    "killed-by-oom-controller": _ENDS_ONCE._replace(said="say killed-by-oom-controller master-2"),
     "crash": _ETCD_ENDS,
-    "process-lost": _as("fail: tron"),
+    "process-lost": _as("fail: tron", injected=_POD_ENDS.injected),
     "open-files": _POD_ENDS,
-    "certificate": _as("fail: kubernetes-api"),
-    "clock-skew": _NO_KUBELET,
+    "certificate": _as(*_ETCD_ENDS.faults, injected="member expire master-2"),
+    "clock-skew": _NO_KUBELET._replace(said="skew worker-1"),
+    "throttled": _as("pause: kubernetes-api, machine: master-1, for: 5m"),
     "overload": _as("pause: kubernetes-api, machine: master-1, for: 5m"),
-    "connections-full": _LOSSY,
+    "connections-full": _LOSSY._replace(said="say connections-full worker-1"),
     # network
     "cut-apart": _as("partition: [[us-east-1], [dc-1]]", injected="partition us-east-1 dc-1"),
     "one-way-path": _as(
@@ -82,7 +91,12 @@ PLAYED: dict[str, Played] = {
     ),
     "slow-path": _as("degrade: [us-east-1, dc-1], latency: 200ms", injected="delay us-east-1 dc-1 200ms"),
     "mesh-pair-down": _as("partition: [[master-1], [worker-1]]", injected="partition master-1 worker-1"),
-    "mesh-down": _as("partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]"),
+    "mesh-down": _as(
+        "partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]",
+        injected="partition worker-1 us-east-1",
+    ),
+    "timeout": _as("partition: [[master-1], [worker-1]]", injected="partition master-1 worker-1"),
+    "dns": _NO_KUBELET,
     "provider-away": _as("fail: omni", injected="kill omni"),
     # Kubernetes
     "kubelet-away": _as("fail: kubelet, machine: worker-1", injected="kill kubelet --machine worker-1"),
@@ -93,14 +107,16 @@ PLAYED: dict[str, Played] = {
     "webhook": _NO_PODS,
     "addresses-used-up": _NO_PODS,
     "no-place": _NO_PODS,
-    "api-away": _as("fail: kubernetes-api, machine: master-1"),
+    "api-away": _as(
+        "fail: kubernetes-api, machine: master-1", injected="kill kubernetes-api --machine master-1"
+    ),
     "evicted": _POD_ENDS,
     "ends-again": _POD_ENDS,
     # chain nodes
     "unclean-shutdown": _as("rewind: ethereum, by: 4d"),
     "missed-fork": _TOO_OLD,
     "missed-upgrade": _TOO_OLD,
-    "chain-stands": _as("halt: solana, for: 5h"),
+    "chain-stands": _as("halt: solana, for: 5h", injected="halt solana"),
 }
 
 _ENDS = (
@@ -125,7 +141,9 @@ BEHIND: dict[str, tuple[str, ...]] = {
     "machine-hangs": ("stalled", "instance-impaired", "kernel-failed"),
     "disk-lost": ("hardware", "filesystem"),
     "slow-disk": ("hardware",),
-    "ended": _ENDS,
+    "ended": (*_ENDS, "certificate"),
+    "api-away": _ENDS,
+    "slow-path": ("connections-full",),
     "process-lost": _ENDS,
     "kubelet-away": ("stale-connection", "runtime-hangs"),
     "cut-apart": ("mesh-pair-down",),

@@ -26,7 +26,18 @@ _STEPS = {
 }
 _BAD = ("failed", "needs-you", "refused")
 _RESOLUTION = 1e-6
-_ALWAYS_OTHER = ("index", "applied", "lag", "endpoint", "load", "late_s", "voters", "learners")
+_ALWAYS_OTHER = (
+    "index",
+    "applied",
+    "lag",
+    "endpoint",
+    "load",
+    "late_s",
+    "voters",
+    "learners",
+    "height",
+    "waited_s",
+)
 """What an answer has another value of each time, or only now and then: no news."""
 
 

@@ -1,0 +1,140 @@
+"""A hypothesis held against what was seen, for every time at which its fault may have come."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from meshlab.incident.explain.forecast import UNKNOWN, Confusion, Forecast, forecast
+from meshlab.incident.explain.hypotheses import Hypothesis, Part
+from meshlab.incident.explain.likelihood import Seen, log_likelihoods
+from meshlab.incident.explain.looks import Looks
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    Floats = NDArray[np.float64]
+
+WITHIN_S = 100.0
+"""Before anything is seen, a fault is as likely at any instant of so many seconds: however long was watched."""
+ALIKE = 1.5
+"""Two causes whose log likelihoods differ by less than this, in every lane and in all, cannot be told apart."""
+TELLS = 1.5
+"""A hypothesis tells of a trouble that it makes that much likelier (natural logarithm) than any other fault does."""
+
+
+@dataclass(frozen=True)
+class Score:
+    """How well a hypothesis tells what was seen.
+
+    `logs` is the log likelihood [time, lane] for each of the `times` of its first fault, `gains` by how much that is
+    more than under a fault that is expected to show nowhere, `evidence` the logarithm of the mean likelihood.
+    """
+
+    hypothesis: Hypothesis
+    foretold: Forecast
+    times: Floats = field(repr=False)
+    logs: Floats = field(repr=False)
+    gains: Floats = field(repr=False)
+    evidence: float
+
+    @cached_property
+    def best(self) -> int:
+        """The place of the time at which it fits best."""
+        return int(self.logs.sum(axis=1).argmax())
+
+    @cached_property
+    def most(self) -> int:
+        """The place of the time at which it tells most, whatever it gets wrong: another fault may tell that."""
+        return int(self.gains.clip(min=-1).sum(axis=1).argmax())
+
+    @property
+    def telling(self) -> Floats:
+        """The gains of each lane at that time."""
+        found: Floats = self.gains[self.most]
+        return found
+
+    @property
+    def time(self) -> float:
+        return float(self.times[self.best])
+
+    @property
+    def by_lane(self) -> Floats:
+        found: Floats = self.logs[self.best]
+        return found
+
+
+@dataclass(frozen=True)
+class Ranked:
+    """A score with the logarithm of its prior, and the probability that comes of both."""
+
+    score: Score
+    prior: float
+    probability: float = 0.0
+
+    @property
+    def parts(self) -> tuple[Part, ...]:
+        return self.score.hypothesis.parts
+
+    @property
+    def name(self) -> str:
+        return self.score.hypothesis.name
+
+    @property
+    def weight(self) -> float:
+        return self.prior + self.score.evidence
+
+
+class Scales:
+    """Weighs hypotheses against what was seen."""
+
+    def __init__(self, what: Seen, looks: Looks) -> None:
+        self.what, self._looks, self._confusion = what, looks, Confusion(what, looks)
+        self._troubled = [row for row, own in enumerate(what.stretches) if any(one.sign for one in own)]
+        self._well: dict[tuple[float, ...], Floats] = {}
+
+    def score(self, hypothesis: Hypothesis, times: Sequence[float]) -> Score:
+        """Gives the score of a hypothesis whose first fault came at one of some times, which are in order."""
+        import numpy
+
+        at, points = numpy.array(times), self.what.points
+        if (key := tuple(times)) not in self._well:
+            self._well[key] = log_likelihoods(points, self._confusion.well(points, at))
+        foretold = forecast(
+            hypothesis.replicates, hypothesis.edges, hypothesis.horizon, self.what, self._looks
+        )
+        logs = self._well[key].copy()
+        if foretold.rows:
+            own = points.of(foretold.rows)
+            logs[:, list(foretold.rows)] = log_likelihoods(own, self._confusion.of(foretold, own, at))
+        return Score(hypothesis, foretold, at, logs, logs - self._well[key], _over_time(logs, at))
+
+    def tells(self, score: Score) -> bool:
+        """Says whether a hypothesis foretells some trouble that was seen, at any time, whatever else it gets wrong."""
+        return bool((score.gains[:, self._troubled] > TELLS).any())
+
+    def quiet(self) -> float:
+        """Gives the log likelihood that nothing failed."""
+        points = self.what.points
+        return float(log_likelihoods(points, self._confusion.quiet(points), quiet=True).sum())
+
+    def unknown(self, times: Sequence[float]) -> float:
+        """Gives the log likelihood of a fault that is no candidate: it may show anywhere, and as anything."""
+        import numpy
+
+        at, points = numpy.array(times), self.what.points
+        each = (log_likelihoods(points, self._confusion.unknown(points, at, more)) for more in UNKNOWN)
+        means = [_over_time(logs, at) for logs in each]
+        return float(numpy.logaddexp.reduce(means)) - math.log(len(means))
+
+
+def _over_time(logs: Floats, times: Floats) -> float:
+    """Gives the logarithm of the mean likelihood: each time stands for the seconds to its neighbours."""
+    import numpy
+
+    seconds = numpy.gradient(times) if len(times) > 1 else numpy.ones(1)
+    return float(numpy.logaddexp.reduce(logs.sum(axis=1) + numpy.log(seconds / WITHIN_S)))

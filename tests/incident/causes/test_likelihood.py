@@ -1,0 +1,75 @@
+"""What a lane shows has a probability: over all that it can show, they add up to one."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import product
+
+import numpy as np
+import pytest
+
+from meshlab.incident.explain.likelihood import Points, Stretch, log_likelihoods, points_of, stretches
+from meshlab.incident.explain.looks import SIGNS, fitted, sign
+from meshlab.incident.explain.window import Window
+from meshlab.model import Interval, State
+
+UP, DOWN, SILENT = State.UP, State.DOWN, State.UNREACHABLE
+
+
+def lane(*changes: tuple[State, float, float], sort: str = "management") -> Points:
+    own = [Stretch("it", state, sign(sort, state), start, end) for state, start, end in changes]
+    return points_of([(own, sort)], np.arange(0.0, own[-1].end, 3.0).tolist(), lambda _: 1e-5)
+
+
+def away_with(points: Points, share: np.ndarray) -> float:
+    return float(log_likelihoods(points, np.stack([1 - share, share], axis=-1)[None]).sum())
+
+
+@pytest.mark.parametrize("quiet", [False, True])
+def test_all_that_a_lane_can_show_adds_up_to_one(quiet: bool) -> None:
+    dice, count = np.random.default_rng(1), 6
+    shares = dice.dirichlet(np.ones(3), size=(4, count))
+    noise = dice.uniform(0.0, 0.3, size=(3, count))
+    some = Points(
+        np.zeros(count, int),
+        np.arange(count) == 0,
+        np.arange(count) * 1.0,
+        np.zeros(count, int),
+        np.full(count, 3),
+        *noise,
+    )
+    every = (replace(some, sign=np.array(signs)) for signs in product(range(3), repeat=count))
+    assert sum(np.exp(log_likelihoods(one, shares, quiet=quiet)) for one in every) == pytest.approx(
+        np.ones((4, 1))
+    )
+
+
+def test_who_foretells_an_outage_beats_who_lets_anything_happen() -> None:
+    points = lane((UP, 0, 20), (DOWN, 20, 60))
+    foretold = np.where(points.time > 20, 0.99, 0.01)
+    assert away_with(points, foretold) > away_with(points, np.full(len(points.time), 0.5)) + 3
+
+
+def test_an_hour_that_is_not_explained_weighs_more_than_a_minute() -> None:
+    minute, hour = (lane((UP, 0, 20), (DOWN, 20, 20 + lasted)) for lasted in (60, 3600))
+    assert (
+        away_with(hour, np.full(len(hour.time), 1e-3))
+        < away_with(minute, np.full(len(minute.time), 1e-3)) - 2
+    )
+
+
+def test_a_moment_of_silence_is_nothing_and_a_moment_of_refusal_is_an_answer() -> None:
+    def seen(*changes: tuple[State, float, float]) -> list[State]:
+        return [
+            one.state
+            for one in stretches([Interval("it", *one) for one in changes], "vault", Window(0, 60, ()))
+        ]
+
+    assert seen((UP, 0, 20), (SILENT, 20, 22), (UP, 22, 60)) == [UP]
+    assert seen((UP, 0, 20), (DOWN, 20, 21), (UP, 21, 60)) == [UP, DOWN, UP]
+
+
+def test_the_fitted_model_takes_nothing_for_impossible() -> None:
+    for sort, signs in SIGNS.items():
+        shares = fitted().confusion(sort)[: len(signs), : len(signs)]
+        assert shares.min() > 0 and shares.sum(axis=1) == pytest.approx(1.0)

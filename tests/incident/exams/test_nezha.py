@@ -1,0 +1,70 @@
+"""Faults on two systems that are not ours, by the road of `meshlab incident`. NEZHA names its data."""
+
+from __future__ import annotations
+
+import json
+import os
+from collections import defaultdict
+from collections.abc import Sequence
+from pathlib import Path
+
+import pytest
+from nezha import Labelled, labelled, topology_of, write_clock, write_incident
+
+from meshlab.incident.cases import entries_of
+from meshlab.incident.gathered import gather
+
+NEZHA = os.environ.get("NEZHA")
+theirs = pytest.mark.skipif(not NEZHA, reason="set NEZHA to a folder with the data of IntelligentDDS/Nezha")
+SORTS = {"cpu_contention": "processor", "cpu_consumed": "processor", "network_delay": "network"}
+
+
+def place_of(fault: Labelled, folder: Path) -> tuple[int | None, float]:
+    """Gives where the service stands in the ranking, and the probability of what stands first."""
+    folder.mkdir()
+    write_incident(fault, folder / "prometheus.json")
+    known = gather([folder / "prometheus.json"], folder / "read", topology=topology_of(fault.day)).known
+    entries = entries_of(known["ranking"])
+    places = (n for n, one in enumerate(entries, 1) if one["components"] == [fault.service])
+    return next(places, None), entries[0]["probability"]
+
+
+def hours_behind(faults: Sequence[Labelled], folder: Path) -> tuple[float, float]:
+    write_clock(faults, folder / "clock")
+    clocks = gather([folder / "clock"], folder / "read").known["clocks"]
+    (clock,) = (one for one in clocks if one["clock"] == "injector.log")
+    return clock["offset_s"][0] / 3600, clock["offset_s"][1] / 3600
+
+
+def test_a_day_in_their_layout_is_read_with_its_clock(tmp_path: Path) -> None:
+    day, at = tmp_path / "rca_data/2026-01-01", 1_767_225_600
+    (day / "metric").mkdir(parents=True)
+    for pod, most in (("shop-6f-abcde", 100), ("cart-7a-fghij", 30)):
+        rows = (f"{at + 60 * minute},{most if 5 <= minute < 8 else 20}" for minute in range(12))
+        (day / f"metric/{pod}_metric.csv").write_text("\n".join(("TimeStamp,CpuUsageRate(%)", *rows)))
+    said = {"inject_time": "2026-01-01 00:05:00", "inject_timestamp": at + 300 - 8 * 3600}
+    said |= {"inject_pod": "shop-6f-abcde", "inject_type": "cpu_consumed"}
+    (day / "2026-01-01-fault_list.json").write_text(json.dumps({"00": [said]}))
+
+    (fault,) = labelled(tmp_path)
+
+    assert place_of(fault, tmp_path / "incident")[0] == 1
+    low, high = hours_behind([fault], tmp_path)
+    assert low <= 8.0 <= high < low + 0.01
+
+
+@theirs
+@pytest.mark.timeout(1200)
+def test_faults_of_processors_and_networks_come_first(tmp_path: Path) -> None:
+    found = defaultdict(list)
+    faults = list(labelled(Path(str(NEZHA))))
+    for number, fault in enumerate(faults):
+        found[fault.day.name, SORTS.get(fault.kind, "code")].append(place_of(fault, tmp_path / str(number)))
+    for (day, sort), own in sorted(found.items()):
+        first, three = (sum(place is not None and place <= most for place, _ in own) for most in (1, 3))
+        print(
+            f"| {day} | {sort} | {len(own)} | {first} | {three} | {sum(said for _, said in own) / len(own):.2f} |"
+        )
+    print("hours behind:", hours_behind([one for one in faults if one.day.name == "2023-01-29"], tmp_path))
+    ours = [place for (_, sort), own in found.items() if sort != "code" for place, _ in own]
+    assert ours.count(1) > 0.8 * len(ours)

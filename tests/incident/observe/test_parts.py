@@ -1,0 +1,70 @@
+"""Answers say which member, which server and which pair it was."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshlab.incident.observe.observed import observed
+from meshlab.model import State, Timeline, Topology
+from watching import BEGINS_S, IDS, MACHINES, MASTERS, REFUSES, SILENT, Changes, asked, situation, written
+
+PEERS = {"peers": {other: "down" if other == "worker-2" else "up" for other in MACHINES[1:]}}
+TWO = {"voters": [IDS[name] for name in MASTERS[:2]], "learners": []}
+
+
+def amiss(seen: Timeline) -> dict[str, State]:
+    return {one.component: one.state for one in seen.parts if one.state is not State.UP}
+
+
+@pytest.mark.parametrize(
+    ("changes", "parts"),
+    [
+        ({}, {}),
+        ({("etcd", "master-2"): REFUSES}, {"etcd on master-2": State.DOWN}),
+        ({("etcd", "master-2"): SILENT}, {"etcd on master-2": State.UNREACHABLE}),
+        ({("etcd", "master-2"): {"leader": "0"}}, {"etcd on master-2": State.NO_LEADER}),
+        ({("etcd", "master-1"): TWO}, {"master-3 in etcd": State.DOWN}),
+        ({("etcd", "master-1"): TWO | {"learners": [IDS["master-3"]]}}, {"master-3 in etcd": State.SYNCING}),
+        ({("vault", "master-3"): {"sealed": True}}, {"vault on master-3": State.SEALED}),
+        ({("machine", "worker-1"): {"boot_id": "another"}}, {"boot of worker-1": State.BOOTING}),
+        ({("mesh", "master-1"): PEERS}, {"master-1--worker-2": State.DOWN}),
+        ({(probe, "master-2"): SILENT for probe in ("machine", "etcd", "vault", "mesh")}, {}),
+    ],
+)
+def test_each_answer_is_of_one_part_and_nothing_is_known_of_those_of_a_silent_machine(
+    cluster: Topology, changes: Changes, parts: dict[str, State]
+) -> None:
+    assert amiss(observed(situation(changes), cluster)) == parts
+
+
+@pytest.mark.parametrize(("busy", "parts"), [(False, {"way to worker-1": State.DEGRADED}), (True, {})])
+def test_late_answers_tell_of_a_slow_way_unless_the_api_itself_is_late(
+    cluster: Topology, busy: bool, parts: dict[str, State]
+) -> None:
+    chain = asked(
+        "chain", "solana", 60.0, lambda t: ("answered", {"waited_s": 0.3 if t > BEGINS_S else 0.02}, 0.3)
+    )
+    ready = asked(
+        "api-server", "master-1", 60.0, lambda t: ("answered", {"ready": True}, 0.25 if busy else 0.01)
+    )
+    assert amiss(observed(written(chain, ready, end=60.0), cluster)) == parts
+
+
+def test_a_node_that_the_api_lists_no_more_is_down(cluster: Topology) -> None:
+    listed = asked(
+        "nodes", "kubernetes-api", 60.0, lambda t: ("answered", {"nodes": MACHINES[t > BEGINS_S :]}, 0.01)
+    )
+    assert amiss(observed(written(listed, end=60.0), cluster)) == {"Node object of master-1": State.DOWN}
+
+
+@pytest.mark.parametrize(("block_s", "states"), [(0.4, [State.UP, State.DEGRADED]), (12.0, [State.UP])])
+def test_a_healthy_node_without_five_new_blocks_stands(
+    cluster: Topology, block_s: float, states: list[State]
+) -> None:
+    said = asked(
+        "chain",
+        "solana",
+        60.0,
+        lambda t: ("answered", {"height": min(t, BEGINS_S), "block_s": block_s}, 0.01),
+    )
+    assert [one.state for one in observed(written(said, end=60.0), cluster).of("solana")] == states
