@@ -34,11 +34,13 @@ from meshlab.parameters import Parameters
 
 WELL, TROUBLED = (200.0, 0.2), (4.0, 0.15)
 """What is assumed, as observations of the expected sign and of each other: where up is expected, and elsewhere."""
+CERTAIN = (("machine", State.UNREACHABLE), ("boot", State.BOOTING))
+"""Who has no power does not answer, who boots gets another id: where it seems otherwise, only the time was wrong."""
 CALM_S, STRAYS = 20_000.0, 0.5
 """So many seconds of calm with so many stray changes are assumed for each sort of lane."""
 WHOLE_S = 15.0
 """A sign that is expected for less counts for less than one observation."""
-SPREADS = {"machine": 0.2}
+SPREADS = {"machine": 0.2, "boot": 0.2}
 """Where times are more exact than elsewhere: who has no power is silent at once."""
 FACTS = ("member", "kubelet", "node", "boot", "management")
 """Lanes in which somebody says a thing outright. They are so much more seldom wrong, as is a machine's silence:"""
@@ -73,7 +75,8 @@ class Counts:
                     seconds[int(shares.argmax()), one.sign] += float(shares.max() > 0.7)
             for (expected, sign), long in seconds.items():
                 whole = sum(each for (other, _), each in seconds.items() if other == expected)
-                self.pairs[sort, expected, sign] += long / max(whole, WHOLE_S)
+                if (sort, SIGNS[sort][expected]) not in CERTAIN or sign == expected:
+                    self.pairs[sort, expected, sign] += long / max(whole, WHOLE_S)
             first = next((one.start for one in own[1:] if one.sign), None)
             if lane is not None and first is not None and (lane[:, 0] < 0.5).any():
                 due = foretold.instants[(lane[:, 0] < 0.5).argmax()] - looks[f"{sort}.lag"]
@@ -104,7 +107,9 @@ def assumed(sort: str, expected: int, sign: int) -> float:
     same, other = TROUBLED if expected else WELL
     if sign == expected:
         return same
-    if sort == "machine" and State.UNREACHABLE in (SIGNS[sort][expected], SIGNS[sort][sign]):
+    if (sort, SIGNS[sort][expected]) in CERTAIN:
+        return other * SELDOM**5
+    if sort == "machine" and SIGNS[sort][sign] is State.UNREACHABLE:
         return other * SELDOM ** (3 if expected else 1)
     if sort in FACTS:
         return other * SELDOM ** (2 if expected else 1)

@@ -54,6 +54,8 @@ NEEDS = {
     "a network namespace": "a kernel that lets users have one",
     "a loop device": "root on Linux, with e2fsprogs",
     "a disk that takes time": "nothing to install: here every write is over at once",
+    "the data of Nezha": "NEZHA=DIR",
+    "real incidents": "MESHLAB_REAL=DIR",
     "free addresses": "end the other embedded cluster: meshlab emulate down",
 }
 """Name of each thing, and how to get it in a few words."""

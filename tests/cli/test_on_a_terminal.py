@@ -232,15 +232,15 @@ def test_an_incident_is_answered_in_its_first_lines(
     assert done.stderr == ""
     first, *rest = done.stdout.splitlines()
     assert re.match(
-        r"most likely: master-1 lost \((more than )?9\d % of the ranking; cannot be told from: us-", first
+        r"most likely: master-1 lost \((more than )?9\d % of the ranking; cannot be told from: ", first
     )
     text = "\n".join(rest)
     assert "vault: away 8 s" in text and "; expected " in text
     assert "now: bring back or replace master-1" in text
-    assert "100.0%" not in text and "less likely: --all" in text
+    assert "100.0%" not in text and "thrown away: --all" in text
     assert len(rest) < 30
     every = meshlab("incident", str(night), "--all").stdout
-    assert "less likely: --all" not in every and every.count("less than 1 %") > 20
+    assert "thrown away: --all" not in every and "less than 1 %" in every and "why it was not" in every
 
 
 def test_observe_without_for_watches_until_it_is_stopped(

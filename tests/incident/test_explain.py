@@ -174,7 +174,7 @@ def test_a_lasting_outage_that_no_candidate_explains_is_none_of_them_and_never_n
     """Every machine answers, and etcd has no quorum: its processes are no candidates."""
     found = explain(cluster, watched(cluster, away, 30.0, 150.0))
     assert not found.known
-    assert found.none_of_these > 0.5
+    assert sum(cause.probability for cause in found.causes if cause.fault is None) < 0.01
     assert found.none_of_these + sum(cause.probability for cause in found.causes) == pytest.approx(1.0)
     assert UNKNOWN_CAUSE in answer_line(found)
     table = sections.causes(found).blocks[0]

@@ -42,7 +42,7 @@ def test_every_candidate_is_a_scenario_of_its_own(cluster):
         ("kubernetes-api on master-2 ended", 5, "api-away"),
         ("etcd on master-3 hangs", 5, "stalled"),
         ("Node object of master-2 deleted", 5, "deleted"),
-        ("disks of master-1 stall", 5, "slow-disk"),
+        ("disks of master-1 stall", 6, "slow-disk"),
         ("kubelet on master-2 away", 6, "kubelet-away"),
     ],
 )

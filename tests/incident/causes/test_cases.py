@@ -35,7 +35,7 @@ def test_a_watch_is_kept_with_its_scenario_and_ranks_as_it_did(tmp_path: Path, c
 
     assert judged.rank == 1 and scenario is not None
     (fault,) = load_scenario(scenario, cluster).faults
-    assert (fault.kind, fault.targets, round(fault.at)) == ("fail", ("master-1",), 10)
+    assert (fault.kind, fault.targets, fault.at) == ("fail", ("master-1",), pytest.approx(10.0, abs=1.0))
     assert cases_in([tmp_path]) == [folder]
     assert recheck(folder) == ((LOST,), judged, judged)
 

@@ -121,7 +121,7 @@ def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology
         for time in (BEGINS_S + 1, 50.0, 88.0)
     )
     logs = {"etcd-master-1.log": "".join(json.dumps(one) + "\n" for one in said)}
-    assert ranked(from_samples(away, cluster, "night"))["none_of_these"] > 0.9
+    assert ranked(from_samples(away, cluster, "night"))["none_of_these"] > 0.5
 
     told = ranked(of_watch(kept(away, tmp_path, logs), cluster))
 

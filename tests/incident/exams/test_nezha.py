@@ -13,9 +13,10 @@ from nezha import Labelled, labelled, topology_of, write_clock, write_incident
 
 from meshlab.incident.cases import entries_of
 from meshlab.incident.gathered import gather
+from needs import lacking
 
 NEZHA = os.environ.get("NEZHA")
-theirs = pytest.mark.skipif(not NEZHA, reason="set NEZHA to a folder with the data of IntelligentDDS/Nezha")
+theirs = pytest.mark.skipif(not NEZHA, reason=lacking("the data of Nezha"))
 SORTS = {"cpu_contention": "processor", "cpu_consumed": "processor", "network_delay": "network"}
 
 

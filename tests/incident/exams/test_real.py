@@ -21,6 +21,7 @@ from meshlab.incident.causes.watched import document
 from meshlab.incident.gathered import of_watch
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
+from needs import lacking
 
 REAL = os.environ.get("MESHLAB_REAL")
 
@@ -60,9 +61,7 @@ def judged(case: Path, folder: Path) -> Mark:
 
 @pytest.mark.long
 @pytest.mark.timeout(7200)
-@pytest.mark.skipif(
-    not REAL, reason="record some with `python scripts/real_faults.py DIR`, and set MESHLAB_REAL=DIR"
-)
+@pytest.mark.skipif(not REAL, reason=lacking("real incidents"))
 def test_real_faults_come_first(tmp_path: Path) -> None:
     marks = [judged(case, tmp_path / case.name) for case in cases_in([Path(str(REAL))])]
     print(table(marks))

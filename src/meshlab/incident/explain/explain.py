@@ -6,6 +6,7 @@ import math
 import time as clock
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from typing import Any
 
 from meshlab.incident.explain.candidates import NOTHING, Candidate, candidates
@@ -291,15 +292,26 @@ class _Entries:
     horizon: float
 
     def grouped(self, favoured: Mapping[str, float]) -> list[Cause]:
-        """Causes that would have looked the same become one, named by the likeliest; lines may tell them apart."""
+        """Causes that would have looked the same become one, named by the commonest; lines may tell them apart."""
         left, causes = list(self.found.ranked), []
         while left:
             head, *left = left
             as_likely = (one for one in left if favoured.get(one.name, 1.0) == favoured.get(head.name, 1.0))
             alike = {one.name: one for one in as_likely if _look_alike(head, one)}
             left = [one for one in left if one.name not in alike]
-            causes.append(self._cause(head, list(alike.values())))
+            usual, *others = sorted((head, *alike.values()), key=lambda one: -one.prior)
+            causes.append(self._cause(usual, others))
         return causes
+
+    def _other_pairs(self, parts: Sequence[Candidate]) -> list[str]:
+        """Gives the pairs that were not simulated, as each of their faults tells the same as one of these."""
+        alone = self.found.alone
+        each = (
+            [name for name, other in alone.items() if other.score.tells_as(alone[one.name].score)]
+            for one in parts
+        )
+        own = tuple(one.name for one in parts)
+        return [" and ".join(names) for names in product(*each) if names != own] if len(parts) > 1 else []
 
     def _cause(self, head: Ranked, alike: Sequence[Ranked]) -> Cause:
         scenario = scenario_of(head.parts, max(0.0, head.score.time), self.horizon, self.stage.initial)
@@ -314,7 +326,7 @@ class _Entries:
             math.prod(one.rate for one in parts) * together * 31557600.0,
             "; ".join(dict.fromkeys(one.source for one in parts)),
             reasons(self.what, head.score),
-            tuple(entry.name for entry in alike),
+            tuple(dict.fromkeys((*(entry.name for entry in alike), *self._other_pairs(parts)))),
             tuple(dict.fromkeys(name for one in parts for name in one.components)),
             tuple(self._cause(self.found.alone[one.name], ()) for one in parts) if len(parts) > 1 else (),
             words=tuple(one.word for one in parts),

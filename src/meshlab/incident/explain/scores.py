@@ -23,6 +23,8 @@ WITHIN_S = 100.0
 """Before anything is seen, a fault is as likely at any instant of so many seconds: however long was watched."""
 ALIKE = 1.5
 """Two causes whose log likelihoods differ by less than this, in every lane and in all, cannot be told apart."""
+FORETOLD = 0.3
+"""A sign is foretold where such a share of the replicates expects it."""
 TELLS = 1.5
 """A hypothesis tells of a trouble that it makes that much likelier (natural logarithm) than any other fault does."""
 
@@ -57,6 +59,10 @@ class Score:
         """The gains of each lane at that time."""
         found: Floats = self.gains[self.most]
         return found
+
+    def tells_as(self, other: Score) -> bool:
+        """Says whether two tell the same, and are wrong in the same, each where it tells most."""
+        return bool(abs(self.telling - other.telling).max() < ALIKE)
 
     @property
     def time(self) -> float:
@@ -113,9 +119,17 @@ class Scales:
             logs[:, list(foretold.rows)] = log_likelihoods(own, self._confusion.of(foretold, own, at))
         return Score(hypothesis, foretold, at, logs, logs - self._well[key], _over_time(logs, at))
 
+    def meets(self, score: Score) -> int:
+        """Gives in how many lanes a hypothesis ever foretells a trouble that was seen there, however long and when."""
+        lanes = zip(score.foretold.rows, score.foretold.expected.max(axis=1), strict=True)
+        return sum(
+            any(one.sign and most[one.sign] > FORETOLD for one in self.what.stretches[row])
+            for row, most in lanes
+        )
+
     def tells(self, score: Score) -> bool:
-        """Says whether a hypothesis foretells some trouble that was seen, at any time, whatever else it gets wrong."""
-        return bool((score.gains[:, self._troubled] > TELLS).any())
+        """Says whether a hypothesis foretells some trouble that was seen, whatever else it gets wrong."""
+        return self.meets(score) > 0 or bool((score.gains[:, self._troubled] > TELLS).any())
 
     def quiet(self) -> float:
         """Gives the log likelihood that nothing failed."""

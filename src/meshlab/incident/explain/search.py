@@ -87,7 +87,8 @@ class Search:
         discarded |= {entry.name: self._why_not(entry) for entry in tried if entry.name not in telling}
         tried = [entry for entry in tried if entry.name in telling]
         tried += self._try(
-            {(part,): None for entry in _promising(tried) for part in self._shorter(entry)}, SCREEN
+            {(part,): None for entry in _promising(tried, self._scales) for part in self._shorter(entry)},
+            SCREEN,
         )
         alone = _best(tried)
         found = self._again(alone, {})
@@ -186,10 +187,12 @@ def _best(entries: Iterable[Ranked]) -> list[Ranked]:
     return sorted(best.values(), key=lambda entry: (-entry.weight, entry.name))
 
 
-def _promising(entries: Iterable[Ranked]) -> list[Ranked]:
-    """Gives those that fit best as they are, and those that tell most of what was seen, whatever else they foretell."""
+def _promising(entries: Iterable[Ranked], scales: Scales) -> list[Ranked]:
+    """Gives those that fit best as they are, and those that foretell most of what was seen, and least beside it."""
     best = _best(entries)
-    telling = sorted(best, key=lambda one: -one.prior - float(one.score.gains.clip(min=0).sum(axis=1).max()))
+    telling = sorted(
+        best, key=lambda one: (-scales.meets(one.score), len(one.score.foretold.rows), -one.prior)
+    )
     return list({one.name: one for one in (*best[: SHORTER // 2], *telling[: SHORTER // 2])}.values())
 
 

@@ -10,7 +10,7 @@ from itertools import islice
 from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.hypotheses import Part, scenario_of
 from meshlab.incident.explain.likelihood import Seen
-from meshlab.incident.explain.scores import ALIKE, WITHIN_S, Ranked
+from meshlab.incident.explain.scores import WITHIN_S, Ranked
 from meshlab.model import Topology
 from meshlab.simulate.scenario.checks import faults_findings
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -42,7 +42,7 @@ def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology, above:
     """Gives the pairs whose weight may be `above` something, the most promising first.
 
     What only one of two faults touches is as with that one alone. What both touch is told at least as well as by the
-    better of the two.
+    better of the two; and where they meet, half of what neither tells is hoped for.
     """
     import numpy
 
@@ -59,6 +59,8 @@ def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology, above:
             shared = (gains != 0) & (own != 0)
             better = numpy.maximum(numpy.maximum(gains, own), numpy.where(troubled, BY_BOTH, -numpy.inf))
             together = numpy.where(shared, better, gains + own).sum(axis=1)
+            if shared.any():  # two masters take a quorum, which neither does
+                together -= ((gains == 0) & (own == 0) & troubled) @ first.score.logs[place] / 2
             then = int(together.argmax())
             new = float((own[then] - gains.clip(min=0)).clip(min=0).sum())
             prior = _prior(first, second, topology)
@@ -76,7 +78,7 @@ def _unlike(entries: Sequence[Ranked]) -> list[Ranked]:
     """Gives of those that tell the same, and are wrong in the same, the one that happens most often."""
     kept: list[Ranked] = []
     for one in sorted(entries, key=lambda one: -one.prior):
-        if not any(abs(one.score.telling - other.score.telling).max() < ALIKE for other in kept):
+        if not any(one.score.tells_as(other.score) for other in kept):
             kept.append(one)
     return kept
 
