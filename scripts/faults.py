@@ -35,7 +35,7 @@ This page is made by `scripts/faults.py` of the table in `incident/causes/faults
 *Scenario* is how the simulator plays a fault, by an example on the reference cluster ([the kinds](reference.md#the-
 scenario-file)); *embedded* how the embedded cluster is given it. A scenario says what happens to the parts and not
 why, so several faults are played alike. One without a scenario is ranked by what lines say, and nothing is predicted
-of it: among them a voter that has no machine, and large packets that are lost.
+of it. A way that loses large packets is played as one that is cut, which is worse than it is.
 """
 EXAMS = """## Beside the faults of SREGym and ITBench
 
@@ -60,18 +60,18 @@ THEIRS = {
     "SREGym pod_cidr_exhaustion": "addresses-used-up",
     "SREGym calico_route_reflector_label_drift": "timeout",
     "SREGym network_policy_block": "timeout",
-    "SREGym ephemeral_port_range": "",
+    "SREGym ephemeral_port_range": "ports-used-up",
     "SREGym service_dns_resolution_failure, stale_coredns_config, wrong_dns_policy": "dns",
     "SREGym admission_webhook_outage, admission_webhook_tls_mismatch, cumulative_admission_webhook_timeout": "webhook",
     "SREGym expired_tls": "certificate",
-    "SREGym psa_restricted_blocks_recreation": "",
+    "SREGym psa_restricted_blocks_recreation": "pod-security",
     "SREGym assign_to_non_existent_node, taint_no_toleration": "no-place",
     "ITBench cordoned-kubernetes-worker-node, nonexistent-kubernetes-workload-node": "no-place",
     "ITBench kubernetes-api-server-request-surge": "overload",
     "ITBench ingress-port-blocking-network-policy": "timeout",
     "ITBench failing-name-resolution-kubernetes-workload-dns-policy": "dns",
 }
-"""Problems of two public benchmarks, and our word for each; none where we have none."""
+"""Problems of two public benchmarks, and our word for each."""
 
 
 def page() -> str:
@@ -87,9 +87,10 @@ def _beside_theirs() -> Iterator[str]:
     cluster = reference()
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     for theirs, ours in THEIRS.items():
-        can = (ours in PLAYED, ours in PLAYED and PLAYED[ours].injected, ours)
-        apart = "a watch, or lines" if ours in watched else "lines" if ours else ""
-        cells = (theirs, ours, *("yes" if one else "no" for one in can), apart)
+        played = PLAYED[ours]
+        injectable = "yes" if played.injected else "its words" if played.said else "no"
+        apart = "a watch, or lines" if ours in watched else "lines"
+        cells = (theirs, ours, "yes", injectable, "yes", apart)
         yield f"| {' | '.join(cells)} |"
 
 

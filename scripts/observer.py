@@ -24,7 +24,7 @@ from meshlab.incident.causes.watched import word_of
 from meshlab.incident.explain.candidates import Candidate, candidates
 from meshlab.incident.explain.explain import staged
 from meshlab.incident.explain.likelihood import Seen, seen
-from meshlab.incident.explain.looks import SIGNS, Looks, sorts_of
+from meshlab.incident.explain.looks import ANSWERED, SIGNS, Looks, sorts_of
 from meshlab.incident.explain.scores import Scales, Score
 from meshlab.incident.explain.search import Search
 from meshlab.incident.explain.window import Window, with_parts, without_stalls
@@ -113,7 +113,9 @@ def assumed(sort: str, expected: int, sign: int) -> float:
         return other * SELDOM ** (3 if expected else 1)
     if sort in FACTS:
         return other * SELDOM ** (2 if expected else 1)
-    refuses = sort in ("etcd", "api", "vault") and expected and SIGNS[sort][sign] is State.DOWN
+    if not expected and (sort, SIGNS[sort][sign]) in ANSWERED:
+        return other * SELDOM
+    refuses = sort in ("etcd", "api", "vault") and SIGNS[sort][sign] is State.DOWN
     return other / 10 if refuses else other
 
 

@@ -2,7 +2,7 @@
 
 python scripts/real_faults.py incidents            # every fault once, pairs, and quiet watches: about an hour
 python scripts/real_faults.py incidents --list     # says which, and does nothing
-python tests/incident/exams/real.py incidents      # judges them
+MESHLAB_REAL=incidents pytest -s -m long tests/incident/exams/test_real.py    # judges them
 
 Order, who is hit and whether it is healed while it is watched are drawn from the seed. After each fault the cluster is
 brought back to its spec, so that its logs tell of the faults before, too.
@@ -86,6 +86,10 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("deleted={any}", "delete-node {any}"),
         ("chain-stands={quick}", "halt {quick}"),
         ("terminated-by-person={m}", "stop {m}"),
+        ("members-differ=etcd", "member ghost {m}"),
+        ("clock-skew", "member early {m}"),
+        ("full-disk={m}", "fill-disk {m}"),
+        ("mtu", "narrow {cloud} {racks}"),
         # what is put into what is collected
         ("clock-skew={any}", "skew {any}"),
         ("audit-blocked={m}", "say audit-blocked {m}"),
@@ -94,6 +98,15 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("killed-by-oom-controller={on}", "say killed-by-oom-controller {on}", "kill {chain} --machine {on}"),
         ("kernel-failed={m}", "say kernel-failed {m}", "kill {m}"),
         ("connections-full={w}", "say connections-full {w}", "delay {w} {cloud} 0ms --loss 30%"),
+        ("clock-step={any}", "say clock-step {any}"),
+        ("stale-connection={any}", "say stale-connection {any}", "kill kubelet --machine {any}"),
+        ("dns={any}", "say dns {any}", "kill kubelet --machine {any}"),
+        ("ports-used-up={any}", "say ports-used-up {any}", "kill kubelet --machine {any}"),
+        ("webhook=kubernetes-api", "say webhook {any}"),
+        ("overload=kubernetes-api", "say overload {any}"),
+        ("terminated-by-asg={m}", "say terminated-by-asg {m}", "kill {m}"),
+        ("unclean-shutdown=ethereum", "say unclean-shutdown {geth}", "restart ethereum --machine {geth}"),
+        ("missed-fork=ethereum", "say missed-fork {geth}", "kill ethereum --machine {geth}"),
     ):
         chain = chance.choice(chains)
         names = {
@@ -103,6 +116,7 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
             "chain": chain.name,
             "on": chain.machines[0],
             "quick": chance.choice([one.name for one in chains if one.role != "ethereum"]),
+            "geth": next(one.machines[0] for one in chains if one.role == "ethereum"),
             "cloud": cloud,
             "racks": racks,
         }
@@ -202,10 +216,12 @@ def main() -> None:
     asked.add_argument("folder", type=Path, help="gets a folder for each incident; those that are there stay")
     asked.add_argument("--seed", type=int, default=1)
     asked.add_argument("--part", default="1/1", metavar="K/N", help="only every Nth, from the Kth on")
+    asked.add_argument("--only", nargs="+", metavar="FAULT", help="only incidents of these")
     asked.add_argument("--list", action="store_true", help="only say which incidents there would be")
     options, spec = asked.parse_args(), data_file("reference.yaml")
     topology, (first, every) = load(spec), map(int, options.part.split("/"))
     wanted = list(incidents(topology, options.seed).items())[first - 1 :: every]
+    wanted = [one for one in wanted if not options.only or any(f.truth.kind in options.only for f in one[1])]
     if options.list:
         print("\n".join(name for name, _ in wanted))
         return

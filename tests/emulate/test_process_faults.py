@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from meshlab.emulate.faults.in_force import Faults
-from meshlab.emulate.faults.told import KERNEL
+from meshlab.emulate.faults.told import KERNEL, KUBELET, PODS, kubelets_lines, pods_lines
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.talos.log import KernelLog
@@ -87,6 +87,15 @@ def test_what_a_kernel_is_made_to_say_is_read_as_that_fault(tmp_path: Path, word
     (tmp_path / "dmesg.log").write_text("".join(kernel.lines))
     found = gather([tmp_path / "dmesg.log"], tmp_path / "read").findings
     assert [one.fault or one.kind for one in found] == [word]
+
+
+@pytest.mark.parametrize("word", [*KUBELET, *PODS])
+def test_what_a_program_is_made_to_say_is_read_as_that_fault(tmp_path: Path, word: str) -> None:
+    log = tmp_path / "worker-2" / f"{PODS[word][0] if word in PODS else 'kubelet'}.log"
+    log.parent.mkdir()
+    log.write_text("\n".join(pods_lines(word) if word in PODS else kubelets_lines(word, "worker-2")))
+    found = gather([log.parent], tmp_path / "read").findings
+    assert word in [one.fault or one.kind for one in found]
 
 
 def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(tmp_path: Path) -> None:

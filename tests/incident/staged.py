@@ -32,6 +32,7 @@ def incident_of(
     *,
     parameters: Parameters | None = None,
     horizon: float = 90.0,
+    missed: float = MISSED,
 ) -> Timeline:
     """Gives one incident, of one fault or several; half of those that can end do so while they are watched.
 
@@ -54,7 +55,7 @@ def incident_of(
     cluster = _Answers(topology, scenario, history, learners, inside=dice.random() < 0.5)
 
     def now_and_then(says: Callable[[float], Answer], time: float) -> Answer:
-        return SILENT if dice.random() < MISSED else says(time)
+        return SILENT if dice.random() < missed else says(time)
 
     runs = (
         asked(kind, name, horizon, partial(now_and_then, says), 1.0) for kind, name, says in cluster.probes()

@@ -37,7 +37,7 @@ PROCESSES = (
 )
 OF_ONE = {
     "stall-disk": MACHINES, "delete-node": MACHINES, "fill": ("etcd",), "halt": ("solana",), "seal": ("vault",),
-    "block-audit": ("vault",), "refuse-pods": ("kubernetes-api",),
+    "block-audit": ("vault",), "refuse-pods": ("kubernetes-api",), "add-voter": ("etcd",),
 }  # fmt: skip
 OF_A_PROCESS = {"fail": PROCESSES, "pause": PROCESSES, "remove": PROCESSES[:6], "seal": PROCESSES[3:6]}
 

@@ -205,6 +205,12 @@ def stall_disk(machine: Master, as_json: Json = False) -> None:
     _fault({"fault": "stall-disk", "component": machine}, as_json)
 
 
+@app.command("fill-disk")
+def fill_disk(machine: Master, as_json: Json = False) -> None:
+    """Lets a master's etcd find its disk full; needs strace. Example: `meshlab emulate fill-disk master-1`"""
+    _fault({"fault": "fill-disk", "component": machine}, as_json)
+
+
 class Harm(StrEnum):
     """What can be done to a member of etcd."""
 
@@ -213,6 +219,8 @@ class Harm(StrEnum):
     SPOIL = "spoil"
     FORGET = "forget"
     EXPIRE = "expire"
+    EARLY = "early"
+    GHOST = "ghost"
 
 
 @app.command()
@@ -221,7 +229,7 @@ def member(
         Harm,
         typer.Argument(
             help="remove it while it runs; keep it a learner; spoil its log; let it forget what it acknowledged;"
-            " let its certificate expire"
+            " let its certificate expire, or come too early; have it add a ghost, a voter that never runs"
         ),
     ],
     machine: Master,
@@ -246,7 +254,7 @@ def halt(chain: Annotated[str, typer.Argument(help="a chain's workload")], as_js
 @app.command("say")
 def say_of(
     word: Annotated[
-        str, typer.Argument(help="a fault that needs root: oom-kill, kernel-failed, hardware, ...")
+        str, typer.Argument(help="a fault that no process here can have: oom-kill, dns, webhook, ...")
     ],
     machine: Annotated[str, typer.Argument(help="a machine")],
     as_json: Json = False,
@@ -284,6 +292,12 @@ def partition(
 ) -> None:
     """Cuts the way between two places. Example: `meshlab emulate partition us-east-1 dc-1 --direction forward`"""
     _fault({"fault": "partition", "a": a, "b": b, "direction": direction}, as_json)
+
+
+@app.command()
+def narrow(a: Other, b: Other, as_json: Json = False) -> None:
+    """Lets the way between two places lose large packets only. Example: `meshlab emulate narrow us-east-1 dc-1`"""
+    _fault({"fault": "narrow", "a": a, "b": b}, as_json)
 
 
 @app.command()

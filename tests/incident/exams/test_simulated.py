@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from itertools import islice
+from itertools import combinations, islice
 from random import Random
 
 import pytest
@@ -19,10 +19,9 @@ from meshlab.incident.explain.explain import explain
 from meshlab.incident.explain.hypotheses import Memory
 from meshlab.incident.explain.together import machines_of
 from meshlab.incident.explain.window import with_parts
-from meshlab.model import Distribution, State, Timeline, Topology
+from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.planning.explore.dimensions import DIMENSIONS
-from meshlab.simulate import Fault
 
 INCIDENTS, SEED = int(os.environ.get("MESHLAB_INCIDENTS", "15")), int(os.environ.get("MESHLAB_SEED", "0"))
 WITH_THE_SAME_LEADERS = 100
@@ -60,19 +59,19 @@ def three_sites(cluster: Topology) -> Topology:
 
 
 def drawn(cluster: Topology, dice: Random) -> Iterator[Sequence[Candidate]]:
-    """Gives faults by their rates, as they come; a tenth with a second, a twentieth no candidate, a tenth none."""
+    """Gives faults by their rates, as they come; a tenth with a second, a twentieth with a third, a tenth none.
+
+    Three at once are no entry of any answer: "none of what I know" is right then.
+    """
     known = [one for one in candidates(cluster) if one.fault]
-    whole = ("etcd", "vault", "kubernetes-api")
-    hour = Distribution.lognormal(3600.0, 1.0)
-    others = [Candidate(f"{name} fails", Fault.fail(name, 0.0), 0.0, "", hour) for name in whole]
     while True:
-        sort, (one, other) = dice.random(), dice.choices(known, [each.rate for each in known], k=2)
-        if sort < 0.15:
-            yield [dice.choice(others)] if sort < 0.05 else []
-        elif sort > 0.25:
-            yield [one]
-        elif all(on := [machines_of(each.fault, cluster) for each in (one, other)]) and not on[0] & on[1]:
-            yield [one, other]
+        (many,) = dice.choices((0, 1, 2, 3), (0.1, 0.75, 0.1, 0.05))
+        while True:
+            some = dice.choices(known, [each.rate for each in known], k=many)
+            on = [machines_of(each.fault, cluster) for each in some]
+            if many < 2 or (all(on) and not any(a & b for a, b in combinations(on, 2))):
+                break
+        yield some
 
 
 def shows(seen: Timeline) -> bool:
@@ -83,16 +82,16 @@ def incidents(cluster: Topology, dice: Random) -> Iterator[tuple[Sequence[Candid
     """Gives incidents each of whose faults leaves a trace by itself: of others nothing can be asked."""
     for number, some in enumerate(drawn(cluster, dice)):
         seed = 1000 * SEED + number // WITH_THE_SAME_LEADERS, number
-        alone = [incident_of(cluster, one, seed) for one in some]
-        if all(map(shows, alone)):
-            yield some, alone[0] if len(some) == 1 else incident_of(cluster, some, seed)
+        if all(shows(incident_of(cluster, one, seed, missed=0.0)) for one in some):
+            yield some, incident_of(cluster, some, seed)
 
 
 def marks_of(name: str, cluster: Topology, wanted: int) -> Iterator[Mark]:
     memory: Memory = {}
     of = len(candidates(cluster))
     for number, (some, seen) in enumerate(islice(incidents(cluster, Random(f"{name} {SEED}")), wanted)):
-        truths = [Truth(word_of(one, cluster), one.components) if one.rate else Truth("") for one in some]
+        truths = [Truth(word_of(one, cluster), one.components) for one in some]
+        truths = truths if len(some) < 3 else [Truth("")]
         told = document(explain(cluster, seen, memory=memory), seen, cluster)
         called = f"{name} {number}: {' and '.join(one.name for one in some)}"
         yield mark(called, truths or [Truth(NOTHING)], told, seen, cluster, of)

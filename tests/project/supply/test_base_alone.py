@@ -77,6 +77,8 @@ TAKING = {
         "emulate delay": ["us-east-1", "dc-1", "50ms"],
         "emulate pause": ["master-1"],
         "emulate stall-disk": ["master-1"],
+        "emulate fill-disk": ["master-1"],
+        "emulate narrow": ["master-1", "worker-1"],
         "emulate member": ["remove", "master-1"],
         "emulate delete-node": ["worker-1"],
         "emulate halt": ["solana"],

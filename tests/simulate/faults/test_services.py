@@ -34,6 +34,16 @@ def test_after_one_of_three_is_removed_both_others_are_needed(group: str) -> Non
         assert timeline.state_at(group, 700.0) is State.NO_QUORUM
 
 
+def test_beside_a_voter_that_never_runs_all_three_members_are_needed_until_it_is_removed() -> None:
+    dead = "{at: 1m, add-voter: etcd, for: 20m}"
+    for timeline in histories(
+        dead, "{at: 5m, fail: etcd, machine: master-2, for: 2m}", "{at: 30m, fail: master-3}"
+    ):
+        seen = [timeline.state_at("etcd", 60.0 * minute) for minute in (0.5, 4, 6, 15, 25, 35)]
+        assert seen == [UP, DEGRADED, State.NO_QUORUM, DEGRADED, UP, DEGRADED]
+        assert any("dead voter 1: it was added at" in one.cause for one in timeline.of("etcd"))
+
+
 def test_the_last_member_serves_alone_where_the_others_were_removed_and_not_where_they_ended() -> None:
     two = ("{{at: 1m, {}: etcd, machine: master-3}}", "{{at: 2m, {}: etcd, machine: master-2}}")
     for timeline in histories(*(one.format("remove") for one in two)):

@@ -46,6 +46,7 @@ class Entry:
     access_key: str = ""
     user_agent: str = ""
     region: str = ""
+    invoked_by: str = ""
 
 
 def without_secrets(value: Any) -> Any:
@@ -89,6 +90,15 @@ class RequestLog:
             next((v for k, v in call.headers.items() if k.lower() == "user-agent"), ""),
             call.region,
         )
+        self._keep(entry)
+
+    def ended_by_group(self, instance_id: str, region: str) -> None:
+        """Enters the call by which Auto Scaling ends an instance, and does not end it."""
+        call = ("ec2", "TerminateInstances", str(uuid.uuid4()), None, True, False, "ok", True)
+        params, by = {"InstanceIds": [instance_id]}, "autoscaling.amazonaws.com"
+        self._keep(Entry(time.time(), *call, params, (instance_id,), region=region, invoked_by=by))
+
+    def _keep(self, entry: Entry) -> None:
         self._entries.append(entry)
         if self._path is not None:
             with self._path.open("a", encoding="utf-8") as file:
@@ -183,14 +193,12 @@ def _event(entry: Entry) -> dict[str, Any]:
     created = (
         {"resources": list(entry.resources)} if entry.mutating and not failed and entry.resources else None
     )
+    who = {"type": "IAMUser", "accessKeyId": entry.access_key, "userName": "meshlab"}
+    if entry.invoked_by:
+        who = {"type": "AssumedRole", "invokedBy": entry.invoked_by}
     record = {
         "eventVersion": "1.11",
-        "userIdentity": {
-            "type": "IAMUser",
-            "accountId": ACCOUNT,
-            "accessKeyId": entry.access_key,
-            "userName": "meshlab",
-        },
+        "userIdentity": {"accountId": ACCOUNT, **who},
         "eventTime": at.strftime("%Y-%m-%dT%H:%M:%SZ"),
         "eventSource": source,
         "eventName": entry.operation,
@@ -219,7 +227,7 @@ def _event(entry: Entry) -> dict[str, Any]:
         "AccessKeyId": entry.access_key,
         "EventTime": at,
         "EventSource": source,
-        "Username": "meshlab",
+        "Username": who.get("userName", "AutoScaling"),
         "Resources": resources,
         "CloudTrailEvent": json.dumps(record, default=str),
     }

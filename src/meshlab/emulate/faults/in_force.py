@@ -40,8 +40,14 @@ OTHERS: dict[str, Strike] = {
     "spoil": members.spoilt,
     "forget": members.forgets,
     "expire": members.expires,
+    "early": members.too_early,
+    "ghost": members.gets_a_dead_voter,
+    "fill-disk": processes.has_no_room,
     "say": told.says,
 }
+OF_WAYS = ("partition", "degrade", "narrow")
+NARROW_BYTES = 1200
+"""What a packet still carries on a way that loses large ones: less than the tunnel's MTU of 1420 lets TCP send."""
 AGAIN = ("skew", "say", "fill", "no-capacity")
 """Faults that can be given to what has them already."""
 UNDONE_S = 5.0
@@ -90,12 +96,12 @@ class Faults:
                 said = await self._strike(_hangs, body)
                 self._apply_links(self.in_force)
                 return said
-            case "partition" | "degrade" as fault:
+            case str(fault) if fault in OF_WAYS:
                 return self._link_fault(fault, body)
             case "heal":
                 return await self._heal(body.get("component"))
             case other:
-                known = ", ".join(("fail", "pause", *OTHERS, "partition", "degrade", "heal"))
+                known = ", ".join(("fail", "pause", *OTHERS, *OF_WAYS, "heal"))
                 raise MeshlabError(f"there is no fault {other!r}; known: {known}")
 
     async def _strike(self, strike: Strike, body: Asked) -> str:
@@ -141,7 +147,8 @@ class Faults:
             raise MeshlabError(f"no two different machines are in {a} and {b}")
         latency, loss = _latency(body.get("latency", 0.0)), _probability(body.get("loss", 0.0))
         way = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
-        what = "cut" if fault == "partition" else f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
+        slower = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
+        what = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)
         entry = InForce(fault, (a, b), f"the way {way} is {what}", time.time(), direction, latency, loss)
         self._apply_links([*self.in_force, entry])
         self.in_force.append(entry)
@@ -165,12 +172,13 @@ class Faults:
                 if a.name != b.name:
                     changes[a.name, b.name] = self.world.base_policy(a.name, b.name)
         for entry in in_force:
-            if entry.fault in ("partition", "degrade"):
+            if entry.fault in OF_WAYS:
                 for pair in self._pairs(entry.components[0], entry.components[1], entry.direction):
                     policy = changes[pair]
                     changes[pair] = replace(
                         policy,
                         cut=policy.cut or entry.fault == "partition",
+                        largest_bytes=NARROW_BYTES if entry.fault == "narrow" else policy.largest_bytes,
                         delay_s=policy.delay_s + entry.latency,
                         loss=1 - (1 - policy.loss) * (1 - entry.loss),
                     )

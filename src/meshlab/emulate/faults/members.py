@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from typing import Any
 
@@ -12,11 +14,13 @@ from meshlab.emulate.etcd.wire import Alarm, EtcdError, EtcdUnavailable
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
 from meshlab.emulate.faults.processes import child_of
 from meshlab.emulate.talos.etcd import EtcdService
+from meshlab.emulate.talos.pki import YEAR
 from meshlab.emulate.world import World
 from meshlab.model import MeshlabError
 from meshlab.simulate.scenario.kinds.table import KINDS
 
 AGAIN_S = 0.5
+NOWHERE = "https://127.255.255.254:2380"
 
 
 async def fills(world: World, asked: Asked) -> Struck:
@@ -80,16 +84,44 @@ async def forgets(world: World, asked: Asked) -> Struck:
 
 async def expires(world: World, asked: Asked) -> Struck:
     """Starts a member anew with a certificate whose time is over."""
-    machine = _runs(world, asked)
+    return await _certified(_runs(world, asked), world, -YEAR - timedelta(seconds=1), "has expired")
+
+
+async def too_early(world: World, asked: Asked) -> Struck:
+    """Starts a member anew with a certificate whose time has not come, as a signer whose clock is ahead makes it."""
+    return await _certified(_runs(world, asked), world, timedelta(days=1), "is not valid yet")
+
+
+async def _certified(machine: Any, world: World, ahead: timedelta, how: str) -> Struck:
     service = machine.etcd
 
-    async def certify(*, expired: bool) -> None:
-        service.expired = expired
+    async def certify(by: timedelta) -> None:
+        service.signer_ahead = by
         await world.processes.kill(f"etcd-{machine.name}")
 
-    await certify(expired=True)
-    text = f"the certificate of etcd on {machine.name} has expired"
-    return Struck((machine.name,), text, partial(certify, expired=False))
+    await certify(ahead)
+    text = f"the certificate of etcd on {machine.name} {how}"
+    return Struck((machine.name,), text, partial(certify, timedelta(0)))
+
+
+async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
+    """Has a member add a voter that nobody starts."""
+    machine = _runs(world, asked)
+    try:
+        added = await machine.etcd.client().member_add([NOWHERE], learner=False)
+    except (EtcdUnavailable, EtcdError) as error:
+        raise MeshlabError(f"etcd takes no voter now: {error}") from None
+
+    async def undo() -> None:
+        while True:
+            with suppress(EtcdUnavailable, EtcdError):
+                client = _member(world)
+                if any(one.id == added.id for one in await client.member_list()):
+                    await client.member_remove(added.id)
+                return
+            await asyncio.sleep(AGAIN_S)
+
+    return Struck((machine.name,), f"{machine.name} has given etcd a voter that never runs", undo)
 
 
 def _runs(world: World, asked: Asked) -> Any:

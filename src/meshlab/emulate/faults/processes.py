@@ -1,4 +1,4 @@
-"""Faults of single processes on machines that live: they end, hang, or wait for their disk."""
+"""Faults of single processes on machines that live: they end, hang, or meet a bad disk."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
 from meshlab.simulate.scenario.kinds.processes import no_process
 from meshlab.simulate.scenario.kinds.table import KINDS
 
+NO_ROOM = "error=ENOSPC"
 ATTACHED_S = 0.5
 """A tracer that may not attach has ended by then."""
 
@@ -63,18 +64,45 @@ async def hangs(world: World, asked: Asked) -> Struck:
 async def stalls(world: World, asked: Asked) -> Struck:
     """Lets every sync of a machine's etcd wait, and all else of it go on."""
     name = named(asked, "component")
+    await _trace(world, name, "delay_enter=1000s")
+    return Struck((name,), f"etcd on {name} waits for its disk", partial(_untrace, world, name))
+
+
+async def has_no_room(world: World, asked: Asked) -> Struck:
+    """Lets every sync of a machine's etcd fail as on a full disk: it ends, and does whenever it is started."""
+    name = named(asked, "component")
+    await _trace(world, name, NO_ROOM)
+
+    async def trace_anew() -> None:
+        tracer = world.processes.get(f"disk-{name}")
+        if tracer is None or not tracer.running:
+            with contextlib.suppress(MeshlabError):  # none runs just now
+                await _trace(world, name, NO_ROOM)
+
+    tracing = asyncio.create_task(again_and_again(trace_anew), name=f"full disk of {name}")
+
+    async def undo() -> None:
+        await end(tracing)
+        await _untrace(world, name)
+
+    return Struck((name,), f"etcd on {name} finds its disk full", undo)
+
+
+async def _trace(world: World, name: str, how: str) -> None:
+    """Lets strace do something to every sync of a machine's etcd."""
     child, strace = child_of(world, "etcd", name), shutil.which("strace")
     if strace is None:
-        raise MeshlabError("a disk is made to stall by strace, which is not on PATH: install it")
-    calls, tracer, log = "fsync,fdatasync", f"stall-{name}", world.state / f"stall-{name}.log"
-    waits = [f"--trace={calls}", f"--inject={calls}:delay_enter=1000s"]
-    started = await world.processes.spawn(
-        tracer, [strace, "-f", "-qq", "-o", "/dev/null", *waits, "-p", str(child.pid)], log=log
-    )
+        raise MeshlabError("faults of a disk are made by strace, which is not on PATH: install it")
+    calls, log = "fsync,fdatasync", world.state / f"disk-{name}.log"
+    argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={calls}", f"--inject={calls}:{how}"]
+    started = await world.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)
     with contextlib.suppress(TimeoutError):
-        await asyncio.wait_for(started.wait(), ATTACHED_S)
-        raise MeshlabError(f"this system does not let strace hold etcd: {log.read_text().strip()[-200:]}")
-    return Struck((name,), f"etcd on {name} waits for its disk", partial(world.processes.terminate, tracer))
+        if await asyncio.wait_for(started.wait(), ATTACHED_S):
+            raise MeshlabError(f"this system does not let strace hold etcd: {log.read_text().strip()[-200:]}")
+
+
+async def _untrace(world: World, name: str) -> None:
+    await world.processes.terminate(f"disk-{name}")
 
 
 async def halts(world: World, asked: Asked) -> Struck:

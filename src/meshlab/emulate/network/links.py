@@ -46,6 +46,8 @@ class LinkPolicy:
         Bits per second, shared by all connections of the link; None is unlimited.
     cut
         Nothing more leaves, silently.
+    largest_bytes
+        What is sent at once and is larger never arrives, nor anything behind it: a black hole of the path's MTU.
 
     Raises
     ------
@@ -58,6 +60,7 @@ class LinkPolicy:
     loss: float = 0.0
     rate_bps: float | None = None
     cut: bool = False
+    largest_bytes: float = math.inf
 
     def __post_init__(self) -> None:
         if self.delay_s < 0 or self.jitter_s < 0:
@@ -101,7 +104,7 @@ class Link:
 
     def change(self, policy: LinkPolicy | None = None, *, down: bool | None = None) -> None:
         """Sets the policy, or whether an end is without power; held bytes move on when it became passable."""
-        was_passable = self.passable
+        before = self.passable, self.policy.largest_bytes
         self.policy = self.policy if policy is None else policy
         self._down = self._down if down is None else down
         self.clear = self.policy.neutral and not self._down
@@ -109,7 +112,7 @@ class Link:
             self._cut_at = math.inf
         elif math.isinf(self._cut_at):
             self._cut_at = time.monotonic()
-        if self.passable != was_passable:
+        if (self.passable, self.policy.largest_bytes) != before:
             for pipe in list(self.pipes):
                 pipe.link_changed()
 
@@ -278,19 +281,25 @@ class Pipe:
             return
         first = self._items[0]
         now = self._loop.time()
-        if not self.link.arrives(first.left):
+        if not self._arrives(first):
             self._timer = call_at(self._loop, first.sent + GIVE_UP_S, self._expire)
         elif first.due > now:
             self._timer = call_at(self._loop, first.due, self._deliver)
         else:
             self._deliver()
 
+    def _arrives(self, item: _Item) -> bool:
+        return self.link.arrives(item.left) and self._fits(item)
+
+    def _fits(self, item: _Item) -> bool:
+        return not isinstance(item.content, bytes) or len(item.content) <= self.link.policy.largest_bytes
+
     def _deliver(self) -> None:
         self._timer = None
         output = self._output
         horizon = self._loop.time() + early_s()
         while self._items and self._items[0].due <= horizon:
-            if output is None or self._closed or not self.link.arrives(self._items[0].left):
+            if output is None or self._closed or not self._arrives(self._items[0]):
                 break
             item = self._items.popleft()
             if isinstance(item.content, bytes):
@@ -304,7 +313,7 @@ class Pipe:
 
     def _expire(self) -> None:
         self._timer = None
-        if self._items and not self.link.passable:
+        if self._items and not (self.link.passable and self._fits(self._items[0])):
             self._give_up()
 
     def close(self) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -34,8 +35,8 @@ class EtcdService:
     ----------
     initial_cluster
         Peer URL by member name, for the process that is about to start.
-    promoted, expired
-        Whether it gets its vote when it is a learner; whether it is started with a certificate whose time is over.
+    promoted, signer_ahead
+        Whether it gets its vote when it is a learner; how far the clock is ahead by which its certificate is made.
     """
 
     def __init__(self, machine: Host) -> None:
@@ -44,7 +45,7 @@ class EtcdService:
         self._go = asyncio.Event()
         self._bootstrap = self._recover = self._skip_hash_check = False
         self.initial_cluster: dict[str, str] = {}
-        self.running, self.promoted, self.expired = False, True, False
+        self.running, self.promoted, self.signer_ahead = False, True, timedelta(0)
         self.voting = asyncio.Event()
 
     @property

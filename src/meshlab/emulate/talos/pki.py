@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import ssl
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -114,7 +114,8 @@ def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
         common_name=machine.hostname,
         addresses=[*addresses(machine), "127.0.0.1"],
         names=[machine.hostname, "localhost"],
-        lifetime=timedelta(seconds=-1) if machine.etcd is not None and machine.etcd.expired else YEAR,
+        lifetime=YEAR,
+        now=datetime.now(UTC) + machine.etcd.signer_ahead if machine.etcd is not None else None,
     )
     return write_files(directory, authority.certificate, pair)
 

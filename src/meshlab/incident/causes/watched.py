@@ -26,6 +26,7 @@ _KINDS = {
     "fill": "nospace",
     "halt": "chain-stands",
     "remove": "removed-alive",
+    "add-voter": "members-differ",
     "seal": "sealed",
     "block-audit": "audit-blocked",
     "delete-node": "deleted",
@@ -51,6 +52,10 @@ def kind_of(fault: Simulated, topology: Topology) -> str:
     (name,) = fault.targets
     if name in machines:
         return "machine-lost"
+    if engines := [one.engine for one in topology.raft_groups if one.name == name]:
+        return "members-ended" if engines == ["etcd"] else "vaults-ended"
+    if isinstance(topology[name], Service):
+        return "api-away"
     if name in {place.name for place in (*topology.zones, *topology.sites)}:
         return "place-lost"
     return "process-lost" if name in {one.name for one in topology.workloads} else "provider-away"

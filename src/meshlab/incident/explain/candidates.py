@@ -53,6 +53,8 @@ NO_NODE = 0.02
 """Node objects that are deleted under a machine that lives, per machine. [E]"""
 HALTS = 0.3
 """Halts of a chain's whole network, per chain; Solana had seven in five years, others none. [E]"""
+EVERYWHERE = 0.05
+"""Services whose process ends on all their machines at once, per service: a setting, a certificate, a release. [E]"""
 LEARNER = "learner-stuck"
 DAY_S = 86400.0
 SLOW_LATENCY_S = 0.05
@@ -139,7 +141,7 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
     service away; a worker's data disk lost, a chain node's process lost; on a master that lives the process of etcd, of
     the API server or of Vault ended, and its disks stalled; a machine's kubelet away; etcd at its quota;
     a member that hangs, is sealed, was removed or stays a learner; a Node object deleted; a chain's network halted;
-    the way to one worker slow.
+    the way to one worker slow; etcd, Vault or the API ended on all its machines.
     """
     return (
         NOTHING,
@@ -151,6 +153,7 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
         *_disks(topology),
         *_programs(topology),
         *_processes(topology),
+        *_services(topology),
         *_stalls(topology),
         *_kubelets(topology),
         *_quotas(topology),
@@ -317,6 +320,23 @@ def _processes(topology: Topology) -> Iterator[Candidate]:
             (machine,),
             (Part.of(where, machine).name, machine if where == "api" else where),
         )
+
+
+def _services(topology: Topology) -> Iterator[Candidate]:
+    """What all processes of a service have in common can end them all."""
+    whole = [(one.name, one.voters, _SORTS[one.engine]) for one in topology.raft_groups]
+    whole += [(one.name, one.members, "api") for one in topology.services if one.role == "api"]
+    for name, machines, sort in whole:
+        if len(machines) > 1:
+            yield Candidate(
+                f"{name} ended on all its machines",
+                Fault.fail(name, 0.0),
+                EVERYWHERE / _YEAR,
+                "[E] services that end everywhere",
+                Distribution.lognormal(1800.0, 1.0, "[E]"),
+                (name,),
+                ("kubernetes-api" if sort == "api" else sort,),
+            )
 
 
 def _stalls(topology: Topology) -> Iterator[Candidate]:

@@ -104,6 +104,8 @@ def _pod(own: State, way: State) -> State:
 
 
 def _vault(own: State, *pods: State) -> State:
+    if pods and all(pod is _SILENT for pod in pods):
+        return _SILENT
     if not own.serving and own is not _DOWN:
         return own
     return _UP if all(pod is _UP for pod in pods) else _DEGRADED

@@ -64,6 +64,12 @@ class Score:
         """Says whether two tell the same, and are wrong in the same, each where it tells most."""
         return bool(abs(self.telling - other.telling).max() < ALIKE)
 
+    def gain_beside(self, other: Score) -> float:
+        """Gives by how much it makes the lanes likelier that another leaves alone, whenever it came (logarithm)."""
+        import numpy
+
+        return _over_time(numpy.delete(self.gains, list(other.foretold.rows), axis=1), self.times)
+
     @property
     def time(self) -> float:
         return float(self.times[self.best])
@@ -136,14 +142,19 @@ class Scales:
         points = self.what.points
         return float(log_likelihoods(points, self._confusion.quiet(points), quiet=True).sum())
 
-    def unknown(self, times: Sequence[float]) -> float:
-        """Gives the log likelihood of a fault that is no candidate: it may show anywhere, and as anything."""
+    def unknown(self, times: Sequence[float], beside: Score | None = None) -> float:
+        """Gives the log likelihood of a fault that is no candidate: it may show anywhere, and as anything.
+
+        `beside` a hypothesis it shows in the lanes that this one leaves alone.
+        """
         import numpy
 
         at, points = numpy.array(times), self.what.points
+        told = list(beside.foretold.rows) if beside else []
         each = (log_likelihoods(points, self._confusion.unknown(points, at, more)) for more in UNKNOWN)
-        means = [_over_time(logs, at) for logs in each]
-        return float(numpy.logaddexp.reduce(means)) - math.log(len(means))
+        means = [_over_time(numpy.delete(logs, told, axis=1), at) for logs in each]
+        own = _over_time(beside.logs[:, told], beside.times) if beside else 0.0
+        return own + float(numpy.logaddexp.reduce(means)) - math.log(len(means))
 
 
 def _over_time(logs: Floats, times: Floats) -> float:

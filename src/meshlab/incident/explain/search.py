@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.hypotheses import Part, Progress, Stage, lengths_seen
-from meshlab.incident.explain.scores import Ranked, Scales
-from meshlab.incident.explain.together import Pair, likely_pairs
+from meshlab.incident.explain.scores import TELLS, Ranked, Scales
+from meshlab.incident.explain.together import TWO, Pair, likely_pairs
 from meshlab.incident.explain.window import Window
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
@@ -98,14 +98,26 @@ class Search:
         hoped = likely_pairs(tried, self._scales.what, self._stage.topology, best - WITHIN / 2)
         if pairs := {pair.parts: pair for pair in hoped}:
             found += self._again(_best(self._try(pairs, SCREEN)), pairs, best)
-        top = max((best, *(entry.weight for entry in found)))
-        total = sum(math.exp(weight - top) for weight in (*rest, *(entry.weight for entry in found)))
-        found = [replace(entry, probability=math.exp(entry.weight - top) / total) for entry in found]
-        nothing, none = (math.exp(weight - top) / total for weight in rest)
+        if first := max(found, key=lambda entry: entry.weight, default=None):
+            rest[1] = _in_all(rest[1], *self._with_yet_another(first, tried))
+        total = _in_all(*rest, *(entry.weight for entry in found))
+        found = [replace(entry, probability=math.exp(entry.weight - total)) for entry in found]
+        nothing, none = (math.exp(weight - total) for weight in rest)
         ranked = tuple(sorted(found, key=lambda entry: (-entry.probability, entry.name)))
         return Found(
             ranked, nothing, none, quiet, {one.name: one for one in alone}, discarded, self._simulations
         )
+
+    def _with_yet_another(self, first: Ranked, alone: Sequence[Ranked]) -> Iterator[float]:
+        """Gives the weights of the best entry with one more fault in the lanes that it leaves alone.
+
+        That may be no candidate; or it is one, and a third. Neither is an entry.
+        """
+        yield first.prior + math.log(TWO * OTHERS) + self._scales.unknown(self._times, first.score)
+        own = {part.candidate.name for part in first.parts}
+        for third in alone if len(own) > 1 else ():
+            if third.name not in own and (gain := third.score.gain_beside(first.score)) > TELLS:
+                yield first.weight + third.prior + math.log(TWO) + gain
 
     def _why_not(self, entry: Ranked) -> str:
         names = [self._scales.what.names[row] for row in entry.score.foretold.rows]
@@ -175,6 +187,12 @@ class Search:
             return table.value("pod.backoff")
         machines = topology.machines_in(fault.targets[0])
         return table.distribution(f"machine.{machines[0].name}.boot").quantile(0.5) if machines else 0.0
+
+
+def _in_all(*weights: float) -> float:
+    """Gives the logarithm of a sum, from those of its terms."""
+    top = max(weights)
+    return top + math.log(sum(math.exp(weight - top) for weight in weights))
 
 
 def _best(entries: Iterable[Ranked]) -> list[Ranked]:

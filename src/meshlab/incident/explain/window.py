@@ -15,6 +15,8 @@ BLIP_S = 3.0
 """A deviation no longer than this may be a question or two that went unanswered."""
 STALL_S = 8.0
 """An observer stands still for no longer."""
+MISSES_S = 30.0
+"""An observer that misses a question as often as once in so many seconds misses two in a row now and then."""
 ALL_SILENT_S = 10.0
 """Shorter than this, all machines are silent to a busy observer that is still making its connections."""
 BEFORE_S, AFTER_S = 320.0, 60.0
@@ -87,6 +89,7 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     """Gives the lanes without the brief troubles of moments in which several machines were silent together.
 
     Machines do not fail together and come back within seconds: so it looks when the observer or its way stands still.
+    Where it misses single questions all the time, a silence of two is doubted as well.
     """
     names = (one.name for one in topology.machines)
     of = {lane: name for name in names for lane in (name, Part.of("etcd", name).name)}
@@ -100,10 +103,19 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
         for one, other in pairwise(silent)
         if other.start < one.end and of[one.component] != of[other.component]
     ]
+    if _blips(brief) * MISSES_S >= max(observed.horizon, 3 * MISSES_S):
+        twice = (one for one in brief if one.state is State.UNREACHABLE and one.length <= 2 * BLIP_S)
+        stalls += [(one.start, one.end) for one in twice if one.length > BLIP_S]
     doubted = {
         one for one in brief if any(one.start < end + 1.0 and start < one.end for start, end in stalls)
     }
     return replace(observed, intervals=tuple(one for one in observed.intervals if one not in doubted))
+
+
+def _blips(brief: Sequence[Interval]) -> int:
+    """Counts the moments of silence; those that overlap are one."""
+    spans = sorted((i.start, i.end) for i in brief if i.state is State.UNREACHABLE and i.length <= BLIP_S)
+    return sum(start > end for (_, end), (start, _) in pairwise([(0.0, -math.inf), *spans]))
 
 
 def deviating(observed: Timeline, topology: Topology) -> tuple[Interval, ...]:

@@ -236,6 +236,7 @@ def issue(
     addresses: Sequence[str] = (),
     names: Sequence[str] = (),
     lifetime: timedelta = NODE_LIFETIME,
+    now: datetime | None = None,
 ) -> CertificateAndKey:
     """Issue a certificate with a new key of the authority's kind.
 
@@ -248,6 +249,8 @@ def issue(
         Subject organizations; on the Talos API these are the roles of the client.
     addresses, names
         Subject alternative names: IP addresses and DNS names.
+    now
+        The signer's time; by default that of this machine.
     """
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric import ec, ed25519
@@ -259,7 +262,7 @@ def issue(
     if not isinstance(ca_key, (ed25519.Ed25519PrivateKey, ec.EllipticCurvePrivateKey)):
         kind = "rsa"
     key = new_key(kind)
-    now = datetime.now(UTC)
+    now = now or datetime.now(UTC)
     usages = {
         "server": [ExtendedKeyUsageOID.SERVER_AUTH],
         "client": [ExtendedKeyUsageOID.CLIENT_AUTH],

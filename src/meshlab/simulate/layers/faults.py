@@ -48,6 +48,7 @@ class Faults:
     mute: dict[Process, Track[bool]] = field(default_factory=dict)
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     no_node: dict[str, list[Window]] = field(default_factory=dict)
+    dead_voters: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
     events: list[Event] = field(default_factory=list)
 
@@ -100,6 +101,7 @@ def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters,
         mute={process: windows_track(parts) for process, parts in done.mute.items()},
         rewound=done.rewound,
         no_node=done.no_node,
+        dead_voters=done.dead_voters,
         no_pods=windows_track(done.no_pods),
     )
     found.events = [Event(fault.at, fault.names[0], str(fault), "fault") for fault in in_time]

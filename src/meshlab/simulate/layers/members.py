@@ -1,7 +1,8 @@
-"""Between the layers: members that are taken out of their raft groups, and join anew."""
+"""Between the layers: members that are taken out of their raft groups and join anew, and voters that never run."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.simulate.layers.faults import Faults, windows_track
@@ -10,6 +11,7 @@ from meshlab.simulate.tracks import Track, unless
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
+    from meshlab.simulate.raft.timed.world import World
 
 
 def unless_removed(votes: Track[bool], group: str, machine: str, faults: Faults) -> Track[bool]:
@@ -23,3 +25,20 @@ def ended_by_removal(group: str, machine: str, faults: Faults, parameters: Param
     return [
         (min(at + last, until), until, cause) for at, until, cause in faults.removed.get((group, machine), [])
     ]
+
+
+def with_dead_voters(world: World, group: str, faults: Faults) -> World:
+    """Gives the surroundings of a group with the voters that have no machine."""
+    dead = {f"dead voter {n}": window for n, window in enumerate(faults.dead_voters.get(group, ()), 1)}
+    if not dead:
+        return world
+    members, never = (*world.members, *dead), Track(False)
+    return replace(
+        world,
+        members=members,
+        without_machine=tuple(dead),
+        running=world.running | {name: Track(False, why) for name, (_, _, why) in dead.items()},
+        frozen=world.frozen | dict.fromkeys(dead, never),
+        flows={(a, b): world.flows.get((a, b), never) for a in members for b in members if a != b},
+        voting=world.voting | {name: windows_track([window]) for name, window in dead.items()},
+    )

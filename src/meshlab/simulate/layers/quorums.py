@@ -13,6 +13,7 @@ from meshlab.model.units import duration
 from meshlab.simulate.groups.etcd import EtcdGroup, stands_still
 from meshlab.simulate.groups.hashicorp import HashicorpGroup
 from meshlab.simulate.layers.faults import Faults
+from meshlab.simulate.layers.members import with_dead_voters
 from meshlab.simulate.layers.overlay import Overlay
 from meshlab.simulate.layers.processes import paused
 from meshlab.simulate.raft.timed.world import Election, Reign, World
@@ -102,7 +103,7 @@ def run_group(
         leaving=faults.clean_stops,
         stalled=stalled,
     )
-    value = parameters.value
+    world, value = with_dead_voters(world, group.name, faults), parameters.value
     engine: EtcdGroup | HashicorpGroup
     if group.engine == "etcd":
         engine = EtcdGroup(
@@ -196,7 +197,7 @@ def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
         voters = world.voters(now)
         if reign is not None:
             missing = [v for v in voters if v not in world.writers(reign.leader, now)]
-            missing += [v for v in world.members if v not in voters]
+            missing += [v for v in group.spec.voters if v not in voters]
             state = State.DEGRADED if missing else State.UP
             why = _reached(group, reign, lost) if was is None or was.leader != reign.leader else ""
             if missing:
@@ -283,6 +284,8 @@ def _path_cause(world: World, a: str, b: str, now: float) -> str:
 def _why_no_quorum(world: World, locked: list[str], now: float) -> str:
     parts = []
     for member in world.members:
+        if member in world.without_machine and not world.voting[member].at(now):
+            continue
         if member in locked:
             parts.append(f"{member} is sealed")
         elif not world.running[member].at(now):

@@ -120,7 +120,7 @@ def _members(layers: Layers) -> _Told:
     faults, etcd = layers.faults, layers.etcd
     if etcd is not None:
         times = etcd.times()
-        for name in etcd.world.members:
+        for name in etcd.spec.voters:
             own = moments([faults.stalled_of(name), faults.held_of(etcd.spec.name, name)])
             yield Part.of("etcd", name), sorted({*times, *own}), partial(_etcd_at, etcd, faults, name)
             yield Part.of("member", name), *_first((etcd.world.voting[name], False, State.DOWN))

@@ -161,6 +161,17 @@ FAULTS = {
             "do not bootstrap it",
         ),
     ),
+    "members-ended": Fault(
+        "{0} ended on all its machines",
+        ("crash", "peer-lost", *NO_LEADER, *API),
+        LIKELY,
+        "talosctl -n MASTER logs etcd",
+        Advice(
+            "read the last lines of one member, and take back what all of them were given last",
+            "members do not end together by chance: they share their settings, certificates and release",
+            "do not restore a snapshot, and wipe no member: their data are there",
+        ),
+    ),
     "etcd-mute": Fault(
         "{0} takes no writes",
         (*NO_LEADER, *API, "timeout"),

@@ -169,6 +169,17 @@ FAULTS = {
             "who runs already has it",
         ),
     ),
+    "pod-security": Fault(
+        "Pod Security does not admit {0}",
+        ("unhealthy", "pending"),
+        CAUSE,
+        "kubectl get namespaces -L pod-security.kubernetes.io/enforce",
+        Advice(
+            "give the pod what the refusal asks for, or give its namespace back the level that it had",
+            "a level is held against new pods only, so it shows when one is made anew",
+            "do not delete pods of that namespace that still run: they would not come back",
+        ),
+    ),
     "no-place": Fault(
         "no node has a place for {0}",
         ("unhealthy",),

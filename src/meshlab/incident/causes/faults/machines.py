@@ -286,6 +286,16 @@ FAULTS = {
             "new connections fail at random, and those that are open go on",
         ),
     ),
+    "ports-used-up": Fault(
+        "{0} has no local ports left for new connections",
+        ("timeout", "crash", *API),
+        CAUSE,
+        "talosctl -n {0} read /proc/sys/net/ipv4/ip_local_port_range",
+        Advice(
+            "find who opens so many connections (talosctl -n {0} netstat), or widen net.ipv4.ip_local_port_range",
+            "each connection to one address takes a port, and keeps it for a minute after it is closed",
+        ),
+    ),
     "overload": Fault(
         "{0} is asked for more than it can do",
         ("timeout", *NO_LEADER, *API),

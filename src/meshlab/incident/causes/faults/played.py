@@ -14,7 +14,7 @@ class Played(NamedTuple):
 
     `faults` are those of a scenario file, without their `at`; `injected` is what follows ``meshlab emulate``, empty
     where the embedded cluster cannot be given the fault. `said` follows it too, and puts into what is collected what
-    no process can be given without root.
+    no process there can be given: it needs root, or a program that is a stand-in.
     """
 
     faults: tuple[str, ...]
@@ -27,16 +27,17 @@ def _as(*faults: str, injected: str = "", said: str = "") -> Played:
 
 
 _MACHINE_LOST = _as("fail: master-2", injected="kill master-2")
-_REPLACED = _as("fail: master-2, for: 5m", "lose-disk: master-2")
+_REPLACED = _as("fail: master-2, for: 5m", "lose-disk: master-2", injected="kill master-2")
 _ENDS_ONCE = _as("restart: vault, machine: master-2", injected="restart vault --machine master-2")
 _ETCD_ENDS = _as("fail: etcd, machine: master-2", injected="kill etcd --machine master-2")
 _POD_ENDS = _as("fail: tron, machine: worker-3", injected="kill tron --machine worker-3")
-_NO_KUBELET = _as("pause: kubelet, machine: worker-1")
+_NO_KUBELET = _as("pause: kubelet, machine: worker-1", injected="kill kubelet --machine worker-1")
 _NO_PODS = _as("refuse-pods: kubernetes-api")
 _NO_NODE = _as("delete-node: worker-1", injected="delete-node worker-1")
 _LOSSY = _as("degrade: [worker-1, us-east-1], loss: 30%", injected="delay worker-1 us-east-1 0ms --loss 30%")
 _STALLED = _as("stall-disk: master-1, for: 1m", injected="stall-disk master-1")
-_TOO_OLD = _as("fail: ethereum, for: 2h")
+_TOO_OLD = _as("fail: ethereum, for: 2h", injected="kill ethereum --machine worker-2")
+_DEAD_VOTER = _as("add-voter: etcd", injected="member ghost master-1")
 
 PLAYED: dict[str, Played] = {
     # etcd
@@ -47,10 +48,14 @@ PLAYED: dict[str, Played] = {
     "peer-lost": _ETCD_ENDS,
     "removed-alive": _as("remove: etcd, machine: master-2", injected="member remove master-2"),
     "learner-stuck": _as("remove: etcd, machine: master-2", injected="member learner master-2"),
+    "members-differ": _DEAD_VOTER,
+    "zombie-voters": _DEAD_VOTER,
+    "members-ended": _as("fail: etcd"),
     "diskless": _as("lose-disk: master-2"),
     # Vault
     "sealed": _as("seal: vault, machine: master-2", injected="seal"),
     "audit-blocked": _as("block-audit: vault, for: 12m", said="say audit-blocked master-2"),
+    "vaults-ended": _as("fail: vault"),
     "removed-by-autopilot": _as("remove: vault, machine: master-2"),
     "disruptive-rejoin": _as(
         "pause: vault, machine: master-2, for: 30s", injected="pause vault --machine master-2"
@@ -69,9 +74,12 @@ PLAYED: dict[str, Played] = {
     "place-lost": _as("fail: us-east-1a", injected="kill us-east-1a"),
     "disk-lost": _as("lose-disk: worker-1", injected="lose-disk worker-1"),
     "hardware": _as("lose-disk: worker-1", injected="lose-disk worker-1", said="say hardware worker-1"),
-    "terminated-by-asg": _REPLACED,
+    "terminated-by-asg": _REPLACED._replace(said="say terminated-by-asg master-2"),
     "terminated-by-aws": _REPLACED,
-    "no-instance": _as("fail: master-2, for: 8h", "lose-disk: master-2, for: 8h"),
+    "no-instance": _as(
+        "fail: master-2, for: 8h", "lose-disk: master-2, for: 8h", injected="no-capacity us-east-1b"
+    ),
+    "full-disk": _as(*_ETCD_ENDS.faults, injected="fill-disk master-2"),
     "ended": _ENDS_ONCE,
     "oom-kill": _ENDS_ONCE._replace(said="say oom-kill master-2"),
     "killed-by-oom-controller": _ENDS_ONCE._replace(said="say killed-by-oom-controller master-2"),
@@ -79,9 +87,11 @@ PLAYED: dict[str, Played] = {
     "process-lost": _as("fail: tron", injected=_POD_ENDS.injected),
     "open-files": _POD_ENDS,
     "certificate": _as(*_ETCD_ENDS.faults, injected="member expire master-2"),
-    "clock-skew": _NO_KUBELET._replace(said="skew worker-1"),
+    "clock-skew": _as(*_NO_KUBELET.faults, injected="member early master-2", said="skew worker-1"),
+    "clock-step": _as(*_NO_KUBELET.faults, said="say clock-step worker-1"),
+    "ports-used-up": _NO_KUBELET._replace(said="say ports-used-up worker-1"),
     "throttled": _as("pause: kubernetes-api, machine: master-1, for: 5m"),
-    "overload": _as("pause: kubernetes-api, machine: master-1, for: 5m"),
+    "overload": _as("pause: kubernetes-api, machine: master-1, for: 5m", said="say overload worker-1"),
     "connections-full": _LOSSY._replace(said="say connections-full worker-1"),
     # network
     "cut-apart": _as("partition: [[us-east-1], [dc-1]]", injected="partition us-east-1 dc-1"),
@@ -96,15 +106,17 @@ PLAYED: dict[str, Played] = {
         injected="partition worker-1 us-east-1",
     ),
     "timeout": _as("partition: [[master-1], [worker-1]]", injected="partition master-1 worker-1"),
-    "dns": _NO_KUBELET,
+    "mtu": _as("partition: [[us-east-1], [dc-1]]", injected="narrow us-east-1 dc-1"),
+    "dns": _NO_KUBELET._replace(said="say dns worker-1"),
     "provider-away": _as("fail: omni", injected="kill omni"),
     # Kubernetes
     "kubelet-away": _as("fail: kubelet, machine: worker-1", injected="kill kubelet --machine worker-1"),
-    "stale-connection": _NO_KUBELET,
+    "stale-connection": _NO_KUBELET._replace(said="say stale-connection worker-1"),
     "runtime-hangs": _NO_KUBELET,
     "deleted": _NO_NODE,
     "deleted-by-controller": _NO_NODE,
-    "webhook": _NO_PODS,
+    "webhook": _NO_PODS._replace(said="say webhook worker-1"),
+    "pod-security": _NO_PODS,
     "addresses-used-up": _NO_PODS,
     "no-place": _NO_PODS,
     "api-away": _as(
@@ -113,8 +125,12 @@ PLAYED: dict[str, Played] = {
     "evicted": _POD_ENDS,
     "ends-again": _POD_ENDS,
     # chain nodes
-    "unclean-shutdown": _as("rewind: ethereum, by: 4d"),
-    "missed-fork": _TOO_OLD,
+    "unclean-shutdown": _as(
+        "rewind: ethereum, by: 4d",
+        injected="restart ethereum --machine worker-2",
+        said="say unclean-shutdown worker-2",
+    ),
+    "missed-fork": _TOO_OLD._replace(said="say missed-fork worker-2"),
     "missed-upgrade": _TOO_OLD,
     "chain-stands": _as("halt: solana, for: 5h", injected="halt solana"),
 }
@@ -144,8 +160,10 @@ BEHIND: dict[str, tuple[str, ...]] = {
     "ended": (*_ENDS, "certificate"),
     "api-away": _ENDS,
     "slow-path": ("connections-full",),
-    "process-lost": _ENDS,
-    "kubelet-away": ("stale-connection", "runtime-hangs"),
-    "cut-apart": ("mesh-pair-down",),
+    "process-lost": (*_ENDS, "unclean-shutdown"),
+    "kubelet-away": ("stale-connection", "runtime-hangs", "dns", "name-gone", "ports-used-up"),
+    "cut-apart": ("mesh-pair-down", "mtu"),
+    "members-ended": (*_ENDS, "certificate"),
+    "vaults-ended": _ENDS,
 }
 """By a fault that a watch is held against: those that lines name, and that look like it from outside."""

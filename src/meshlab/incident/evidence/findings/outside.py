@@ -168,5 +168,5 @@ def unresolved(evidence: Evidence) -> Iterator[Finding]:
         text = f"{who or 'a program'} cannot resolve {first(names) or 'names'}"
         text += f" (asked {first(asked)}, {times(len(rows))})" if asked else f" ({times(len(rows))})"
         start, end = span(rows)
-        fault = "name-gone" if len(names) == 1 else ""
+        fault = "name-gone" if len(names) == 1 and not any(row.keys.get("servfail") for row in rows) else ""
         yield Finding("dns", who, text, start, end, State.DEGRADED, places(rows), fault)

@@ -62,6 +62,17 @@ FAILURES = Words(
             "unhealthy",
             "error",
         ),
+        # For an address of IPv6 the same words mean that the machine has none
+        (
+            r"dial (?:tcp|udp) [\d.]{7,15}:\d+: connect: (?P<ports>cannot assign requested address)",
+            "overload",
+            "error",
+        ),
+        (
+            r"(?P<busy>server has received too many requests|Too many requests, please try again)",
+            "overload",
+            "",
+        ),
         (r"(?P<files>too many open files)", "overload", "error"),
         (r"(?P<database>database space) exceeded", "nospace", "critical"),
         (r"no space left on device|[Dd]isk quota exceeded", "nospace", "critical"),
@@ -78,7 +89,8 @@ FAILURES = Words(
         (r"x509: (?P<reason>[^\n\"]{0,200})", "certificate", "error"),
         (r"bad certificate|certificate (?:has expired|required|is not valid)", "certificate", "error"),
         (
-            r"lookup (?P<asked>[^\s:]{1,255})(?: on (?P<resolver>[^\s:]\S{0,60}))?:(?!\d)",
+            r"lookup (?P<asked>[^\s:]{1,255})(?: on (?P<resolver>[^\s:]\S{0,60}))?:(?!\d)"
+            r"(?: server (?P<servfail>misbehaving))?",
             "dns",
             "error",
         ),

@@ -17,7 +17,8 @@ class World:
     is paused, ``flows[a, b]`` whether what a sends to b arrives, ``voting[m]`` whether it is a voter,
     ``leaving[m]`` the instants at which m is stopped cleanly, so that it hands its leadership over. ``stalled[m]`` is
     whether m's disk lets every write wait, where m speaks on meanwhile: no quorum can be had with it.
-    ``delay(a, b, time)`` draws a one-way delay in seconds, ``fsync(m)`` a synchronous write.
+    ``delay(a, b, time)`` draws a one-way delay in seconds, ``fsync(m)`` a synchronous write. Those
+    ``without_machine`` are nobody while they do not vote.
     """
 
     members: tuple[str, ...]
@@ -29,6 +30,7 @@ class World:
     voting: dict[str, Track[bool]] = field(default_factory=dict)
     leaving: Mapping[str, Collection[float]] = field(default_factory=dict)
     stalled: Mapping[str, Track[bool]] = field(default_factory=dict)
+    without_machine: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         for member in self.members:

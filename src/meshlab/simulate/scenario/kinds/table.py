@@ -9,6 +9,7 @@ from meshlab.simulate.scenario.kinds.lose_disk import LoseDisk
 from meshlab.simulate.scenario.kinds.partition import Partition
 from meshlab.simulate.scenario.kinds.pause import Pause
 from meshlab.simulate.scenario.kinds.restart import Restart
+from meshlab.simulate.scenario.kinds.services.add_voter import AddVoter
 from meshlab.simulate.scenario.kinds.services.block_audit import BlockAudit
 from meshlab.simulate.scenario.kinds.services.delete_node import DeleteNode
 from meshlab.simulate.scenario.kinds.services.fill import Fill
@@ -23,6 +24,6 @@ KINDS: dict[str, FaultKind] = {
     kind.name: kind
     for kind in (
         *(Fail(), Partition(), Degrade(), Restart(), LoseDisk(), StallDisk(), Fill(), Pause(), Halt()),
-        *(Remove(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind()),
+        *(Remove(), AddVoter(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind()),
     )
 }

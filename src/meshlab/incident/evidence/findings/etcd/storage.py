@@ -47,7 +47,9 @@ def full_disk(evidence: Evidence) -> Iterator[Finding]:
             of[row.component].append(row)
     for machine, rows in sorted(of.items()):
         text = f"the disk that etcd writes to on {machine} is full (no space left on device)"
-        yield Finding("nospace", machine, text, span(rows)[0], None, State.DEGRADED, places(rows))
+        yield Finding(
+            "nospace", machine, text, span(rows)[0], None, State.DEGRADED, places(rows), "full-disk"
+        )
 
 
 def corrupt(evidence: Evidence) -> Iterator[Finding]:

@@ -121,6 +121,16 @@ def webhooks(evidence: Evidence) -> Iterator[Finding]:
     yield Finding("webhook", "kubernetes-api", text, start, end, State.DEGRADED, places(rows))
 
 
+def overloaded(evidence: Evidence) -> Iterator[Finding]:
+    """An API that turns requests away with 429, as when all its clients try again at once; a single one is usual."""
+    rows = [row for row in distinct(evidence.rows) if row.keys.get("busy")]
+    if len(rows) > 2:
+        who = sorted({row.component or row.actor or "a client" for row in rows})
+        text = f"the API has too many requests, and turns those of {first(who)} away ({times(len(rows))})"
+        start, end = span(rows)
+        yield Finding("overload", "kubernetes-api", text, start, end, State.DEGRADED, places(rows))
+
+
 def unanswered(evidence: Evidence) -> Iterator[Finding]:
     """An address of the API where nobody listens or answers: the server is down, or who passes requests on to it."""
     of: dict[tuple[str, str], list[Row]] = defaultdict(list)

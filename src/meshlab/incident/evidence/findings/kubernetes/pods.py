@@ -36,6 +36,7 @@ _WAITS = {
         "an image",
         r"(?:[Ff]ailed to pull|ImagePullBackOff|ErrImagePull|[Bb]ack-off pulling)[^\n]{0,300}",
     ),
+    "pod-security": ("admission", r"violates PodSecurity[^\n]{0,300}"),
     "no-place": ("a place", r"\d+/\d+ nodes are available[^\n]{0,300}"),
 }
 """What a pod may wait for, by the fault that it tells of; the first whose words are there counts.

@@ -108,6 +108,15 @@ def files(evidence: Evidence) -> Iterator[Finding]:
             yield Finding("limit", machine, text, start, end, State.DEGRADED, places(rows), "open-files")
 
 
+def ports(evidence: Evidence) -> Iterator[Finding]:
+    """Programs that get no local port for a new connection (connect(2), EADDRNOTAVAIL); what is open goes on."""
+    for machine, rows in _by_machine(evidence, "overload", "lease").items():
+        if rows := [row for row in rows if row.keys.get("ports")]:
+            text = f"a program of {machine} gets no port for a new connection ({times(len(rows))})"
+            start, end = span(rows)
+            yield Finding("limit", machine, text, start, end, State.DEGRADED, places(rows), "ports-used-up")
+
+
 def _by_machine(evidence: Evidence, *kinds: str) -> Mapping[str, list[Row]]:
     of: dict[str, list[Row]] = defaultdict(list)
     for row in distinct(evidence.of(*kinds)):
