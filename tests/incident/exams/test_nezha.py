@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 import os
-from collections import defaultdict
 from collections.abc import Sequence
 from pathlib import Path
+from statistics import fmean
 
 import pytest
+from marks import Mark, calibration_error, reliability, share
 from nezha import Labelled, labelled, topology_of, write_clock, write_incident
 
 from meshlab.incident.cases import entries_of
@@ -20,14 +21,17 @@ theirs = pytest.mark.skipif(not NEZHA, reason=lacking("the data of Nezha"))
 SORTS = {"cpu_contention": "processor", "cpu_consumed": "processor", "network_delay": "network"}
 
 
-def place_of(fault: Labelled, folder: Path) -> tuple[int | None, float]:
+def marked(fault: Labelled, folder: Path) -> Mark:
     """Gives where the service stands in the ranking, and the probability of what stands first."""
     folder.mkdir()
     write_incident(fault, folder / "prometheus.json")
     known = gather([folder / "prometheus.json"], folder / "read", topology=topology_of(fault.day)).known
     entries = entries_of(known["ranking"])
-    places = (n for n, one in enumerate(entries, 1) if one["components"] == [fault.service])
-    return next(places, None), entries[0]["probability"]
+    place = next((n for n, one in enumerate(entries, 1) if one["components"] == [fault.service]), None)
+    sort, first = SORTS.get(fault.kind, "code"), entries[0]
+    return Mark(
+        fault.day.name, sort, place, place == 1, first["probability"], first["name"], 1, 1, baseline=False
+    )
 
 
 def hours_behind(faults: Sequence[Labelled], folder: Path) -> tuple[float, float]:
@@ -49,7 +53,7 @@ def test_a_day_in_their_layout_is_read_with_its_clock(tmp_path: Path) -> None:
 
     (fault,) = labelled(tmp_path)
 
-    assert place_of(fault, tmp_path / "incident")[0] == 1
+    assert marked(fault, tmp_path / "incident").place == 1
     low, high = hours_behind([fault], tmp_path)
     assert low <= 8.0 <= high < low + 0.01
 
@@ -57,15 +61,14 @@ def test_a_day_in_their_layout_is_read_with_its_clock(tmp_path: Path) -> None:
 @theirs
 @pytest.mark.timeout(1200)
 def test_faults_of_processors_and_networks_come_first(tmp_path: Path) -> None:
-    found = defaultdict(list)
     faults = list(labelled(Path(str(NEZHA))))
-    for number, fault in enumerate(faults):
-        found[fault.day.name, SORTS.get(fault.kind, "code")].append(place_of(fault, tmp_path / str(number)))
-    for (day, sort), own in sorted(found.items()):
-        first, three = (sum(place is not None and place <= most for place, _ in own) for most in (1, 3))
-        print(
-            f"| {day} | {sort} | {len(own)} | {first} | {three} | {sum(said for _, said in own) / len(own):.2f} |"
-        )
+    marks = [marked(fault, tmp_path / str(number)) for number, fault in enumerate(faults)]
+    for day, sort in sorted({(one.name, one.sort) for one in marks}):
+        own = [one for one in marks if (one.name, one.sort) == (day, sort)]
+        first, three = (round(share(own, most) * len(own)) for most in (1, 3))
+        print(f"| {day} | {sort} | {len(own)} | {first} | {three} | {fmean(one.said for one in own):.2f} |")
     print("hours behind:", hours_behind([one for one in faults if one.day.name == "2023-01-29"], tmp_path))
-    ours = [place for (_, sort), own in found.items() if sort != "code" for place, _ in own]
-    assert ours.count(1) > 0.8 * len(ours)
+    ours = [one for one in marks if one.sort != "code"]
+    print(f"ECE {calibration_error(marks):.3f}, without faults in code {calibration_error(ours):.3f}")
+    print(reliability(marks))
+    assert share(ours, 1) > 0.8

@@ -8,12 +8,13 @@ from meshlab.incident.explain.candidates import NOTHING, candidates
 from meshlab.incident.explain.explain import Cause
 from meshlab.incident.explain.reasons import Reasons
 from meshlab.incident.report.otherwise import otherwise, section
+from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.simulate import Fault, Scenario
 
 
-def caused(*faults):
+def caused(*faults, watched=120.0):
     """A cause as `explain` would have found it."""
-    scenario = Scenario("found", 120.0, faults, {"etcd": "master-1", "vault": "master-3"})
+    scenario = Scenario("found", watched, faults, {"etcd": "master-1", "vault": "master-3"})
     first = faults[0] if faults else None
     return Cause("found", first, scenario, 1.0, 0.0, 1.0, "", Reasons((), (), ()))
 
@@ -31,6 +32,38 @@ def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):
 def test_a_second_node_saves_the_chain_and_five_masters_do_not(cluster):
     found = otherwise(cluster, caused(Fault.fail("worker-1", 20.0)), replicates=5)
     assert {(one.change, one.service) for one in found} == {("two nodes of each chain", "solana")}
+
+
+def saved(found, change, service):
+    (one,) = (one for one in found if change in one.change and one.service == service)
+    return one.saved[1]
+
+
+def test_masters_in_three_zones_would_have_outlived_the_loss_of_their_one(cluster):
+    together = DIMENSIONS["zones"].change(cluster, "1")
+    cause = caused(Fault.fail(together.control_plane[0].zone, 20.0))
+    assert saved(otherwise(together, cause, replicates=5), "three zones", "etcd") > 90.0
+
+
+def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum(cluster):
+    cause = caused(Fault.restart("master-2", 20.0), Fault.restart("master-3", 25.0))
+    (etcd,) = (
+        one
+        for one in otherwise(cluster, cause, replicates=5)
+        if "well again" in one.change and one.service == "etcd"
+    )
+    assert "master-3" in etcd.change
+    assert etcd.was > 10.0 and etcd.would == 0.0
+
+
+def test_an_alarm_saves_the_time_until_people_came_and_one_before_the_quota_saves_all(cluster):
+    cause = caused(Fault.fill("etcd", 60.0, lasts=3000.0), watched=3600.0)
+    found = otherwise(cluster, cause, replicates=3, responded=60.0 + 2400.0)
+    assert saved(found, "people in 5 min, not in 40 min", "etcd") == pytest.approx(2100.0)
+    assert saved(found, "80 %", "etcd") == pytest.approx(3000.0)
+    assert not any(
+        "people" in one.change for one in otherwise(cluster, cause, replicates=3, responded=3100.0)
+    )
 
 
 def test_nothing_is_changed_by_another_design_where_nothing_failed(cluster):

@@ -91,7 +91,7 @@ def test_the_report_has_the_sections_that_readers_ask_for(judged):
         "What the automation did",
         "How near it was",
         "What to do later",
-        "What another design would have made of it",
+        "What would have made it shorter",
         "Before the watch",
         "What the logs say",
         "Every line",

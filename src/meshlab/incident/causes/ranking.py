@@ -122,10 +122,11 @@ def _nothing_failed(found: Sequence[Finding], complaints: bool) -> float:
 def _by_itself(sign: Finding) -> float:
     """Gives how often a sign comes without the cause: what lasts, or is not over, seldom does.
 
-    A fault of its own may last as long as it likes: two faults in one night explain each its own signs.
+    A fault of its own may last as long as it likes: two faults in one night explain each its own signs. So may
+    a time of which nothing is known.
     """
     fault = fault_of(sign)
-    if sign.start == UNKNOWN or (fault and fault.told > SIGN):
+    if sign.start == UNKNOWN or sign.kind == "observation-gap" or (fault and fault.told > SIGN):
         return BY_ITSELF
     lasted = sum(sign.end) / 2 - sum(sign.start) / 2 if sign.end else math.inf
     return BY_ITSELF / (1 + min(max(lasted, 0.0) / SHORT_S, 3.0))

@@ -121,7 +121,9 @@ def _otherwise(
     """What another design would have saved; of a cause that is not known nothing can be said."""
     if not explanation.known or explanation.best.fault is None:
         return ()
-    return (otherwise.section(otherwise.otherwise(incident.topology, explanation.best, parameters)),)
+    responded = sections.responded(incident, explanation)
+    found = otherwise.otherwise(incident.topology, explanation.best, parameters, responded=responded)
+    return (otherwise.section(found),)
 
 
 def _title(incident: Incident, explanation: Explanation) -> str:

@@ -1,18 +1,21 @@
-"""What the same incident would have done to another design: simulated beside the one there is, draw by draw."""
+"""What the same incident would have done to another design, or with other conduct: simulated draw by draw."""
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from meshlab.incident.explain.explain import Cause
 from meshlab.incident.report.blocks import Section, Statement, Table
-from meshlab.model import InputError, Topology
+from meshlab.model import InputError, State, Topology
 from meshlab.model.units import duration
 from meshlab.planning.explore.dimensions import DIMENSIONS
-from meshlab.simulate import Prediction
+from meshlab.simulate import Prediction, Scenario
 from meshlab.simulate.scenario.checks import faults_findings
+from meshlab.simulate.scenario.kinds.table import KINDS
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
@@ -20,6 +23,11 @@ if TYPE_CHECKING:
 REPLICATES = 40
 WORTH_S = 1.0
 """What changes an outage by less is not worth a row."""
+CALLED_S = 300.0
+"""From the first sign until people are at work whom an alarm calls at once. [E]"""
+DAY_S = 86400.0
+FILLING = ("fill", "block-audit")
+"""Faults that come of something that fills up, which can be seen before."""
 
 
 @dataclass(frozen=True)
@@ -58,7 +66,7 @@ def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
 
     def change(topology: Topology) -> Topology:
         today = DIMENSIONS[dimension].today(topology)
-        has = today is None or int(today) >= int(value)
+        has = today is None or not today.isdecimal() or int(today) >= int(value)
         return topology if has else DIMENSIONS[dimension].change(topology, value)
 
     return change
@@ -66,6 +74,7 @@ def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
 
 CHANGES: tuple[tuple[str, Callable[[Topology], Topology]], ...] = (
     ("five masters", _more("masters", "5")),
+    ("masters in three zones", _more("zones", "3")),
     ("Vault unsealed by a KMS key", by_kms),
     ("pre-vote in every raft group", with_pre_vote),
     ("Vault on the workers", lambda topology: DIMENSIONS["vault"].change(topology, "workers")),
@@ -79,28 +88,71 @@ def otherwise(
     parameters: Parameters | None = None,
     replicates: int = REPLICATES,
     seed: int = 0,
+    responded: float | None = None,
 ) -> tuple[Otherwise, ...]:
     """Gives what each change would have saved each service, or cost it, within the time that was watched.
 
     The same faults come at the same times, with the same random draws where both designs have the same part.
+    Where the second of two faults waits for the first, both are followed until they are over.
+
+    Parameters
+    ----------
+    responded
+        When something was first changed after the first sign, in the seconds of the cause.
     """
     from meshlab.simulate import simulate
 
-    def play(design: Topology) -> Prediction:
+    def play(design: Topology, scenario: Scenario) -> Prediction:
         voters = {group.name: group.voters for group in design.raft_groups}
-        leaders = {g: name for g, name in cause.scenario.initial.items() if name in voters.get(g, ())}
-        scenario = replace(cause.scenario, initial=leaders)
+        leaders = {g: name for g, name in scenario.initial.items() if name in voters.get(g, ())}
+        scenario = replace(scenario, initial=leaders)
         return simulate(design, scenario, replicates=replicates, seed=seed, parameters=parameters)
 
     if cause.fault is None:
         return ()
-    today = play(topology)
+    was = cause.scenario
+    today = play(topology, was)
     hit = [name for name, outlook in today.services.items() if outlook.p95 >= WORTH_S]
+    if not hit:
+        return ()
     found: list[Otherwise] = []
-    for words, design in _designs(topology) if hit else ():
-        if not any(faults_findings(cause.scenario, design)):  # a process may run elsewhere there
-            found += _compared(words, hit, today, play(design))
+    for words, design in _designs(topology):
+        if not any(faults_findings(was, design)):  # a process may run elsewhere there
+            found += _compared(words, hit, today, play(design, was))
+    for words, scenario in _alarms(was, responded):
+        found += _compared(words, hit, today, play(topology, scenario))
+    if waited := _waited(was, partial(play, topology)):
+        words, scenario = waited
+        longer = play(topology, replace(was, horizon=scenario.horizon))
+        found += _compared(words, hit, longer, play(topology, scenario))
     return tuple(found)
+
+
+def _alarms(was: Scenario, responded: float | None) -> Iterator[tuple[str, Scenario]]:
+    """Gives the faults as they would have been with an alarm; people then need as long as they did."""
+    if len(others := tuple(one for one in was.faults if one.kind not in FILLING)) < len(was.faults):
+        yield "an alarm at 80 % of what filled up, heeded before it was full", replace(was, faults=others)
+    first, *later = was.faults
+    if responded is not None and first.at + CALLED_S < responded < first.until < math.inf:
+        took = responded - first.at
+        shorter = replace(first, lasts=first.lasts - took + CALLED_S)
+        words = f"an alarm that brings people in {duration(CALLED_S)}, not in {duration(round(took))}"
+        yield words, replace(was, faults=(shorter, *later))
+
+
+def _waited(was: Scenario, play: Callable[[Scenario], Prediction]) -> tuple[str, Scenario] | None:
+    """Gives two faults that end, the second of them when every service is well again after the first."""
+    if len(was.faults) != 2 or any(math.isinf(one.lasts) for one in was.faults):
+        return None
+    first, second = was.faults
+    alone = play(replace(was, faults=(first,), horizon=DAY_S))
+    lanes = (run.of(name) for run in alone.timelines for name in alone.services)
+    over = max((one.end for lane in lanes for one in lane if one.state is not State.UP), default=0.0)
+    if not second.at < over < DAY_S:
+        return None
+    what, later = KINDS[second.kind].says(second), duration(round(over - second.at))
+    words = f"'{what}' only when all is well again, up to {later} later"
+    return words, replace(was, faults=(first, replace(second, at=over + 1.0)), horizon=over + DAY_S)
 
 
 def _designs(topology: Topology) -> Iterator[tuple[str, Topology]]:
@@ -131,7 +183,7 @@ def _compared(words: str, services: list[str], today: Prediction, changed: Predi
 
 def section(found: tuple[Otherwise, ...]) -> Section:
     """Gives the section of a report; the greatest saving first."""
-    title = "What another design would have made of it"
+    title = "What would have made it shorter"
     if not found:
         return Section(
             title, (Statement("None of the changes that were tried would have made an outage shorter."),)
@@ -141,7 +193,8 @@ def section(found: tuple[Otherwise, ...]) -> Section:
         for one in sorted(found, key=lambda one: -one.saved[1])
     )
     headings = ("with", "service", "away as it is", "away then", "saves (nine of ten between)")
-    caption = f"The same faults at the same times, as long as was watched; {REPLICATES} simulations of either design."
+    caption = "The same faults, as long as was watched; where one waits, until all is over."
+    caption += f" {REPLICATES} simulations of each, seed 0."
     return Section(title, (Table(headings, rows, caption),))
 
 

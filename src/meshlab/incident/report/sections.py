@@ -173,12 +173,7 @@ def course(incident: Incident, explanation: Explanation) -> Section:
     if first is None:
         return Section("How it went", (Statement("Nothing deviated."),))
     epoch = observed.epoch or 0.0
-    since = [
-        one
-        for one in incident.findings
-        if one.start[0] > -math.inf and one.start[1] >= epoch + first.began[0]
-    ]
-    lines = [one for one in since if not all(map(incident.is_sample, one.proof))]
+    lines = _facts_since(incident, first)
     told = next((one for one in lines if one.component != LANE), None)
     done = [one for one in lines if one.component == LANE]
 
@@ -195,6 +190,20 @@ def course(incident: Incident, explanation: Explanation) -> Section:
         *_well_and_luckily(incident, explanation),
     ]
     return Section("How it went", tuple(blocks))
+
+
+def _facts_since(incident: Incident, first: Interval) -> list[Finding]:
+    """What lines tell of the time from the first sign on."""
+    began = (incident.timeline.epoch or 0.0) + first.began[0]
+    since = (one for one in incident.findings if one.start[0] > -math.inf and one.start[1] >= began)
+    return [one for one in since if not all(map(incident.is_sample, one.proof))]
+
+
+def responded(incident: Incident, explanation: Explanation) -> float | None:
+    """Gives when something was first changed after the first sign, in seconds of the watch."""
+    first, epoch = explanation.first_sign, incident.timeline.epoch or 0.0
+    done = (one for one in (_facts_since(incident, first) if first else ()) if one.component == LANE)
+    return next((sum(one.start) / 2 - epoch for one in done), None)
 
 
 def _trigger(explanation: Explanation, observed: Timeline) -> str:

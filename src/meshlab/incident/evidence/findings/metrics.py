@@ -26,6 +26,8 @@ _COUNTS = {
     "node_vmstat_oom_kill": "the kernel killed nothing for memory",
 }
 """What it means that a counter is the same before and after."""
+MANY = 6
+"""Where so many targets have a gap at one time it is one gap, and rather of who measures than of each."""
 PROVES = 2.0
 """A process that begins anew soon counts one again: only a higher count shows that it is still the old one."""
 
@@ -115,6 +117,9 @@ def _by_component(
         if gap.service and {one.target for one in alike} == targets[gap.service]:
             left = [one for one in left if one not in alike]
             yield gap.service, alike
+        elif len(alike) >= MANY:
+            left = [one for one in left if one not in alike]
+            yield f"{len(alike)} targets", alike
         else:
             machine = evidence.name(gap.target) if gap.target else "prometheus"
             yield machine, [gap]
