@@ -47,7 +47,7 @@ def test_the_reference_cluster_has_well_over_ten_candidates_with_sources(cluster
     assert len({c.name for c in known}) == len(known)
     assert all(c.rate > 0 and c.source for c in known if c.fault is not None)
     kinds = {c.fault.kind for c in known if c.fault is not None}
-    assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # what a watch does not see
+    assert KINDS.keys() - kinds == {"add-voter", "block-audit", "refuse-pods", "rewind"}  # only lines tell
 
 
 def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):

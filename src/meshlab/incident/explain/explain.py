@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import time as clock
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import product
 from typing import Any
 
@@ -92,6 +92,11 @@ class Cause:
     behind: Named | None = None
     words: tuple[str, ...] = ()
 
+    @property
+    def looks_like(self) -> tuple[str, ...]:
+        """What it cannot be told from, in short: of two at once what each cannot, and not every pair of these."""
+        return tuple(dict.fromkeys(name for part in self.parts for name in part.alike)) or self.alike
+
     def to_dict(self) -> dict[str, Any]:
         return {
             "name": self.name,
@@ -151,7 +156,7 @@ class Explanation:
     def cannot_tell(self) -> tuple[str, ...]:
         """The causes between which what was seen does not decide; empty where there is one."""
         best = self.best
-        return (best.name, *best.alike) if best.alike else ()
+        return (*(one.name for one in best.parts or (best,)), *best.looks_like) if best.alike else ()
 
     @property
     def first_sign(self) -> Interval | None:
@@ -305,13 +310,16 @@ class _Entries:
 
     def _other_pairs(self, parts: Sequence[Candidate]) -> list[str]:
         """Gives the pairs that were not simulated, as each of their faults tells the same as one of these."""
-        alone = self.found.alone
-        each = (
-            [name for name, other in alone.items() if other.score.tells_as(alone[one.name].score)]
-            for one in parts
-        )
-        own = tuple(one.name for one in parts)
+        own, each = tuple(one.name for one in parts), map(self._telling_as, parts)
         return [" and ".join(names) for names in product(*each) if names != own] if len(parts) > 1 else []
+
+    def _telling_as(self, one: Candidate) -> list[str]:
+        alone = self.found.alone
+        return [name for name, other in alone.items() if other.score.tells_as(alone[one.name].score)]
+
+    def _part(self, one: Candidate) -> Cause:
+        alike = tuple(name for name in self._telling_as(one) if name != one.name)
+        return replace(self._cause(self.found.alone[one.name], ()), alike=alike)
 
     def _cause(self, head: Ranked, alike: Sequence[Ranked]) -> Cause:
         scenario = scenario_of(head.parts, max(0.0, head.score.time), self.horizon, self.stage.initial)
@@ -328,7 +336,7 @@ class _Entries:
             reasons(self.what, head.score),
             tuple(dict.fromkeys((*(entry.name for entry in alike), *self._other_pairs(parts)))),
             tuple(dict.fromkeys(name for one in parts for name in one.components)),
-            tuple(self._cause(self.found.alone[one.name], ()) for one in parts) if len(parts) > 1 else (),
+            tuple(map(self._part, parts)) if len(parts) > 1 else (),
             words=tuple(one.word for one in parts),
         )
 

@@ -28,7 +28,8 @@ class Outage:
 
     `unseen` are the seconds in which nobody could look, `late` those in which answers came, but late (a client that
     gives up sooner meets an outage); `inside` tells whether what was observed lies in the
-    predicted 90 % interval, both taken with their uncertainty (None: it was not looked at).
+    predicted 90 % interval, both taken with their uncertainty (None: it was not looked at). It `goes_on` where the
+    service was away when the watch ended.
     """
 
     service: str
@@ -40,6 +41,7 @@ class Outage:
     inside: bool | None
     note: str = ""
     late: float = 0.0
+    goes_on: bool = False
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -54,6 +56,7 @@ class Outage:
             "uncertainty_s": self.uncertainty,
             "unseen_s": self.unseen,
             "late_s": self.late,
+            "goes_on": self.goes_on,
             "inside": self.inside,
             "note": self.note,
         }
@@ -144,7 +147,8 @@ def outages(
             through = f"it would seem away from here for {low:.3g} to {high:.3g} s"
             note = "; ".join(filter(None, (note, through)))
         inside = low - blur <= seen + unseen + late and seen <= high + blur
-        found.append(Outage(service, estimate, outlook.mean, seen, blur, unseen, inside, note, late))
+        goes_on = not known[-1].state.serving and known[-1].end >= observed.horizon - 1e-6
+        found.append(Outage(service, estimate, outlook.mean, seen, blur, unseen, inside, note, late, goes_on))
     return tuple(found)
 
 

@@ -45,7 +45,7 @@ def actions(
     table: Sequence[Outage],
     parameters: Parameters | None = None,
 ) -> tuple[Action, ...]:
-    """Gives the proposals, most urgent first."""
+    """Gives the proposals, most urgent first; what several reasons ask for is one."""
     found = [
         *([OWN_WAY] if explanation.all_silent else []),
         *_of_the_named(explanation),
@@ -55,7 +55,10 @@ def actions(
     ]
     if explanation.known:  # else what was simulated is not what happened
         found += [*_model(table), *what_if(incident, explanation.best, parameters)]
-    return tuple(found) or (
+    why: dict[tuple[Kind, str], list[str]] = {}
+    for one in found:
+        why.setdefault((one.kind, one.text), []).append(one.why)
+    return tuple(Action(*what, "; ".join(reasons)) for what, reasons in why.items()) or (
         Action("detect", "keep watching", "nothing that was seen calls for anything else"),
     )
 

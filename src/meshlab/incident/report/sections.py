@@ -101,10 +101,8 @@ def _cause_sentence(best: Cause, explanation: Explanation) -> str:
         f"The most likely cause of {explanation.candidates - 1} candidate faults is: {best.name} ({share})."
     )
     if best.alike:
-        text += (
-            f" From here it cannot be told apart from: {', '.join(best.alike)}; it is named first because it happens"
-            f" more often ({best.rate_per_year:.3g} a year, {best.source or 'source not stated'})."
-        )
+        text += f" From here it cannot be told apart from: {', '.join(best.looks_like)};"
+        text += " it is named first because it happens more often."
     return text
 
 

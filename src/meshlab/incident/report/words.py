@@ -90,7 +90,7 @@ def _ranked_first(explanation: Explanation) -> str:
         return f"the cause is {UNKNOWN_CAUSE} ({none}){nearest}"
     if best.fault is None:
         return f"most likely nothing failed ({percent(best.probability)}): questions may go unanswered for no reason"
-    alike = f"; cannot be told from: {', '.join(best.alike)}" if best.alike else ""
+    alike = f"; cannot be told from: {', '.join(best.looks_like)}" if best.alike else ""
     reason = f"; because {best.behind.name}: {cited(best.behind)}" if best.behind else ""
     return f"most likely: {best.name} ({percent(best.probability)} of the ranking{alike}){reason}"
 
@@ -113,7 +113,9 @@ def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[st
             verdict = "" if outage.inside is None else "as expected" if outage.inside else "not as expected"
             word = "away " if outage.observed else ""
             beside = f"; expected {expected(outage)} ({verdict})" if foreseen else ""
-            lines.append(f"{outage.service}: {word}{away(outage)}{beside}")
+            more = ", and still when the watch ended" * outage.goes_on
+            more += f", not seen for {duration(round(outage.unseen))}" * (outage.unseen > UNSEEN_S)
+            lines.append(f"{outage.service}: {word}{away(outage)}{more}{beside}")
         elif outage.unseen > UNSEEN_S:
             lines.append(
                 f"{outage.service}: could not be seen for {duration(round(outage.unseen))}; not away otherwise"
