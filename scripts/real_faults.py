@@ -87,7 +87,7 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("chain-stands={quick}", "halt {quick}"),
         ("terminated-by-person={m}", "stop {m}"),
         ("members-differ=etcd", "member ghost {m}"),
-        ("clock-skew", "member early {m}"),
+        ("not-yet-valid", "member early {m}"),
         ("full-disk={m}", "fill-disk {m}"),
         ("mtu", "narrow {cloud} {racks}"),
         # what is put into what is collected

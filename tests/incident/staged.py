@@ -145,7 +145,9 @@ class _Answers:
             "index": self._grown[name],
             "learner": learns,
             "errors": ["memberID:1 alarm:NOSPACE"] if self._during("fill", time) else [],
-            "voters": [f"id-{one}" for one in self._masters if one not in out],
+            "voters": [
+                f"id-{one}" for one in (*self._masters, *self._during("add-voter", time)) if one not in out
+            ],
             "learners": [f"id-{one}" for one in out if one in self._learners],
         }
         return "answered", said, 0.01

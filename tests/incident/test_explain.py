@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from itertools import cycle, pairwise
 
 import pytest
 from staged import incident_of
@@ -10,6 +11,8 @@ from staged import incident_of
 from meshlab.incident.explain.candidates import NOTHING, candidates
 from meshlab.incident.explain.explain import explain
 from meshlab.incident.explain.replay import replay
+from meshlab.incident.explain.window import without_stalls
+from meshlab.incident.observe.margin import margins
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.report import sections
 from meshlab.incident.report.blocks import Table
@@ -47,7 +50,7 @@ def test_the_reference_cluster_has_well_over_ten_candidates_with_sources(cluster
     assert len({c.name for c in known}) == len(known)
     assert all(c.rate > 0 and c.source for c in known if c.fault is not None)
     kinds = {c.fault.kind for c in known if c.fault is not None}
-    assert KINDS.keys() - kinds == {"add-voter", "block-audit", "refuse-pods", "rewind"}  # only lines tell
+    assert KINDS.keys() - kinds == {"block-audit", "refuse-pods", "rewind"}  # what a watch does not see
 
 
 def test_the_machine_that_died_is_named_with_the_time_of_its_death(explanation):
@@ -120,6 +123,38 @@ def test_unanswered_questions_alone_are_no_fault(cluster):
     for seed in range(100, 103):
         found = explain(cluster, incident_of(cluster, [], seed))
         assert found.known and found.best.fault is None
+
+
+def test_two_questions_missed_in_a_row_are_a_fault_only_to_an_observer_that_misses_no_others(cluster):
+    def lane(name, *silences):
+        times = [0.0, *(time for span in silences for time in span), 90.0]
+        states = cycle((State.UP, State.UNREACHABLE))
+        return [Interval(name, next(states), start, end) for start, end in pairwise(times)]
+
+    twice, single = lane("master-1", (40.0, 44.0)), lane("tron", (10.0, 12.0), (25.0, 27.0), (70.0, 72.0))
+    for others, kept in (([], True), (single, False)):
+        seen = without_stalls(Timeline("observed", 90.0, (*twice, *others)), cluster)
+        assert (seen.state_at("master-1", 42.0) is State.UNREACHABLE) is kept
+
+
+def test_a_service_that_ends_everywhere_is_not_taken_for_some_of_its_members(cluster, memory):
+    (cause,) = by_name(cluster, "etcd ended on all its machines")
+    assert explain(cluster, incident_of(cluster, cause, seed=3), memory=memory).best.name == cause.name
+
+
+def test_a_voter_that_never_runs_is_seen_in_the_list_and_takes_the_margin(cluster, memory):
+    (cause,) = by_name(cluster, "etcd has a voter that never runs")
+    seen = incident_of(cluster, cause, seed=3, missed=0.0)
+    found = explain(cluster, seen, memory=memory)
+    assert found.known and found.best.name == cause.name
+    assert {one.spare for one in margins(cluster, seen) if one.group == "etcd"} == {0, 1}
+
+
+def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of_them(cluster, memory):
+    three = by_name(cluster, "tron's process lost", "solana's process lost", "kubelet on master-1 away")
+    found = explain(cluster, incident_of(cluster, three, seed=3), memory=memory)
+    assert not found.known
+    assert len({one.name for one in found.best.parts} & {one.name for one in three}) == 2
 
 
 def test_what_was_thrown_away_is_named_with_the_reason(explanation):

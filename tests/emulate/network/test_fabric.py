@@ -354,6 +354,20 @@ def test_what_was_on_its_way_when_a_link_was_cut_arrives_and_what_came_after_wai
     run(scenario)
 
 
+def test_a_narrow_way_carries_what_is_small_and_nothing_from_the_first_large_piece_on() -> None:
+    async def scenario(it: Rig) -> None:
+        it.fabric.set_link("a", "b", LinkPolicy(largest_bytes=100))
+        reader, writer = await it.dial()
+        await round_trip((reader, writer))
+        writer.write(b"x" * 200)
+        assert await silent(reader, 0.3)
+        await round_trip(await it.dial())
+        it.fabric.set_link("a", "b", LinkPolicy())
+        assert await reader.readexactly(200) == b"x" * 200
+
+    run(scenario)
+
+
 def test_one_direction_can_be_cut_alone() -> None:
     async def scenario(it: Rig) -> None:
         reader, writer = await it.dial()

@@ -169,6 +169,21 @@ def test_a_machine_without_a_digit_in_its_name_has_files_by_its_address(
     assert (tmp_path / machine.address / "dmesg.log").read_text() == "booted\n"
 
 
+def test_a_machine_that_misses_the_first_question_is_asked_again(cluster: Topology, tmp_path: Path) -> None:
+    failures = [TalosError("UNAVAILABLE", "no answer", "worker-1")]
+
+    def log_names() -> list[str]:
+        if failures:
+            raise failures.pop()
+        return []
+
+    client = SimpleNamespace(
+        patient=lambda _: client, close=lambda: None, log_names=log_names, read_dmesg=lambda: [b"booted\n"]
+    )
+    collect(Sources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path)
+    assert (tmp_path / "worker-1" / "dmesg.log").read_text() == "booted\n"
+
+
 def test_events_are_listened_to_for_longer_where_they_come_late(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

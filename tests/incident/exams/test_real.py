@@ -23,6 +23,8 @@ from meshlab.model.spec import load
 from meshlab.parameters import Parameters
 from needs import lacking
 
+KLOG = re.compile(r"(?m)(?<=^[IWE])\d{4} \d\d:\d\d:\d\d")
+UNSEEN = {NOTHING, "webhook", "overload", "mtu"}
 REAL = os.environ.get("MESHLAB_REAL")
 
 
@@ -40,18 +42,25 @@ def skew(logs: Path, dice: Random, most_s: float) -> None:
     def off(at: re.Match[str]) -> str:
         return (datetime.fromisoformat(at[0]) + timedelta(seconds=round(by.total_seconds()))).isoformat(at[1])
 
+    def klog_off(at: re.Match[str]) -> str:
+        said = datetime.strptime(f"2000{at[0]}", "%Y%m%d %H:%M:%S")
+        return f"{said + timedelta(seconds=round(by.total_seconds())):%m%d %H:%M:%S}"
+
     (logs / f"machined-{name}.json").unlink(missing_ok=True)  # its times are in its ids
     clock.write_text(stamp.sub(off, clock.read_text(), count=1))
     for file in (*logs.glob(f"etcd-{name}.log"), *(one for one in (logs / name).rglob("*") if one.is_file())):
-        file.write_text(stamp.sub(off, file.read_text()))
+        file.write_text(KLOG.sub(klog_off, stamp.sub(off, file.read_text())))
 
 
 def judged(case: Path, folder: Path) -> Mark:
     shutil.copytree(case / "logs", folder / "logs")
     shutil.copy(case / "samples.jsonl", folder)
     truths = noted(case)[0]
-    if truths[0].kind != "clock-skew":  # half a minute is a fault by itself, where there is no other
-        skew(folder / "logs", Random(case.name), 25.0 if truths[0].kind == NOTHING else 5000.0)
+    kinds = {one.kind for one in truths}
+    if kinds.isdisjoint(
+        ("clock-skew", "clock-step")
+    ):  # half a minute is a fault by itself, where no other shows
+        skew(folder / "logs", Random(case.name), 25.0 if kinds <= UNSEEN else 5000.0)
     incident = of_watch(folder, load(case / "topology.yaml"))
     found = explained(incident, parameters=Parameters.embedded())
     told = document(found, incident.timeline, incident.topology)

@@ -93,6 +93,11 @@ def up(job: str, target: str, *values: int) -> dict[str, object]:
     return series("up", *values, target=target, job=job)
 
 
+def test_a_gap_that_many_targets_have_at_once_is_one() -> None:
+    each = (series("node_load1", *gap(1, 1), target=f"192.0.2.{n}:9100", job="node") for n in range(1, 9))
+    assert [one.component for one in found(metrics.unmeasured, answer(*each))] == ["8 targets"]
+
+
 def test_a_gauge_says_outright_that_nobody_leads() -> None:
     (finding,) = found(measures.troubles, answer(series("etcd_server_has_leader", 1, 1, 0, 0)))
     assert (finding.kind, finding.component) == ("no-leader", "192.0.2.1")

@@ -244,13 +244,13 @@ class Pods:
         """Keys of the pods (of one machine)."""
         return sorted(key for key, entry in self._pods.items() if machine in (None, entry.machine))
 
-    def containers(self, machine: str) -> list[tuple[str, Container]]:
-        """The containers of a machine that run, each with the key of its pod."""
+    def containers(self, machine: str, *, exited: bool = False) -> list[tuple[str, Container]]:
+        """The containers of a machine that run, or else those that ran and wait; each with the key of its pod."""
         return [
             (key, container)
             for key in self.running(machine)
             for container in self._pods[key].containers
-            if container.running
+            if (not container.running and container.log.exists() if exited else container.running)
         ]
 
     def state(self, pod_key: str) -> PodState:

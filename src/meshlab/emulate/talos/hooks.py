@@ -390,8 +390,9 @@ class ClusterHooks:
         member = self._members.get(machine.name)
         own = [Running("etcd", pids[member.process_name])] if member and member.process_name in pids else []
         return own + [
-            Running(container.name, pids.get(container.process_name, 0), pod, container.image, container.log)
-            for pod, container in self._pods.containers(machine.name)
+            Running(one.name, pids.get(one.process_name, 0), pod, one.image, one.log, exited)
+            for exited in (False, True)
+            for pod, one in self._pods.containers(machine.name, exited=exited)
         ]
 
     def _node_facts(self, machine: Host) -> NodeFacts:

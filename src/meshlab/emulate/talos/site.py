@@ -84,13 +84,14 @@ class Etcd(Protocol):
 
 @dataclass(frozen=True)
 class Running:
-    """A process of a machine: a service's, or a container's of a pod (``namespace/name``)."""
+    """A process of a machine: a service's, or a container's of a pod (``namespace/name``), which may have `exited`."""
 
     name: str
     pid: int
     pod: str = ""
     image: str = ""
     log: Path | None = None
+    exited: bool = False
 
 
 class Host(Protocol):

@@ -46,7 +46,9 @@ EARLY = (
 """Faults that are told before they do anything."""
 ANSWERED = 0.9
 """That a chain node which says that it gets no further is the cause, where nothing else is amiss."""
-BY_OTHERS = ("certificate",)
+UNNOTICED = ("webhook", "overload", "clock-step")
+"""Faults that may stop others and spare the observer, which writes one thing, and as an administrator."""
+BY_OTHERS = ("certificate", "not-yet-valid")
 """Faults that are told by others than who has them."""
 
 
@@ -79,7 +81,7 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         if not (reason and reason.proof == one.finding.proof)
         if facts.falls_behind(one.finding) or (_key(one.finding) not in played and one.fault.told > SIGN)
     ]
-    unseen = [one for one in causes if one.fault.told >= CAUSE]
+    unseen = [one for one in causes if one.fault.told >= CAUSE or _key(one.finding) in UNNOTICED]
     of_unknown = [
         one.probability * share if (share := facts.share_told(one)) >= 0.5 else 0.0 for one in causes
     ]

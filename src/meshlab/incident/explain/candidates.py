@@ -140,7 +140,8 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
     the paths between sites slow; a tunnel between two machines down, one of which is a voter; Omni and the discovery
     service away; a worker's data disk lost, a chain node's process lost; on a master that lives the process of etcd, of
     the API server or of Vault ended, and its disks stalled; a machine's kubelet away; etcd at its quota;
-    a member that hangs, is sealed, was removed or stays a learner; a Node object deleted; a chain's network halted;
+    a member that hangs, is sealed, was removed or stays a learner; a voter that never runs;
+    a Node object deleted; a chain's network halted;
     the way to one worker slow; etcd, Vault or the API ended on all its machines.
     """
     return (
@@ -387,6 +388,11 @@ def _members(topology: Topology) -> Iterator[Candidate]:
     people = Distribution.lognormal(1800.0, 1.0, "[E]")
     for group in topology.raft_groups:
         sort = _SORTS[group.engine]
+        if sort == "etcd":
+            added, words = Fault("add-voter", 0.0, (group.name,)), f"{group.name} has a voter that never runs"
+            yield Candidate(
+                words, added, MEMBERSHIP / _YEAR, "[E] changes of members", people, (group.name,), (sort,)
+            )
         for machine in group.voters:
             name, on = process_name(group.name, machine), (machine,)
             shows = (Part.of(sort, machine).name, Part.of("member", machine).name, sort)

@@ -109,6 +109,10 @@ def machines_of(fault: Fault | None, topology: Topology) -> frozenset[str]:
     if fault is not None and fault.machine:
         return frozenset((fault.machine,))
     targets = fault.targets if fault else ()
+    if fault is not None and fault.kind == "fail":  # a service that ends everywhere
+        own = {one.name: one.members for one in topology.services if one.role == "api"}
+        own |= {one.name: one.voters for one in topology.raft_groups}
+        targets = own.get(targets[0], targets)
     return frozenset(name for target in targets for name in _machines(target, topology))
 
 

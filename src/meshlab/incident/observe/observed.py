@@ -102,21 +102,27 @@ class _View:
             for sample in asked
             if sample.answered and sample.answer.get("leader") == sample.answer.get("member_id")
         )
-        grown = {name: readings.growth(asked) for name, asked in samples.of("etcd").items()}
-        self.answers = {
-            name: readings.etcd_marks(asked, heard, _others(grown, name))
-            for name, asked in samples.of("etcd").items()
-        }
-        self.members = {name: self._pieces(marks) for name, marks in self.answers.items()}
-        self.pods = {
-            name: self._pieces(readings.vault_marks(asked)) for name, asked in samples.of("vault").items()
-        }
         self.member_names = {
             str(sample.answer["member_id"]): name
             for name, asked in samples.of("etcd").items()
             for sample in asked
             if sample.answered and sample.answer.get("member_id")
         }
+        grown = {name: readings.growth(asked) for name, asked in samples.of("etcd").items()}
+        self.answers = {
+            name: readings.etcd_marks(asked, heard, _others(grown, name), self._strangers)
+            for name, asked in samples.of("etcd").items()
+        }
+        self.members = {name: self._pieces(marks) for name, marks in self.answers.items()}
+        self.pods = {
+            name: self._pieces(readings.vault_marks(asked)) for name, asked in samples.of("vault").items()
+        }
+
+    def _strangers(self, voters: Sequence[str]) -> int:
+        """Counts voters that no machine can be; one that never answered may be any of them."""
+        group = self._group("etcd")
+        unheard = {*(group.voters if group else ())} - {*self.member_names.values()}
+        return max(0, sum(str(one) not in self.member_names for one in voters) - len(unheard))
 
     def _pieces(self, marks: Sequence[Mark[V]]) -> list[Piece[V]]:
         return pieces(marks, stale=self.stale, end=self.end)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.incident.observe.pieces import Mark, answered_marks
@@ -60,7 +60,8 @@ class EtcdAnswer:
     """What one member says of its group: ids are hex; `moving` where something was committed since its last answer.
 
     `stands` where its log does not grow and that of others does: it waits for its disk, say. `full` where it tells of
-    the alarm NOSPACE, with which all members refuse writes.
+    the alarm NOSPACE, with which all members refuse writes. `strangers` are the voters that it last listed and
+    that no machine of the design can be.
     """
 
     member: str
@@ -70,6 +71,7 @@ class EtcdAnswer:
     learner: bool = False
     stands: bool = False
     full: bool = False
+    strangers: int = 0
 
 
 SILENT = EtcdAnswer("", "", 0, False)
@@ -111,7 +113,10 @@ def standing(samples: Sequence[Sample], others: Sequence[float]) -> list[bool]:
 
 
 def etcd_marks(
-    samples: Sequence[Sample], heard: Sequence[float] = (), others: Sequence[float] = ()
+    samples: Sequence[Sample],
+    heard: Sequence[float] = (),
+    others: Sequence[float] = (),
+    count_strangers: Callable[[Sequence[str]], int] = lambda _: 0,
 ) -> list[Mark[EtcdAnswer]]:
     """One member's answers; silence and errors are the answer `SILENT`.
 
@@ -123,8 +128,11 @@ def etcd_marks(
         of the same term decides whether it `moves`.
     others
         When the logs of the others grew, in seconds, sorted.
+    count_strangers
+        Says how many of some voters, by their ids, are no machine of the design.
     """
     told: list[EtcdAnswer | None] = []
+    strangers = 0
     index: int | None = None
     asked_before, asked_last = 0.0, 0.0
     rose: list[tuple[bool, bool]] = []
@@ -135,6 +143,7 @@ def etcd_marks(
             rose.append((False, False))
             continue
         leader = str(answer.get("leader") or "")
+        strangers = count_strangers(answer["voters"]) if "voters" in answer else strangers
         told.append(
             EtcdAnswer(
                 str(answer.get("member_id", "")),
@@ -143,6 +152,7 @@ def etcd_marks(
                 False,
                 bool(answer.get("learner", False)),
                 full=is_full(sample),
+                strangers=strangers,
             )
         )
         height = int(answer.get("index", 0))

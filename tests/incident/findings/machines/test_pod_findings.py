@@ -33,6 +33,11 @@ SANDBOX = "Failed to create pod sandbox: rpc error: failed to setup network for 
         ("FailedMount", "MountVolume.SetUp failed for volume: not found", "volume"),
         ("Failed", 'Failed to pull image "registry.example/geth:1"', "image"),
         ("FailedScheduling", "0/3 nodes are available: 3 Insufficient cpu", "no-place"),
+        (
+            "FailedCreate",
+            'pods "geth-0" is forbidden: violates PodSecurity "restricted:latest"',
+            "pod-security",
+        ),
     ],
 )
 def test_what_a_pod_waits_for_is_told(reason: str, message: str, fault: str) -> None:

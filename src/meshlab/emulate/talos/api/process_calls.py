@@ -90,7 +90,7 @@ class ProcessCalls:
                 process.name,
                 process.pid,
                 image=process.image,
-                status="CONTAINER_RUNNING",
+                status="CONTAINER_EXITED" if process.exited else "CONTAINER_RUNNING",
             )
 
     def container_logs(self) -> dict[str, Path]:

@@ -151,6 +151,17 @@ FAULTS = {
             "it harms nobody yet, and makes logs hard to compare",
         ),
     ),
+    "not-yet-valid": Fault(
+        "the clock of {0} is behind that of who made a certificate",
+        ("certificate", "unhealthy", "peer-lost"),
+        CAUSE,
+        "talosctl -n {0} time",
+        Advice(
+            "see to it that {0} and who signs reach the same time server",
+            "certificates are valid from a moment on, and {0} takes this one for not yet valid",
+            "do not issue it anew where {0} is behind: it is valid as soon as the clocks agree",
+        ),
+    ),
     "clock-step": Fault(
         "the clock of {0} was set",
         ("certificate", "lease", *NO_LEADER),

@@ -84,7 +84,7 @@ def _pieces(clients: Clients, machine: Machine) -> Iterator[Piece]:
     def piece(what: str, file: str, use: Callable[[TalosClient], Iterable[bytes]]) -> Piece:
         return Piece(what, file, partial(clients.ask, use))
 
-    logs = list(clients.ask(lambda client: client.log_names()))
+    logs = _log_names(clients)
     yield piece(f"the kernel's log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg())
     yield piece(f"events of {name}", f"machined-{name}.json", _events)
     for log in logs:
@@ -98,6 +98,15 @@ def _pieces(clients: Clients, machine: Machine) -> Iterator[Piece]:
         plural = kind.split(".")[0]
         ask = partial(_resources, name=name, kind=kind, namespace=namespace)
         yield piece(f"{plural} of {name}", f"{folder}/resources/{plural}.yaml", ask)
+
+
+def _log_names(clients: Clients) -> list[str]:
+    """Asks twice: all that a machine has hangs on this answer, and one that is busy is slow to take a connection."""
+    from meshlab.live.talos.errors import TalosError
+
+    with suppress(TalosError):
+        return list(clients.ask(lambda client: client.log_names()))
+    return list(clients.ask(lambda client: client.log_names()))
 
 
 def _log(client: TalosClient, log: str) -> Iterator[bytes]:

@@ -49,7 +49,9 @@ def too_new(evidence: Evidence) -> Iterator[Finding]:
         text += f", when its own clock said {clock(own.seconds)}" if own and behind < DAY_S else ""
         text += "; from then on it takes it"
         end = (start[0] + behind, start[1] + behind) if behind < DAY_S and mine[0].dated else None
-        yield Finding("clock-skew", machine, text, start, end, State.DEGRADED, places([*mine, *rows]))
+        yield Finding(
+            "clock-skew", machine, text, start, end, State.DEGRADED, places([*mine, *rows]), "not-yet-valid"
+        )
 
 
 def off(evidence: Evidence) -> Iterator[Finding]:
@@ -74,7 +76,7 @@ def off(evidence: Evidence) -> Iterator[Finding]:
 
 def was_set(evidence: Evidence) -> Iterator[Finding]:
     """Clocks that were set by a second or more: what was stamped before and after does not fit together."""
-    for row in evidence.of("clock-step"):
+    for row in distinct(evidence.of("clock-step")):
         by = next((by for name in ("step", "offset") if (by := seconds(row.keys.get(name)))), 0.0)
         if abs(by) >= OFF_S:
             text = f"the clock of {row.component} was set {'forward' if by > 0 else 'back'} by {duration(abs(by))}"

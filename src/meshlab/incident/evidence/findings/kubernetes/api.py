@@ -128,7 +128,9 @@ def overloaded(evidence: Evidence) -> Iterator[Finding]:
         who = sorted({row.component or row.actor or "a client" for row in rows})
         text = f"the API has too many requests, and turns those of {first(who)} away ({times(len(rows))})"
         start, end = span(rows)
-        yield Finding("overload", "kubernetes-api", text, start, end, State.DEGRADED, places(rows))
+        yield Finding(
+            "unhealthy", "kubernetes-api", text, start, end, State.DEGRADED, places(rows), "overload"
+        )
 
 
 def unanswered(evidence: Evidence) -> Iterator[Finding]:
