@@ -8,6 +8,7 @@ from itertools import cycle, pairwise
 import pytest
 from staged import incident_of
 
+from meshlab.incident import condition
 from meshlab.incident.explain.candidates import NOTHING, candidates
 from meshlab.incident.explain.explain import explain
 from meshlab.incident.explain.replay import replay
@@ -148,6 +149,15 @@ def test_a_voter_that_never_runs_is_seen_in_the_list_and_takes_the_margin(cluste
     found = explain(cluster, seen, memory=memory)
     assert found.known and found.best.name == cause.name
     assert {one.spare for one in margins(cluster, seen) if one.group == "etcd"} == {0, 1}
+
+
+def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):
+    (cause,) = by_name(cluster, "etcd has a voter that never runs")
+    seen = incident_of(cluster, cause, seed=3, missed=0.0, horizon=30.0)
+    (part,), (etcd, vault) = condition.advised(condition.watched(seen, cluster), cluster)
+    assert part["do"].startswith("remove who is not there")
+    assert (etcd.now.margin, etcd.actions, vault.now.margin) == (0, (), 1)
+    assert etcd.prohibitions
 
 
 def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of_them(cluster, memory):

@@ -31,12 +31,15 @@ STATES = {
     "sealed": Costs(FAULTS["sealed"], (VAULT,)),
     "learner": Costs(FAULTS["learner-stuck"], (ETCD,)),
     "nospace": Costs(FAULTS["nospace"], ()),
+    "dead-voter": Costs(FAULTS["members-differ"], (ETCD,), alone=False),
     "diskless": Costs(FAULTS["diskless"], (ETCD, VAULT)),
     "stalled": Costs(FAULTS["slow-disk"], (ETCD, VAULT), alone=False),
     "no-etcd": Costs(FAULTS["ended"], (ETCD,), alone=False),
     "no-kubelet": Costs(FAULTS["kubelet-away"], ()),
 }
 """What a part may be that runs and is not well."""
+DEAD = "dead-voter"
+"""What a voter without a machine is called in advice."""
 _NO_VOTERS = ("removed", "learner")
 _AWAY = (State.DOWN, State.UNREACHABLE, State.BOOTING)
 
@@ -55,7 +58,8 @@ class Condition:
 
 def costs(told: Condition, group: RaftGroup) -> set[str]:
     """Gives what a group does not have: all that is down, and the parts whose state takes their vote in it."""
-    return {*told.down, *(name for name, what in told.states.items() if group.engine in STATES[what].engines)}
+    without = {name for name, what in told.states.items() if group.engine in STATES[what].engines}
+    return {*told.down, *without - {group.name}}
 
 
 def at_the_end(folder: Path, topology: Topology) -> Condition:
@@ -90,7 +94,7 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
     said = dict.fromkeys(away_at_the_end(observed, "kubelet"), "no-kubelet")
     said |= dict.fromkeys(sealed_at_the_end(observed), "sealed")
     said |= dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
-    for state, ends in (("learner", "voter"), ("removed", "member")):
+    for state, ends in (("learner", "voter"), ("removed", "member"), ("dead-voter", "live-voters")):
         said |= dict.fromkeys(so_at_the_end(observed, state, ends), state)
     said |= dict.fromkeys(so_at_the_end(observed, "alarm", "disarm"), "nospace")
     states = {name: state for name, state in said.items() if name not in machines}
@@ -114,10 +118,18 @@ def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, str], 
         others = {name for name, what in told.states.items() if what in _NO_VOTERS and group.engine == ETCD}
         voters = tuple(name for name in group.voters if name not in others)
         now = topology.with_component(replace(group, voters=voters)) if voters else topology
-        advice = next(one for one in advise(now, costs(told, group)) if one.group == group.name)
-        if advice.now.lost.keys() & told.states.keys() - set(told.down):
+        dead = {DEAD} if told.states.get(group.name) == "dead-voter" else set()
+        now = _with_dead_voter(now, group.name) if dead else now
+        advice = next(one for one in advise(now, costs(told, group) | dead) if one.group == group.name)
+        if advice.now.lost.keys() & {*told.states, *dead} - set(told.down):
             # Who runs is not brought back: what to do about its state is said by itself.
             away = tuple(action for action in advice.actions if action.component in told.down)
             advice = replace(advice, actions=away)
         groups.append(advice)
     return tuple(STATES[what].fault.advice.of(name) for name, what in told.states.items()), tuple(groups)
+
+
+def _with_dead_voter(topology: Topology, name: str) -> Topology:
+    group = topology.raft_group(name)
+    nobody = replace(topology.machine(group.voters[0]), name=DEAD, address="")
+    return topology.with_component(nobody).with_component(replace(group, voters=(*group.voters, DEAD)))

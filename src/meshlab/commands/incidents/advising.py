@@ -26,7 +26,7 @@ def advise(
         typer.Option(
             "--state",
             help="what runs and is not well: master-2=sealed, =removed, =learner, =nospace, =diskless, =stalled (its"
-            " disks), =no-etcd or =no-kubelet",
+            " disks), =no-etcd or =no-kubelet; etcd=dead-voter",
         ),
     ] = "",
     incident: Annotated[

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, Protocol
 from urllib.parse import urlsplit
@@ -63,7 +64,7 @@ class Etcd(Protocol):
     initial_cluster: dict[str, str]
     """Peer URL by member name, for the process that is about to start."""
     running: bool
-    expired: bool
+    signer_ahead: timedelta
     voting: asyncio.Event
 
     @property

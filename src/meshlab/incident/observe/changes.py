@@ -27,6 +27,12 @@ def listed(samples: Samples, names: Mapping[str, str]) -> Iterator[tuple[Sample,
                 yield sample, (before := now)
 
 
+def strangers(voters: Iterable[object], names: Mapping[str, str], topology: Topology) -> int:
+    """Counts the voters of etcd, given by id, that no machine can be; one that never answered may be any of them."""
+    own = {name for group in topology.raft_groups if group.name == "etcd" for name in group.voters}
+    return max(0, sum(str(one) not in names for one in voters) - len(own - {*names.values()}))
+
+
 def _by_time(asked: Mapping[str, Sequence[Sample]]) -> list[Sample]:
     return sorted((one for own in asked.values() for one in own if one.answered), key=lambda one: one.got)
 
@@ -128,7 +134,7 @@ class Changes:
                     yield self._event(before, sample, name, "restart", f"{name} has booted anew")
 
     def _members(self) -> Iterator[Event]:
-        """Who says that it is a learner, and whom the leader has as a member no more."""
+        """Who says that it is a learner, whom the leader has as a member no more, and whom without a machine."""
         lists = [one for one in _by_time(self._samples.of("etcd")) if "voters" in one.answer]
         lists = [one for one in lists if one.answer.get("leader") == one.answer.get("member_id")]
         for name, asked in self._samples.of("etcd").items():
@@ -142,6 +148,12 @@ class Changes:
             )
             words = ("removed", f"{name} is no member of etcd"), ("member", f"{name} is a member of etcd")
             yield from self._turns(name, gone if own else (), words)
+        more = ((one, strangers(one.answer["voters"], self._names, self._topology) > 0) for one in lists)
+        words = (
+            ("dead-voter", "etcd has a voter without a machine"),
+            ("live-voters", "each voter has a machine"),
+        )
+        yield from self._turns("etcd", more, words)
 
     def _alarms(self) -> Iterator[Event]:
         leading = (

@@ -9,7 +9,7 @@ from itertools import pairwise, zip_longest
 from typing import Any, TypeVar
 
 from meshlab.incident.observe import readings
-from meshlab.incident.observe.changes import Changes, listed
+from meshlab.incident.observe.changes import Changes, listed, strangers
 from meshlab.incident.observe.groups import judge_etcd, judge_mesh, judge_vault, spare_of_etcd, spare_of_vault
 from meshlab.incident.observe.parts import part_marks
 from meshlab.incident.observe.pieces import Mark, Piece, at, fuse, pieces, without_blips
@@ -108,21 +108,16 @@ class _View:
             for sample in asked
             if sample.answered and sample.answer.get("member_id")
         }
+        count = partial(strangers, names=self.member_names, topology=topology)
         grown = {name: readings.growth(asked) for name, asked in samples.of("etcd").items()}
         self.answers = {
-            name: readings.etcd_marks(asked, heard, _others(grown, name), self._strangers)
+            name: readings.etcd_marks(asked, heard, _others(grown, name), count)
             for name, asked in samples.of("etcd").items()
         }
         self.members = {name: self._pieces(marks) for name, marks in self.answers.items()}
         self.pods = {
             name: self._pieces(readings.vault_marks(asked)) for name, asked in samples.of("vault").items()
         }
-
-    def _strangers(self, voters: Sequence[str]) -> int:
-        """Counts voters that no machine can be; one that never answered may be any of them."""
-        group = self._group("etcd")
-        unheard = {*(group.voters if group else ())} - {*self.member_names.values()}
-        return max(0, sum(str(one) not in self.member_names for one in voters) - len(unheard))
 
     def _pieces(self, marks: Sequence[Mark[V]]) -> list[Piece[V]]:
         return pieces(marks, stale=self.stale, end=self.end)

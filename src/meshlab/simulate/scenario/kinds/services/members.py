@@ -14,7 +14,7 @@ from meshlab.simulate.scenario.kinds.processes import process_of
 class OfMembers(FaultKind):
     """A fault of members of a raft group with one of the `engines`; Vault goes by its group's name or its pods'."""
 
-    keys = ("machine", "for")
+    keys: ClassVar[tuple[str, ...]] = ("machine", "for")
     engines: ClassVar[tuple[str, ...]] = ("hashicorp",)
 
     def objection(self, component: Component, topology: Topology) -> Objection | None:
