@@ -143,11 +143,14 @@ def test_following_a_log_ends_with_the_power_of_its_machine(tmp_path: Path) -> N
     asyncio.run(story())
 
 
-def test_the_log_of_a_pods_container_is_had_by_the_containers_id(tmp_path: Path) -> None:
+@pytest.mark.parametrize(("pid", "status"), [(7, "CONTAINER_RUNNING"), (0, "CONTAINER_EXITED")])
+def test_the_log_of_a_pods_container_is_had_by_the_containers_id(
+    tmp_path: Path, pid: int, status: str
+) -> None:
     log = tmp_path / "vault.log"
     log.write_bytes(b"sealed\n")
     hooks = NoHooks()
-    hooks.running = lambda machine: [Running("vault", 7, "vault/vault-0", log=log)]  # type: ignore[method-assign]
+    hooks.running = lambda machine: [Running("vault", pid, "vault/vault-0", log=log, exited=not pid)]  # type: ignore[method-assign]
     calls = MachineCalls(SimpleNamespace(site=SimpleNamespace(hooks=hooks), boot_id="one"))  # type: ignore[arg-type]
 
     async def said(id: str) -> bytes:
@@ -157,7 +160,11 @@ def test_the_log_of_a_pods_container_is_had_by_the_containers_id(tmp_path: Path)
     async def story() -> None:
         listed = await calls.Containers(machine_pb2.ContainersRequest(namespace="k8s.io", driver=1), None)  # type: ignore[arg-type]
         (sandbox, container) = listed.messages[0].containers
-        assert (sandbox.status, container.pod_id) == ("SANDBOX_READY", "vault/vault-0")
+        assert (sandbox.status, container.pod_id, container.status) == (
+            "SANDBOX_READY",
+            "vault/vault-0",
+            status,
+        )
         assert await said(container.id) == b"sealed\n"
         with pytest.raises(Fault, match="not found"):
             await said("vault/vault-0:vault:gone")
