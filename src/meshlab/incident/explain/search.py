@@ -10,7 +10,7 @@ from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.hypotheses import Part, Progress, Stage, lengths_seen
 from meshlab.incident.explain.scores import TELLS, Ranked, Scales
 from meshlab.incident.explain.together import TWO, Pair, likely_pairs
-from meshlab.incident.explain.window import Window
+from meshlab.incident.explain.window import STALL_S, Window
 from meshlab.simulate.scenario.kinds.interface import KUBELET
 
 LAGS = (-1.0, -0.5, 0.0, 0.5, 1.0, 2.0, 3.0, 4.5, 6.5, 9.0, 12.0, 16.0, 21.0, 28.0, 40.0, 60.0)
@@ -111,8 +111,11 @@ class Search:
     def _with_yet_another(self, first: Ranked, alone: Sequence[Ranked]) -> Iterator[float]:
         """Gives the weights of the best entry with one more fault in the lanes that it leaves alone.
 
-        That may be no candidate; or it is one, and a third. Neither is an entry.
+        That may be no candidate; or it is one, and a third. Neither is an entry. Brief trouble calls for none.
         """
+        told = {self._scales.what.names[row] for row in first.score.foretold.rows}
+        if all(one.component in told or one.length <= STALL_S for one in self._troubles):
+            return
         yield first.prior + math.log(TWO * OTHERS) + self._scales.unknown(self._times, first.score)
         own = {part.candidate.name for part in first.parts}
         for third in alone if len(own) > 1 else ():

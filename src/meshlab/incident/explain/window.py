@@ -9,7 +9,7 @@ from itertools import pairwise
 
 from meshlab.incident.explain.looks import SERVICES
 from meshlab.model import InputError, Interval, Machine, State, Timeline, Topology
-from meshlab.simulate.run.parts import Part
+from meshlab.simulate.run.parts import Part, Sort
 
 BLIP_S = 3.0
 """A deviation no longer than this may be a question or two that went unanswered."""
@@ -23,6 +23,8 @@ BEFORE_S, AFTER_S = 320.0, 60.0
 """Seconds before and after the trouble that are looked at too: that others were well is evidence."""
 APART_S = 600.0
 """Trouble that came so long after all other was over is an incident of its own."""
+
+_ASKED: tuple[Sort, ...] = ("etcd", "vault")
 
 
 @dataclass(frozen=True)
@@ -92,7 +94,7 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     Where it misses single questions all the time, a silence of two is doubted as well.
     """
     names = (one.name for one in topology.machines)
-    of = {lane: name for name in names for lane in (name, Part.of("etcd", name).name)}
+    of = {lane: name for name in names for lane in (name, *(Part.of(one, name).name for one in _ASKED))}
     brief = [one for one in observed.intervals if one.state is not State.UP and one.length <= STALL_S]
     silent = sorted(
         (one for one in brief if one.state is State.UNREACHABLE and one.component in of),
