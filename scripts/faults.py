@@ -13,7 +13,8 @@ from pathlib import Path
 
 from meshlab.incident.causes.faults import chains, etcd, kubernetes, machines, network, vault
 from meshlab.incident.causes.faults.interface import Fault
-from meshlab.incident.causes.faults.played import PLAYED
+from meshlab.incident.causes.faults.played import PLAYED, Played
+from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.watched import word_of
 from meshlab.incident.explain.candidates import candidates
 from meshlab.model.spec import reference
@@ -43,7 +44,8 @@ EXAMS = """## Beside the faults of SREGym and ITBench
 Their problems of nodes, network, control plane and certificates (SREGym/SREGym at ba07faf1, itbench-hub/ITBench at
 8949d5b2); those of applications and their manifests are left out. Which of ours is meant is model-labelled from their
 names and descriptions: none of them was run. *Modelled* and *injectable* are said of what a fault does to the parts,
-not of its mechanism. A *watch* tells a fault apart where it is among the [candidates](explain.md); the others need a
+not of its mechanism; *ranked* says that the vocabulary has it, not that their instance of it would be found.
+A *watch* tells a fault apart where it is among the [candidates](explain.md); the others need a
 line that names them.
 
 | theirs | ours | modelled | injectable | ranked | told apart by |
@@ -88,10 +90,11 @@ def _beside_theirs() -> Iterator[str]:
     cluster = reference()
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     for theirs, ours in THEIRS.items():
-        played = PLAYED[ours]
-        injectable = "yes" if played.injected else "its words" if played.said else "no"
+        played = PLAYED.get(ours, Played(()))
+        given = ["its effect"] * bool(played.injected) + ["its words"] * bool(played.said)
+        modelled, ranked = ("yes" if one else "no" for one in (played.faults, ours in FAULTS))
         apart = "a watch, or lines" if ours in watched else "lines"
-        cells = (theirs, ours, "yes", injectable, "yes", apart)
+        cells = (theirs, ours, modelled, ", ".join(given) or "no", ranked, apart)
         yield f"| {' | '.join(cells)} |"
 
 

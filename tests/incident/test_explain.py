@@ -22,7 +22,7 @@ from meshlab.model import Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views import tables
-from watching import master_1_dies
+from watching import SILENT, asked, master_1_dies, member, written
 
 
 @pytest.fixture(scope="module")
@@ -149,6 +149,18 @@ def test_a_voter_that_never_runs_is_seen_in_the_list_and_takes_the_margin(cluste
     found = explain(cluster, seen, memory=memory)
     assert found.known and found.best.name == cause.name
     assert {one.spare for one in margins(cluster, seen) if one.group == "etcd"} == {0, 1}
+
+
+def test_a_voter_that_never_runs_is_still_away_when_the_leader_who_listed_it_is_gone(cluster):
+    def says(name):
+        outcome, said, took = member(name, "id-master-1", 2, 1)
+        listing = outcome, said | {"voters": [*(f"id-{one}" for one in masters), "id-nobody"]}, took
+        return lambda time: SILENT if name == "master-1" and time > 10.0 else listing
+
+    masters = cluster.raft_group("etcd").voters
+    seen = observed(written(*(asked("etcd", one, 30.0, says(one)) for one in masters), end=30.0), cluster)
+    spare = {one.spare: one.seconds for one in margins(cluster, seen) if one.group == "etcd"}
+    assert spare.get(-1, 0.0) > 15.0
 
 
 def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):

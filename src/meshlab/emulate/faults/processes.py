@@ -74,10 +74,8 @@ async def has_no_room(world: World, asked: Asked) -> Struck:
     await _trace(world, name, NO_ROOM)
 
     async def trace_anew() -> None:
-        tracer = world.processes.get(f"disk-{name}")
-        if tracer is None or not tracer.running:
-            with contextlib.suppress(MeshlabError):  # none runs just now
-                await _trace(world, name, NO_ROOM)
+        with contextlib.suppress(MeshlabError):  # it is traced still, or none runs just now
+            await _trace(world, name, NO_ROOM)
 
     tracing = asyncio.create_task(again_and_again(trace_anew), name=f"full disk of {name}")
 
@@ -93,6 +91,8 @@ async def _trace(world: World, name: str, how: str) -> None:
     child, strace = child_of(world, "etcd", name), shutil.which("strace")
     if strace is None:
         raise MeshlabError("faults of a disk are made by strace, which is not on PATH: install it")
+    if (tracer := world.processes.get(f"disk-{name}")) is not None and tracer.running:
+        raise MeshlabError(f"the disk of {name} has a fault already; `meshlab emulate heal` stops that")
     calls, log = "fsync,fdatasync", world.state / f"disk-{name}.log"
     argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={calls}", f"--inject={calls}:{how}"]
     started = await world.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Mapping
 
 from meshlab.incident.observe.pieces import Piece
 from meshlab.incident.observe.readings import SILENT, EtcdAnswer, VaultAnswer
@@ -61,22 +61,16 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
     still = sorted(name for name, answer in talking.items() if answer.stands)
     if still:
         return State.DEGRADED, f"{leader} leads; the log of {', '.join(still)} stands still"
-    if strangers := _strangers(talking.values()):
+    if leader in talking and (strangers := talking[leader].strangers):  # the lists of others may be old
         return State.DEGRADED, f"{leader} leads; it lists more voters than the design has, by {strangers}"
     return State.UP, f"{leader} leads in term {term}"
-
-
-def _strangers(answers: Iterable[EtcdAnswer]) -> int:
-    """Gives how many voters without a machine a leader lists; the lists of others may be old."""
-    return max((one.strangers for one in answers if one.leader == one.member), default=0)
 
 
 def spare_of_etcd(voters: Collection[str], seen: EtcdSeen, silent: Collection[str]) -> int:
     """Gives how many more voters etcd may lose; below zero it has no quorum.
 
     A learner is no voter, and one that is silent, stands still, or knows no leader while others do, votes for nothing.
-    Of a member that could not be asked its machine tells: it is among the `silent`, or not. A voter without a
-    machine is among the `voters`, and taken to be away.
+    Of a member that could not be asked its machine tells: it is among the `silent`, or not.
     """
     answers = {name: piece.value for name, piece in seen.items() if piece is not None}
     voters = [name for name in voters if name not in answers or not answers[name].learner]
@@ -85,7 +79,7 @@ def spare_of_etcd(voters: Collection[str], seen: EtcdSeen, silent: Collection[st
         name: one != SILENT and not one.stands and bool(one.leader or not led)
         for name, one in answers.items()
     }
-    return _spare([there.get(name, name not in silent) for name in voters]) - _strangers(answers.values())
+    return _spare([there.get(name, name not in silent) for name in voters])
 
 
 def spare_of_vault(voters: Collection[str], seen: VaultSeen, silent: Collection[str]) -> int:

@@ -10,7 +10,14 @@ from typing import Any, TypeVar
 
 from meshlab.incident.observe import readings
 from meshlab.incident.observe.changes import Changes, listed, strangers
-from meshlab.incident.observe.groups import judge_etcd, judge_mesh, judge_vault, spare_of_etcd, spare_of_vault
+from meshlab.incident.observe.groups import (
+    EtcdSeen,
+    judge_etcd,
+    judge_mesh,
+    judge_vault,
+    spare_of_etcd,
+    spare_of_vault,
+)
 from meshlab.incident.observe.parts import part_marks
 from meshlab.incident.observe.pieces import Mark, Piece, at, fuse, pieces, without_blips
 from meshlab.incident.observe.samples import Sample, Samples
@@ -209,9 +216,13 @@ class _View:
             def voters(time: float) -> Collection[str]:
                 return next((names for at, names in reversed(lists) if at <= time), etcd.voters)
 
-            yield from self._spare(
-                "etcd", self.members, lambda at, seen, silent: spare_of_etcd(voters(at), seen, silent), lists
-            )
+            def spare(time: float, seen: EtcdSeen, silent: Collection[str]) -> int:
+                """A voter without a machine counts for the quorum, and is taken to be away."""
+                nameless = (one for one in voters(time) if one not in self.topology)
+                dead = strangers(nameless, self.member_names, self.topology)
+                return spare_of_etcd(voters(time), seen, silent) - dead
+
+            yield from self._spare("etcd", self.members, spare, lists)
         if vault and self.pods:
             yield from self._spare(
                 "vault", self.pods, lambda _, seen, silent: spare_of_vault(vault.voters, seen, silent)

@@ -104,8 +104,11 @@ def _log_names(clients: Clients) -> list[str]:
     """Asks twice: all that a machine has hangs on this answer, and one that is busy is slow to take a connection."""
     from meshlab.live.talos.errors import TalosError
 
-    with suppress(TalosError):
+    try:
         return list(clients.ask(lambda client: client.log_names()))
+    except TalosError as error:
+        if error.code != "UNAVAILABLE":
+            raise
     return list(clients.ask(lambda client: client.log_names()))
 
 
