@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -58,6 +59,7 @@ def test_the_cluster_comes_up_although_runner_and_omni_go_away_in_the_middle(
 ) -> None:
     plan = plan_bringup(moved, managed)
     assert plan.mode == "omni" and not any(step.system == "strongbox" for step in plan)
+    assert urlsplit(managed.omni_endpoint).port < 32_768, "the kernel may give it away while Omni is gone"
     kill_runner_at(start(plan, moved, managed), "omni/join-token")
     assert plan_bringup(moved, managed).hash == plan.hash
     kill_runner_at(start_or_attach(plan, moved, managed), "omni/cluster")

@@ -16,6 +16,7 @@ from typing import Any
 from meshlab.emulate.cosi.store import RESOURCE_DEFINITION, ResourceStore, definition_yaml
 from meshlab.emulate.cosi.yaml import spec_data
 from meshlab.emulate.network.hidden import Front
+from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.omni.accounts import Accounts
 from meshlab.emulate.omni.audit import AuditLog
@@ -109,7 +110,10 @@ class Omni:
         self.store.put(types.PERMISSIONS, "permissions", specs.PermissionsSpec(**everything))
 
     async def start(self, host: str = "127.0.0.1", port: int = 0) -> str:
-        """Serve; gives the URL."""
+        """Serve; gives the URL.
+
+        Its ports are none that the kernel gives away: an outgoing connection could take one while Omni is stopped.
+        """
         import grpc.aio
 
         self._server = grpc.aio.server(options=[("grpc.so_reuseport", 0)])
@@ -131,8 +135,8 @@ class Omni:
         self._front = Front(self._within)
         self._server.add_insecure_port(f"unix:{self._front.server}")
         await self._server.start()
-        self.url = f"http://{host}:{self._front.start(host, port)}"
-        await self.kubernetes.start(host, self.kubernetes.port)
+        self.url = f"http://{host}:{self._front.start(host, port or free_port(host))}"
+        await self.kubernetes.start(host, self.kubernetes.port or free_port(host))
         self._task = asyncio.create_task(self._run(), name="omni")
         return self.url
 
