@@ -36,8 +36,7 @@ This page is made by `scripts/faults.py` of the table in `incident/causes/faults
 *Scenario* is how the simulator plays a fault, by an example on the reference cluster ([the kinds](reference.md#the-
 scenario-file)); *embedded* how the embedded cluster is given it. A scenario says what happens to the parts and not
 why, so several faults are played alike. One without a scenario is ranked by what lines say, and nothing is predicted
-of it. A way that loses large packets is played as one that is cut, which is worse than it is;
-a watch asks small questions, and does not see it.
+of it.
 """
 EXAMS = """## Beside the faults of SREGym and ITBench
 

@@ -42,7 +42,7 @@ WHOLE_S = 15.0
 """A sign that is expected for less counts for less than one observation."""
 SPREADS = {"machine": 0.2, "boot": 0.2}
 """Where times are more exact than elsewhere: who has no power is silent at once."""
-FACTS = ("member", "kubelet", "node", "boot", "management")
+FACTS = ("member", "kubelet", "node", "boot", "management", "disk")
 """Lanes in which somebody says a thing outright. They are so much more seldom wrong, as is a machine's silence:"""
 SELDOM = 0.03
 
@@ -111,6 +111,8 @@ def assumed(sort: str, expected: int, sign: int) -> float:
         return other * SELDOM**5
     if sort == "machine" and SIGNS[sort][sign] is State.UNREACHABLE:
         return other * SELDOM ** (3 if expected else 1)
+    if sort == "disk" and expected:  # one that only gives errors is still listed
+        return same
     if sort in FACTS:
         return other * SELDOM ** (2 if expected else 1)
     if not expected and (sort, SIGNS[sort][sign]) in ANSWERED:

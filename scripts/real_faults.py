@@ -68,7 +68,7 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("mesh-pair-down={m}+{w}", "partition {m} {w}"),
         ("mesh-down={any}", "partition {any} {cloud}", "partition {any} {racks}"),
         ("provider-away=omni", "kill omni"),
-        ("disk-lost={w}", "lose-disk {w}"),
+        ("disk-lost={w}", "pull-disk {w}"),
         ("ended={m}", "kill etcd --machine {m}"),
         ("ended={m}", "restart vault --machine {m}"),
         ("stalled={m}", "pause etcd --machine {m}"),
@@ -89,7 +89,8 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("members-differ=etcd", "member ghost {m}"),
         ("not-yet-valid", "member early {m}"),
         ("full-disk={m}", "fill-disk {m}"),
-        ("mtu", "narrow {cloud} {racks}"),
+        ("mtu={cloud}+{racks}", "narrow {cloud} {racks}"),
+        ("mtu={cloud}+{w}", "narrow {cloud} {w}"),
         # what is put into what is collected
         ("clock-skew={any}", "skew {any}"),
         ("audit-blocked={m}", "say audit-blocked {m}"),

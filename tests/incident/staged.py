@@ -87,7 +87,12 @@ class _Answers:
             ("management", ["management"], self._omni),
         )
         found = [(kind, name, partial(says, name)) for kind, names, says in each for name in names]
-        chains = (one for one in self._topology.workloads if one.role != "vault")
+        chains = [one for one in self._topology.workloads if one.role != "vault"]
+        for name in dict.fromkeys(one.machines[0] for one in chains):
+            found += [
+                ("disks", name, partial(self._disks, name)),
+                ("width", name, partial(self._width, name)),
+            ]
         return [*found, *(("chain", one.name, partial(self._chain, one)) for one in chains)]
 
     def _is(self, name: str, time: float) -> State:
@@ -111,9 +116,10 @@ class _Answers:
     def _machine(self, name: str, time: float) -> Answer:
         if self._silent(name, time):
             return SILENT
+        stuck = self._is(f"large packets to {name}", time) is State.DOWN
         unmet = [
             f"services: {one} not running"
-            for one in ("etcd", "kubelet")
+            for one in (("etcd",) if stuck else ("etcd", "kubelet"))
             if self._is(f"{one} on {name}", time) is State.DOWN
         ]
         if self._is(f"etcd on {name}", max(0.0, time - 15.0)) not in (State.UP, State.DOWN):
@@ -122,6 +128,20 @@ class _Answers:
             unmet.append("staticPods: kube-apiserver not ready")
         boot = str(self._is(f"boot of {name}", time))
         return "answered", {"stage": "running", "ready": not unmet, "unmet": unmet, "boot_id": boot}, 0.01
+
+    def _disks(self, name: str, time: float) -> Answer:
+        gone = self._is(f"data disk of {name}", time) is State.DOWN
+        disks = [one.name for one in self._topology.machine(name).disks if one.system or not gone]
+        return SILENT if self._silent(name, time) else ("answered", {"disks": disks}, 0.01)
+
+    def _width(self, name: str, time: float) -> Answer:
+        chain = next(one for one in self._topology.workloads if one.role != "vault" and name in one.machines)
+        large = self._is(f"large packets to {name}", time) is State.UP
+        return (
+            NO_PATH
+            if self._pod(name, self._is(chain.name, time), time)
+            else ("answered", {"large": large}, 0.02)
+        )
 
     def _mesh(self, name: str, time: float) -> Answer:
         others = (one.name for one in self._topology.machines if one.name != name)

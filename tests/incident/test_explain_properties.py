@@ -179,6 +179,26 @@ def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
         assert explain(cluster, replace(watch, parts=boots), among=among, memory=memory).best.name == name
 
 
+@pytest.mark.parametrize(
+    ("truth", "rival"),
+    [
+        ("data disk of worker-2 lost", "ethereum's process lost"),
+        (
+            "large packets lost between us-east-1 and dc-1",
+            "large packets lost between us-east-1 and worker-1",
+        ),
+        (
+            "large packets lost between us-east-1 and worker-1",
+            "large packets lost between us-east-1 and dc-1",
+        ),
+    ],
+)
+def test_which_disks_are_listed_and_where_large_questions_are_lost_decides(cluster, memory, truth, rival):
+    among = named(cluster, truth, rival)
+    found = explain(cluster, incident_of(cluster, among[0], seed=1), among=among, memory=memory)
+    assert (found.known, found.best.name, found.best.alike) == (True, truth, ())
+
+
 def test_a_watch_of_nothing_is_refused(cluster):
     for nothing in (Timeline("observed", 60.0), seen(cluster, 0.0)):
         with pytest.raises(InputError, match="no component was watched"):

@@ -53,6 +53,10 @@ faults = st.one_of(
     ),
     st.builds(lambda of, at: Fault.restart(of[0], at, of[1]), st.sampled_from(PROCESSES), times),
     st.builds(lambda at, back: Fault("rewind", at, ("ethereum",), 0.0, back=back), times, st.floats(0, 1e6)),
+    st.builds(
+        lambda end, at, lasts: Fault("narrow", at, (), lasts, (("us-east-1",), (end,))),
+        st.sampled_from(PLACES), times, spans,
+    ),
     st.builds(Fault.fail, st.sampled_from(FAILING), times, spans),
     st.builds(Fault.restart, st.sampled_from(MACHINES), times),
     st.builds(Fault.pause, st.sampled_from(MACHINES), times, spans),
@@ -68,7 +72,8 @@ faults = st.one_of(
 
 
 def test_every_kind_of_fault_is_drawn() -> None:
-    assert {*OF_ONE, *OF_A_PROCESS, "restart", "rewind", "lose-disk", "partition", "degrade"} == set(KINDS)
+    others = {"restart", "rewind", "lose-disk", "partition", "degrade", "narrow"}
+    assert {*OF_ONE, *OF_A_PROCESS, *others} == set(KINDS)
 
 
 def whole(timeline: Timeline) -> None:

@@ -180,6 +180,12 @@ def lose_disk(machine: Annotated[str, typer.Argument(help="a machine")], as_json
     _fault({"fault": "lose-disk", "component": machine}, as_json)
 
 
+@app.command("pull-disk")
+def pull_disk(machine: Annotated[str, typer.Argument(help="a worker")], as_json: Json = False) -> None:
+    """Takes a data disk away; healing puts an empty one in. Example: `meshlab emulate pull-disk worker-2`"""
+    _fault({"fault": "pull-disk", "component": machine}, as_json)
+
+
 @app.command()
 def fill(group: Annotated[str, typer.Argument(help="a raft group of etcd")], as_json: Json = False) -> None:
     """Lets etcd refuse writes as at its quota, until it is healed or disarmed. Example: `meshlab emulate fill etcd`"""

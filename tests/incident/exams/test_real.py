@@ -24,7 +24,7 @@ from meshlab.parameters import Parameters
 from needs import lacking
 
 KLOG = re.compile(r"(?m)(?<=^[IWE])\d{4} \d\d:\d\d:\d\d")
-UNSEEN = {NOTHING, "webhook", "overload", "mtu"}
+UNSEEN = {NOTHING, "webhook", "overload"}
 REAL = os.environ.get("MESHLAB_REAL")
 
 

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from meshlab.incident.observe.api_door import ApiDoor
+from meshlab.incident.observe.api_door import ApiDoor, Reply
 from meshlab.incident.observe.live_probes import ChainProbe, PodLine, VaultProbe, WriteProbe
 from meshlab.incident.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
@@ -258,6 +258,30 @@ def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
 def test_the_proxys_errors_tell_pod_from_api(certificate, code, message, error):
     with serving(certificate, {GOOD: lambda *_: status(code, message)}) as door, pytest.raises(error):
         PodLine(door, "vault", "vault-0", 8200, "https").ask("GET", "/x")
+
+
+class Ways:
+    """In the place of a door: whom large questions reach, and whom small ones."""
+
+    def __init__(self, large: tuple[str, ...], small: tuple[str, ...]) -> None:
+        self._reached = {True: large, False: small}
+
+    def ask(self, method, path, body=None, *, headers, patience_s) -> Reply:
+        if ("api" if path == "/livez" else "pod") not in self._reached[len(str(headers)) > 1500]:
+            raise Silent("no answer")
+        return Reply("one", 200 if path == "/livez" else 405, b"")
+
+
+@pytest.mark.parametrize("large", [("api", "pod"), ("api",)])
+def test_a_way_is_narrow_where_only_small_questions_reach_the_pod(large):
+    line = PodLine(Ways(large, ("api", "pod")), "chains", "tron-0", 8090)
+    assert line.takes_large() is ("pod" in large)
+
+
+@pytest.mark.parametrize(("large", "small"), [((), ("api", "pod")), (("api",), ("api",)), ((), ())])
+def test_nothing_is_known_of_a_way_where_the_pod_is_silent_or_our_own_way_is_narrow(large, small):
+    with pytest.raises(NoPath):
+        PodLine(Ways(large, small), "chains", "tron-0", 8090).takes_large()
 
 
 def test_a_sealed_vault_answers_503_and_is_sealed_not_silent(certificate):

@@ -50,6 +50,25 @@ def test_late_answers_tell_of_a_slow_way_unless_the_api_itself_is_late(
     assert amiss(observed(written(chain, ready, end=60.0), cluster)) == parts
 
 
+@pytest.mark.parametrize(("lost_s", "parts"), [(1.0, {}), (40.0, {"large packets to worker-1": State.DOWN})])
+def test_a_way_is_narrow_where_large_questions_are_lost_again_and_again(
+    cluster: Topology, lost_s: float, parts: dict[str, State]
+) -> None:
+    said = asked(
+        "width", "worker-1", 60.0, lambda t: ("answered", {"large": not 0 < t - 10.1 < lost_s}, 0.01)
+    )
+    assert amiss(observed(written(said, end=60.0), cluster)) == parts
+
+
+@pytest.mark.parametrize(("gone", "parts"), [("nvme0n1", {"data disk of worker-1": State.DOWN}), ("sdb", {})])
+def test_only_a_disk_of_the_design_is_missed(cluster: Topology, gone: str, parts: dict[str, State]) -> None:
+    def listed(time: float) -> list[str]:
+        return [one for one in ("nvme0n1", "sda", "sdb") if one != gone or time < BEGINS_S]
+
+    said = asked("disks", "worker-1", 60.0, lambda t: ("answered", {"disks": listed(t)}, 0.01))
+    assert amiss(observed(written(said, end=60.0), cluster)) == parts
+
+
 def test_a_node_that_the_api_lists_no_more_is_down(cluster: Topology) -> None:
     listed = asked(
         "nodes", "kubernetes-api", 60.0, lambda t: ("answered", {"nodes": MACHINES[t > BEGINS_S :]}, 0.01)

@@ -69,6 +69,7 @@ TAKING = {
         "emulate kill": ["master-1"],
         "emulate restart": ["master-1"],
         "emulate lose-disk": ["worker-1"],
+        "emulate pull-disk": ["worker-1"],
         "emulate no-capacity": ["us-east-1a"],
         "emulate fill": ["etcd"],
         "emulate skew": ["worker-1"],

@@ -12,7 +12,7 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any
 
-from meshlab.emulate.faults import machines, members, processes, told
+from meshlab.emulate.faults import disks, machines, members, processes, told
 from meshlab.emulate.faults.interface import Asked, Strike, Struck, named, powered
 from meshlab.emulate.network.fabric import OUTSIDE, LinkPolicy
 from meshlab.emulate.processes.tasks import end
@@ -28,6 +28,7 @@ OF_PROCESSES: dict[str, Strike] = {
 OTHERS: dict[str, Strike] = {
     "restart": machines.restarts,
     "lose-disk": machines.loses_disk,
+    "pull-disk": disks.pulled,
     "skew": machines.skewed,
     "delete-node": machines.loses_node,
     "no-capacity": machines.no_capacity,

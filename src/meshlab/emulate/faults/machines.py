@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from functools import partial
+from typing import Any
 
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
 from meshlab.emulate.kubernetes.client.client import KubeError
@@ -24,11 +25,16 @@ async def loses_disk(world: World, asked: Asked) -> Struck:
     name = named(asked, "component")
     machine = powered(world, name)
     await power(world, name, on=False)
+    wipe_volumes(machine)
+    await power(world, name, on=True)
+    return Struck((name,), f"{name} lost the data of its pods")
+
+
+def wipe_volumes(machine: Any) -> None:
+    """Empties the volumes of a machine's pods."""
     for volume in machine.directory.glob("u-*"):
         shutil.rmtree(volume, ignore_errors=True)
         volume.mkdir(mode=0o700)
-    await power(world, name, on=True)
-    return Struck((name,), f"{name} lost the data of its pods")
 
 
 async def skewed(world: World, asked: Asked) -> Struck:

@@ -85,7 +85,7 @@ def publish(machine: Host) -> None:
     store.put(types.RESOLVER_STATUS, "resolvers", network_pb.ResolverStatusSpec(dns_servers=resolvers))
     servers = network_pb.TimeServerStatusSpec(ntp_servers=["time.cloudflare.com"])
     store.put(types.TIME_SERVER_STATUS, "timeservers", servers)
-    _publish_disks(machine)
+    publish_disks(machine)
     if config is None:
         return
     store.put(types.NODENAME, "nodename", k8s_pb.NodenameSpec(nodename=machine.hostname))
@@ -116,7 +116,8 @@ def withdraw_control_plane_pods(machine: Host) -> None:
         machine.store.remove(types.STATIC_POD_STATUS, id)
 
 
-def _publish_disks(machine: Host) -> None:
+def publish_disks(machine: Host) -> None:
+    """Publish the disks of a machine, and the volumes on them."""
     store = machine.store
     for disk in machine.hardware.disks:
         spec = block_pb.DiskSpec(

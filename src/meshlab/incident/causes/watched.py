@@ -21,6 +21,7 @@ _KINDS = {
     "restart": "machine-restarted",
     "pause": "machine-hangs",
     "degrade": "slow-path",
+    "narrow": "mtu",
     "lose-disk": "disk-lost",
     "stall-disk": "slow-disk",
     "fill": "nospace",

@@ -11,6 +11,7 @@ from meshlab.model import Disk, Distribution, Machine, Topology
 from meshlab.model.components import Component
 from meshlab.simulate.run.parts import Part, Sort
 from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
+from meshlab.simulate.scenario.kinds.narrow import beyond
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 
 _YEAR = 31557600.0
@@ -55,6 +56,8 @@ HALTS = 0.3
 """Halts of a chain's whole network, per chain; Solana had seven in five years, others none. [E]"""
 EVERYWHERE = 0.05
 """Services whose process ends on all their machines at once, per service: a setting, a certificate, a release. [E]"""
+NARROW = 0.1
+"""Ways that begin to lose large packets, per site without a master; a tenth as many per worker. [E]"""
 LEARNER = "learner-stuck"
 DAY_S = 86400.0
 SLOW_LATENCY_S = 0.05
@@ -142,7 +145,8 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
     the API server or of Vault ended, and its disks stalled; a machine's kubelet away; etcd at its quota;
     a member that hangs, is sealed, was removed or stays a learner; a voter that never runs;
     a Node object deleted; a chain's network halted;
-    the way to one worker slow; etcd, Vault or the API ended on all its machines.
+    the way to one worker slow; large packets lost on the way to a site or to one worker;
+    etcd, Vault or the API ended on all its machines.
     """
     return (
         NOTHING,
@@ -161,6 +165,7 @@ def candidates(topology: Topology) -> tuple[Candidate, ...]:
         *_members(topology),
         *_nodes(topology),
         *_chains(topology),
+        *_narrows(topology),
     )
 
 
@@ -284,7 +289,7 @@ def _disks(topology: Topology) -> Iterator[Candidate]:
                 Fault.lose_disk(machine.name, 0.0),
                 DISK / _YEAR,
                 "[E] G.dc: 1 % to 2 % of NVMe disks a year",
-                None,
+                Distribution.lognormal(4 * 3600.0, 1.0, "[E]"),
                 (machine.name,),
             )
 
@@ -452,6 +457,28 @@ def _chains(topology: Topology) -> Iterator[Candidate]:
             yield Candidate(
                 f"slow path {name} to {site}", slow, rate, "[E] slow ways", minutes, (name, site), shows
             )
+
+
+def _narrows(topology: Topology) -> Iterator[Candidate]:
+    """Ways from the control plane that lose large packets: only those to a chain's machines are asked."""
+    asked = dict.fromkeys(
+        one.machines[0] for one in topology.workloads if one.role != "vault" and one.machines
+    )
+    ends = {site.name: NARROW for site in topology.sites} | dict.fromkeys(asked, NARROW / 10)
+    for site in dict.fromkeys(machine.site for machine in topology.control_plane):
+        for end, per_year in ends.items():
+            if shows := [
+                Part.of("width", name).name for name in beyond(site, end, topology) if name in asked
+            ]:
+                yield Candidate(
+                    f"large packets lost between {site} and {end}",
+                    Fault("narrow", 0.0, groups=((site,), (end,))),
+                    per_year / _YEAR,
+                    "[E] ways whose MTU shrinks",
+                    Distribution.lognormal(4 * 3600.0, 1.0, "[E]"),
+                    (site, end),
+                    tuple(shows),
+                )
 
 
 def _data(disk: Disk) -> bool:

@@ -7,6 +7,7 @@ from typing import Literal, get_args
 
 from meshlab.model import Interval, State, Timeline, Topology
 from meshlab.simulate.run.parts import Part, Sort
+from meshlab.simulate.scenario.kinds.interface import KUBELET
 from meshlab.simulate.scenario.scenario import Fault
 from meshlab.simulate.tracks import Track, moments
 
@@ -52,6 +53,10 @@ def expected(
             Part.of("member", name).name, lambda own: _UP if own is _UP else State.SYNCING, of("member", name)
         )
         lanes.pop(Part.of("etcd", name).name, None)
+    ended = {fault.machine for fault in faults if KUBELET in fault.targets}
+    for name in (one.name for one in topology.machines if of("width", one.name) is not _WELL):
+        if name not in ended:  # it runs, and Talos finds it well: only what it says gets stuck
+            lanes.pop(Part.of("kubelet", name).name, None)
     hanging = {fault.targets[0] for fault in faults if fault.kind == "pause" and not fault.machine}
     for name in (machine.name for machine in topology.machines):
         answers = view == "outside" and name not in hanging

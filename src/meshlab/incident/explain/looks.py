@@ -33,11 +33,19 @@ SIGNS: dict[str, tuple[State, ...]] = {
     "node": (_S.UP, _S.DOWN),
     "boot": (_S.UP, _S.BOOTING),
     "way": (_S.UP, _S.DEGRADED),
+    "disk": (_S.UP, _S.DOWN),
+    "width": (_S.UP, _S.DOWN),
     "tunnel": (_S.UP, _S.DOWN),
 }
 """By the sort of a lane, the states that are told apart in it; any other counts as the last."""
 MOST_SIGNS = max(map(len, SIGNS.values()))
-ANSWERED = {("vault", _S.DOWN), ("vault", _S.SEALED), ("boot", _S.BOOTING), ("chain", _S.DOWN)}
+ANSWERED = {
+    ("vault", _S.DOWN),
+    ("vault", _S.SEALED),
+    ("boot", _S.BOOTING),
+    ("chain", _S.DOWN),
+    ("disk", _S.DOWN),
+}
 """Signs that are answers, and no silences: they count however briefly they were seen."""
 SERVICES = {
     "etcd": "etcd-group",

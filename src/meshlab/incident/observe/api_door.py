@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 HEDGE_S = 0.6
 PATIENCE_S = 4.0
-THREADS = 24
+THREADS = 48
 PORT = 6443
 NOBODY_BEHIND = (502, b"proxy error")
 """How Omni says that no API server answers it (v1.10.4 ``internal/backend/k8sproxy/proxy.go``)."""

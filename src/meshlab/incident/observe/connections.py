@@ -13,6 +13,7 @@ from meshlab.incident.observe.api_door import PATIENCE_S, ApiDoor
 from meshlab.incident.observe.live_probes import (
     ApiServerProbe,
     ChainProbe,
+    DisksProbe,
     EtcdProbe,
     MachineProbe,
     ManagementProbe,
@@ -21,6 +22,7 @@ from meshlab.incident.observe.live_probes import (
     PodLine,
     TalosLine,
     VaultProbe,
+    WidthProbe,
     WriteProbe,
 )
 from meshlab.incident.observe.probes import NoPath, Probe, Silent
@@ -77,6 +79,8 @@ class Connections:
             for machine in self.topology.machines:
                 found.append(MachineProbe(machine.name, self._line(machine.name)))
                 found.append(MeshProbe(machine.name, self._line(machine.name)))
+                if any(not disk.system for disk in machine.disks):
+                    found.append(DisksProbe(machine.name, self._line(machine.name)))
                 if machine.name in masters:
                     found.append(EtcdProbe(machine.name, self._line(machine.name)))
         if self.door is not None:
@@ -91,11 +95,14 @@ class Connections:
         for pod, machine in self.vault_pods.items():
             line = PodLine(door, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
             yield VaultProbe(machine, line, pod)
+        ways: dict[str, PodLine] = {}
         for workload in self.topology.workloads:
             chain = manifests_chains.CHAINS.get(workload.role)
             if chain is not None:
                 line = PodLine(door, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port)
                 yield ChainProbe(workload.name, workload.role, line)
+                ways |= dict.fromkeys(workload.machines[:1], line)
+        yield from (WidthProbe(machine, line) for machine, line in ways.items())
 
     def _line(self, machine: str) -> TalosLine:
         make = self.talos

@@ -23,6 +23,8 @@ MEMBERS_EVERY = 5
 """Of so many questions to a member of etcd one asks for its list of members too."""
 HEIGHT_EVERY = 4
 """Of so many questions to a chain node one asks for its height too."""
+LARGE = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
+"""A header that fills a packet of any usual MTU; servers take 8 KB at least."""
 BOOT_EVERY = 4
 """The boot id is read with every fourth answer, and with the first after a silence."""
 
@@ -104,6 +106,19 @@ class MachineProbe:
         except (Silent, Refused, NoPath):
             self._asked = 0
             raise
+
+
+class DisksProbe:
+    """Which disks a machine has."""
+
+    kind = "disks"
+
+    def __init__(self, machine: str, line: TalosLine) -> None:
+        self.component = machine
+        self._line = line
+
+    def ask(self) -> Mapping[str, Any]:
+        return {"disks": sorted(one.id for one in self._line.ask(lambda client: client.list("Disks")))}
 
 
 class EtcdProbe:
@@ -286,11 +301,44 @@ class PodLine:
             raise Silent(text)
         raise NoPath(f"the API answers {reply.status}: {text}")
 
-    def _api_answers(self) -> bool:
+    def _api_answers(self, headers: Mapping[str, str] = MappingProxyType({})) -> bool:
         try:
-            return self._door.ask("GET", "/livez", patience_s=1.0).status == 200
+            return self._door.ask("GET", "/livez", headers=headers, patience_s=1.0).status == 200
         except Silent:
             return False
+
+    def takes_large(self) -> bool:
+        """Says whether a question that fills a packet reaches the pod; whatever it answers will do.
+
+        Raises
+        ------
+        NoPath
+            A small one is not answered either, or a large one does not even reach the API: nothing is known.
+        """
+        try:
+            try:
+                self.ask("GET", "/", headers=LARGE)
+                return True
+            except Silent:
+                self.ask("GET", "/")
+        except (Silent, Refused) as error:
+            raise NoPath(str(error)) from None
+        if not self._api_answers(LARGE):
+            raise NoPath("a large question does not reach the API")
+        return False
+
+
+class WidthProbe:
+    """Whether large packets pass from the API servers to a machine, where small ones do."""
+
+    kind = "width"
+
+    def __init__(self, machine: str, line: PodLine) -> None:
+        self.component = machine
+        self._line = line
+
+    def ask(self) -> Mapping[str, Any]:
+        return {"large": self._line.takes_large()}
 
 
 class VaultProbe:

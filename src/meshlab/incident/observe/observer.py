@@ -16,7 +16,7 @@ Progress = Callable[[float, float, str], None]
 """Called with (seconds watched, seconds to watch, what is silent now)."""
 
 
-SELDOM = {"nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
+SELDOM = {"disks": 4, "width": 3, "nodes": 3, "api-server": 2, "mesh": 2, "management": 2}
 """Probes that are asked only once in so many intervals: they cost more, and others tell the time."""
 BUSY_S = 0.1
 """A machine that wakes a thread later than this is busy with something else."""

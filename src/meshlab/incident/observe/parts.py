@@ -5,6 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
+from itertools import groupby
 from statistics import median
 
 from meshlab.incident.observe import readings
@@ -19,6 +20,8 @@ WAITED_S = 1.8
 """A question that fails sooner was refused; one that hangs is given up after two seconds at the earliest."""
 TOGETHER = 5
 """So many answers in a row are all late on a way that is slow; on a busy machine single ones are."""
+AGAIN = 3
+"""So many large questions in a row are lost on a narrow way; on one that loses packets of any size single ones are."""
 _PODS = {"sealed": State.SEALED, "fresh": State.SEALED, "gone": State.DOWN, "silent": State.UNREACHABLE}
 
 
@@ -41,7 +44,12 @@ def part_marks(
         Says whether a machine gave no answer at an instant.
     """
     of_machines = (*_members(members), *_servers(samples), *_machines(samples), *_ways(samples, topology))
-    for part, marks in (*of_machines, *_tunnels(samples, topology)):
+    for part, marks in (
+        *of_machines,
+        *_disks(samples, topology),
+        *_widths(samples),
+        *_tunnels(samples, topology),
+    ):
         yield part, [_unless_silent(mark, part, silent) for mark in marks]
     yield from _lists(samples, names)
     yield from _nodes(samples, topology)
@@ -159,6 +167,33 @@ def _ways(samples: Samples, topology: Topology) -> Told:
                 state = _unless(wait >= usual + 2 * SLOW_S, State.DEGRADED)
                 told.append((run[-1], state, "answers are late"))
         yield Part.of("way", chain.machines[0]), _said(told)
+
+
+def _widths(samples: Samples) -> Told:
+    """Gives where large questions are lost and small ones not: again and again, for once it may be chance."""
+    for name, asked in samples.of("width").items():
+        marks: list[Mark[State]] = []
+        for large, some in groupby(asked, key=lambda one: one.answer.get("large")):
+            run = list(some)
+            if large or (large is not None and len(run) >= AGAIN):
+                marks += _said(
+                    (one, _unless(not large), "small questions are answered, large ones not") for one in run
+                )
+            else:
+                marks += (Mark(one.sent, one.got, None, one) for one in run)
+        yield Part.of("width", name), marks
+
+
+def _disks(samples: Samples, topology: Topology) -> Told:
+    """Gives which machine no longer lists a data disk that the design names; others may come and go."""
+    for name, asked in samples.of("disks").items():
+        disks = topology.machine(name).disks if name in topology else ()
+        planned, had, told = {disk.name for disk in disks if not disk.system}, set[str](), []
+        for one in (one for one in asked if one.answered and one.answer.get("disks")):
+            now = planned.intersection(map(str, one.answer["disks"]))
+            if had := had | now:
+                told.append((one, _unless(now != had), f"Talos lists {', '.join(sorted(had - now))} no more"))
+        yield Part.of("disk", name), _said(told)
 
 
 def _tunnels(samples: Samples, topology: Topology) -> Told:

@@ -28,8 +28,9 @@ class Faults:
     blocks, which is nothing that our own parts do; ``disks`` (machine, at, lasts) the lost ones; ``clean_stops`` when a
     machine's services are stopped in order (a restart, not a loss of power); ``ended`` when single processes cannot
     run, though their machines do, and ``held`` when they are paused; ``stalled`` when a machine's disks let every write
-    wait; ``full`` when a group of etcd refuses writes; ``kubelets`` when the kubelet of a machine is away; the rest is
-    that of `Effects`. Machines and components that a scenario does not touch are not in it.
+    wait; ``full`` when a group of etcd refuses writes; ``kubelets`` when the kubelet of a machine is away; ``no_disk``
+    from the loss of a data disk to its replacement; the rest is that of `Effects`.
+    Machines and components that a scenario does not touch are not in it.
     """
 
     power: dict[str, Track[State]] = field(default_factory=dict)
@@ -49,6 +50,8 @@ class Faults:
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     no_node: dict[str, list[Window]] = field(default_factory=dict)
     dead_voters: dict[str, list[Window]] = field(default_factory=dict)
+    narrow: dict[str, Track[bool]] = field(default_factory=dict)
+    no_disk: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: _NEVER)
     events: list[Event] = field(default_factory=list)
 
@@ -111,11 +114,13 @@ def apply_faults(topology: Topology, scenario: Scenario, parameters: Parameters,
         (found.halted, done.halted),
         (found.stalled, done.stalled),
         (found.full, done.full),
+        (found.narrow, done.narrow),
     ):
         tracks.update({name: windows_track(parts) for name, parts in windows.items()})
     found.ended = {process: merged(parts) for process, parts in done.ended.items()}
     found.held = {process: windows_track(parts) for process, parts in done.held.items()}
-    found.kubelets = _kubelets(done, parameters)
+    found.kubelets = _kubelets(done, parameters, streams)
+    found.no_disk = _without_disks(done, topology, parameters, streams)
     discovery, orchestrator = topology.discovery, topology.orchestrator
     if discovery and discovery.within and discovery.within in found.broken:
         found.broken.setdefault(discovery.name, found.broken[discovery.within])
@@ -138,7 +143,7 @@ def tried_anew(ended: float, mended: float, parameters: Parameters) -> float:
     return ended + wait * max(1, math.ceil((mended - ended) / wait))
 
 
-def _kubelets(done: Effects, parameters: Parameters) -> dict[str, Track[bool]]:
+def _kubelets(done: Effects, parameters: Parameters, streams: Streams) -> dict[str, Track[bool]]:
     """Gives when kubelets are away: Talos starts one anew that ended, and none that hangs."""
     away: dict[str, list[Window]] = {}
     for (component, machine), windows in done.ended.items():
@@ -149,7 +154,30 @@ def _kubelets(done: Effects, parameters: Parameters) -> dict[str, Track[bool]]:
     for (component, machine), windows in done.held.items():
         if component == KUBELET:
             away.setdefault(machine, []).extend(windows)
+    for machine, windows in done.narrow.items():
+        for at, until, why in merged(windows):
+            due = at + float(
+                parameters.distribution("node.status-phase").sample(streams.of(f"{machine}/status"))
+            )
+            if due < until:
+                away.setdefault(machine, []).append((due, until, f"{why}: its report gets stuck"))
     return {machine: windows_track(windows) for machine, windows in away.items()}
+
+
+def _without_disks(
+    done: Effects, topology: Topology, parameters: Parameters, streams: Streams
+) -> dict[str, list[Window]]:
+    """Gives when machines have no data disk; where a fault does not say how long, the replacement is drawn."""
+    found: dict[str, list[Window]] = {}
+    for machine, at, lasts in done.disks:
+        if lasts == FOREVER:
+            own = (one.name for one in topology.workloads if one.role != "vault" and machine in one.machines)
+            stream = streams.of(f"{next(own, machine)}/disk")
+            lasts = float(parameters.distribution("disk.replace").sample(stream))
+        found.setdefault(machine, []).append(
+            (at, at + lasts, f"{machine} lost its data disk at {duration(at)}")
+        )
+    return found
 
 
 def windows_track(windows: list[Window]) -> Track[bool]:

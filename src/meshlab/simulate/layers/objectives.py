@@ -13,7 +13,7 @@ from meshlab.simulate.layers.control_plane import reached
 from meshlab.simulate.layers.faults import Faults
 from meshlab.simulate.layers.overlay import Overlay
 from meshlab.simulate.layers.underlay import Underlay
-from meshlab.simulate.scenario.kinds.interface import Process, process_name
+from meshlab.simulate.scenario.kinds.interface import KUBELET, Process, process_name
 from meshlab.simulate.tracks import Track, moments
 
 if TYPE_CHECKING:
@@ -116,7 +116,10 @@ def process_lanes(
 ) -> list[Interval]:
     """Gives the states of the single processes that a scenario strikes, of those whose running is known."""
     found: list[Interval] = []
-    for process in sorted(running.keys() & {*faults.ended, *faults.held, *faults.removed, *faults.sealed}):
+    stuck = ((KUBELET, machine) for machine in faults.narrow)
+    for process in sorted(
+        running.keys() & {*faults.ended, *faults.held, *faults.removed, *faults.sealed, *stuck}
+    ):
         runs, held, locked = running[process], faults.held_of(*process), sealed.get(process, Track(False))
         lane = Lane(process_name(*process))
         for now in moments([runs, held, locked]):

@@ -191,14 +191,8 @@ def _outages(
         anew = faults.with_kubelet(machine, next_attempt(start, end, parameters))
         spans.append((start, anew, cause, "warm"))
     stream = f"{workload.name}/disk"
-    for name, at, lasts in faults.disks:
-        if name == machine and workload.volume == "local":
-            fixed = (
-                lasts
-                if lasts < FOREVER
-                else float(parameters.distribution("disk.replace").sample(streams.of(stream)))
-            )
-            spans.append((at, at + fixed, f"{machine} lost its data disk at {duration(at)}", "empty"))
+    if workload.volume == "local":
+        spans += [(*window, "empty") for window in faults.no_disk.get(machine, ())]
     for _, heard in control.evictions.get(machine, ()):
         if heard < FOREVER and faults.power_of(machine).at(heard) is State.UP:
             restart = float(parameters.distribution("pod.restart").sample(streams.of(stream)))

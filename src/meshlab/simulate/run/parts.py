@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Lane
+from meshlab.simulate.layers.faults import windows_track
 from meshlab.simulate.layers.peers import peer_state
 from meshlab.simulate.scenario.kinds.interface import KUBELET, process_name
 from meshlab.simulate.tracks import Track, moments
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
     from meshlab.simulate.layers.quorums import Group
     from meshlab.simulate.layers.seals import Pods
 
-Sort = Literal["etcd", "member", "vault", "api", "kubelet", "node", "boot", "way", "tunnel"]
+Sort = Literal["etcd", "member", "vault", "api", "kubelet", "node", "boot", "disk", "way", "width", "tunnel"]
 """What a part is, and what its states mean where it is not ``up``.
 
 - ``etcd``: a member's process; ``down``, ``unreachable`` (it hangs), ``no-leader`` (it knows none), ``degraded`` (its
@@ -35,7 +36,9 @@ Sort = Literal["etcd", "member", "vault", "api", "kubelet", "node", "boot", "way
 - ``api``: an API server; ``down``, ``degraded`` (it runs, and is not ready).
 - ``kubelet``, ``node``: a machine's kubelet and its Node object; ``down``.
 - ``boot``: ``booting`` ever since a machine has booted anew.
+- ``disk``: the data disks of a machine; ``down`` (one is gone).
 - ``way``: from the API servers to a machine; ``down``, ``degraded`` (slow, or it loses packets).
+- ``width``: the same way for large packets; ``down`` (they are lost, and small ones are not).
 - ``tunnel``: what Talos says of a pair; ``down``.
 """
 _NAMES: dict[Sort, str] = {
@@ -46,7 +49,9 @@ _NAMES: dict[Sort, str] = {
     "kubelet": process_name(KUBELET, "{}"),
     "node": "Node object of {}",
     "boot": "boot of {}",
+    "disk": "data disk of {}",
     "way": "way to {}",
+    "width": "large packets to {}",
     "tunnel": "{}--{}",
 }
 SLOW_S, LOSSY = 0.04, 0.1
@@ -153,6 +158,10 @@ def _machines(layers: Layers) -> _Told:
         yield Part.of("kubelet", name), *_first((faults.kubelet_away(name), True, State.DOWN))
         if name in control.no_node:
             yield Part.of("node", name), *_first((control.no_node[name], True, State.DOWN))
+        if name in faults.no_disk and any(not disk.system for disk in layers.topology.machine(name).disks):
+            yield Part.of("disk", name), *_first((windows_track(faults.no_disk[name]), True, State.DOWN))
+        if name in faults.narrow:
+            yield Part.of("width", name), *_first((faults.narrow[name], True, State.DOWN))
         booted: Track[bool] = Track(False)
         for time, state, _ in faults.power_of(name).changes():
             if state is State.BOOTING:

@@ -30,7 +30,7 @@ def _fault(fault: Fault) -> dict[str, Any]:
         "loss": fault.loss,
         "by": fault.back and _seconds(fault.back),
     }
-    on = [group[0] for group in on] if fault.kind == "degrade" else on
+    on = [group[0] for group in on] if fault.kind in ("degrade", "narrow") else on
     return {"at": _seconds(fault.at), fault.kind: on, **{key: value for key, value in more.items() if value}}
 
 

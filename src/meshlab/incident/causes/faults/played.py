@@ -72,7 +72,7 @@ PLAYED: dict[str, Played] = {
     "machine-hangs": _as("pause: master-2", injected="pause master-2"),
     "stalled": _as("pause: etcd, machine: master-2, for: 20s", injected="pause etcd --machine master-2"),
     "place-lost": _as("fail: us-east-1a", injected="kill us-east-1a"),
-    "disk-lost": _as("lose-disk: worker-1", injected="lose-disk worker-1"),
+    "disk-lost": _as("lose-disk: worker-1", injected="pull-disk worker-1"),
     "hardware": _as("lose-disk: worker-1", injected="lose-disk worker-1", said="say hardware worker-1"),
     "terminated-by-asg": _REPLACED._replace(said="say terminated-by-asg master-2"),
     "terminated-by-aws": _REPLACED,
@@ -107,7 +107,7 @@ PLAYED: dict[str, Played] = {
         injected="partition worker-1 us-east-1",
     ),
     "timeout": _as("partition: [[master-1], [worker-1]]", injected="partition master-1 worker-1"),
-    "mtu": _as("partition: [[us-east-1], [dc-1]]", injected="narrow us-east-1 dc-1"),
+    "mtu": _as("narrow: [us-east-1, dc-1]", injected="narrow us-east-1 dc-1"),
     "dns": _NO_KUBELET._replace(said="say dns worker-1"),
     "provider-away": _as("fail: omni", injected="kill omni"),
     # Kubernetes

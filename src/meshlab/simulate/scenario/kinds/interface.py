@@ -78,7 +78,8 @@ class Effects:
     ``ended`` when they end and cannot run, ``held`` when they are paused. Of members of raft groups: ``removed``
     when they are none, ``sealed`` when Vault was sealed, ``mute`` when it would answer nothing as the leader.
     ``rewound``: (at, by how many seconds) chain nodes go back; ``no_node``: machines without a Node object;
-    ``no_pods``: when the API makes none; ``dead_voters``: by group, a window for each voter that never runs.
+    ``no_pods``: when the API makes none; ``dead_voters``: by group, a window for each voter that never runs;
+    ``narrow``: machines that large packets of their control plane do not reach.
     """
 
     off: dict[str, list[Window]] = field(default_factory=dict)
@@ -98,6 +99,7 @@ class Effects:
     rewound: dict[str, list[tuple[float, float]]] = field(default_factory=dict)
     no_node: dict[str, list[Window]] = field(default_factory=dict)
     dead_voters: dict[str, list[Window]] = field(default_factory=dict)
+    narrow: dict[str, list[Window]] = field(default_factory=dict)
     no_pods: list[Window] = field(default_factory=list)
 
 

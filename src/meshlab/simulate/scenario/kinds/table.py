@@ -6,6 +6,7 @@ from meshlab.simulate.scenario.kinds.degrade import Degrade
 from meshlab.simulate.scenario.kinds.fail import Fail
 from meshlab.simulate.scenario.kinds.interface import FaultKind
 from meshlab.simulate.scenario.kinds.lose_disk import LoseDisk
+from meshlab.simulate.scenario.kinds.narrow import Narrow
 from meshlab.simulate.scenario.kinds.partition import Partition
 from meshlab.simulate.scenario.kinds.pause import Pause
 from meshlab.simulate.scenario.kinds.restart import Restart
@@ -24,6 +25,6 @@ KINDS: dict[str, FaultKind] = {
     kind.name: kind
     for kind in (
         *(Fail(), Partition(), Degrade(), Restart(), LoseDisk(), StallDisk(), Fill(), Pause(), Halt()),
-        *(Remove(), AddVoter(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind()),
+        *(Remove(), AddVoter(), Seal(), BlockAudit(), DeleteNode(), RefusePods(), Rewind(), Narrow()),
     )
 }
