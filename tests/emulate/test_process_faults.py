@@ -13,6 +13,7 @@ from meshlab.emulate.faults.in_force import Faults
 from meshlab.emulate.faults.told import KERNEL, KUBELET, PODS, kubelets_lines, pods_lines
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
+from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.emulate.talos.log import KernelLog
 from meshlab.incident.gathered import gather
 from meshlab.model import MeshlabError
@@ -139,3 +140,28 @@ def test_what_is_no_process_is_refused_with_the_reason(
     faults = Faults(world(tmp_path))
     with pytest.raises(MeshlabError, match=why):
         asyncio.run(faults.inject({"fault": "pause", "component": component, "machine": machine}))
+
+
+def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_path: Path) -> None:
+    async def story() -> None:
+        here, listed = world(tmp_path), {"sda", "nvme0n1"}
+        data = tmp_path / "u-chain" / "head.json"
+        data.parent.mkdir()
+        data.touch()
+        disks = (DiskSpec("sda", 10**11), DiskSpec("nvme0n1", 10**12))
+        here.site.machines["worker-1"] = SimpleNamespace(
+            powered=True,
+            directory=tmp_path,
+            hardware=Hardware("worker-1", "10.0.0.9", "uuid", "mac", disks=disks),
+            disk=SimpleNamespace(installed=False),
+            store=SimpleNamespace(
+                remove=lambda _, name: listed.remove(name), put=lambda _, name, spec: listed.add(name)
+            ),
+        )
+        faults = Faults(here)
+        await faults.inject({"fault": "pull-disk", "component": "worker-1"})
+        assert listed == {"sda"}
+        await faults.inject({"fault": "heal"})
+        assert listed == {"sda", "nvme0n1"} and not data.exists()
+
+    asyncio.run(story())

@@ -35,6 +35,8 @@ _SAID = {
     "removed": _Said("member", "membership", "removed-alive"),
     "alarm": _Said("disarm", "nospace", "nospace"),
     "tunnel-down": _Said("tunnel-up", "mesh-pair-down", "mesh-pair-down"),
+    "disk-gone": _Said("disk-back", "hardware", "disk-lost"),
+    "narrow": _Said("wide", "mtu", "mtu"),
 }
 """By the kind of the event with which it begins (`changes`)."""
 

@@ -57,7 +57,9 @@ def test_a_way_is_narrow_where_large_questions_are_lost_again_and_again(
     said = asked(
         "width", "worker-1", 60.0, lambda t: ("answered", {"large": not 0 < t - 10.1 < lost_s}, 0.01)
     )
-    assert amiss(observed(written(said, end=60.0), cluster)) == parts
+    seen = observed(written(said, end=60.0), cluster)
+    assert amiss(seen) == parts
+    assert [one.kind for one in seen.events] == ["narrow", "wide"] * len(parts)
 
 
 @pytest.mark.parametrize(("gone", "parts"), [("nvme0n1", {"data disk of worker-1": State.DOWN}), ("sdb", {})])
@@ -66,7 +68,9 @@ def test_only_a_disk_of_the_design_is_missed(cluster: Topology, gone: str, parts
         return [one for one in ("nvme0n1", "sda", "sdb") if one != gone or time < BEGINS_S]
 
     said = asked("disks", "worker-1", 60.0, lambda t: ("answered", {"disks": listed(t)}, 0.01))
-    assert amiss(observed(written(said, end=60.0), cluster)) == parts
+    seen = observed(written(said, end=60.0), cluster)
+    assert amiss(seen) == parts
+    assert [one.text for one in seen.events] == ["a data disk of worker-1 is gone"] * len(parts)
 
 
 def test_a_node_that_the_api_lists_no_more_is_down(cluster: Topology) -> None:

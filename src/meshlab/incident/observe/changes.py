@@ -6,8 +6,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from meshlab.incident.observe import readings
+from meshlab.incident.observe.parts import disks_of, widths
 from meshlab.incident.observe.samples import Sample, Samples
-from meshlab.model import Event, Topology
+from meshlab.model import Event, State, Topology
 
 Words = tuple[tuple[str, str], tuple[str, str]]
 """Kind and text of the event with which something begins to be so, and of that with which it ends."""
@@ -60,6 +61,7 @@ class Changes:
         yield from self._members()
         yield from self._alarms()
         yield from self._tunnels()
+        yield from self._disks_and_widths()
 
     def _event(self, before: Sample | None, sample: Sample, component: str, kind: str, text: str) -> Event:
         lines = (self._samples.evidence(sample),) if sample.line else ()
@@ -163,6 +165,21 @@ class Changes:
         )
         words = ("alarm", "etcd has the alarm NOSPACE"), ("disarm", "etcd has no alarm")
         return self._turns("etcd", ((one, readings.is_full(one)) for one in leading), words)
+
+    def _disks_and_widths(self) -> Iterator[Event]:
+        for part, marks in (*disks_of(self._samples, self._topology), *widths(self._samples)):
+            (name,) = part.machines
+            words = (
+                ("disk-gone", f"a data disk of {name} is gone"),
+                ("disk-back", f"{name} has its data disks"),
+            )
+            if part.sort == "width":
+                words = (
+                    ("narrow", f"large packets to {name} are lost"),
+                    ("wide", f"large packets reach {name}"),
+                )
+            told = ((one.sample, one.value is State.DOWN) for one in marks if one.value is not None)
+            yield from self._turns(name, told, words)
 
     def _tunnels(self) -> Iterator[Event]:
         """Which pair has no tunnel, by the word of either end; of one that is silent that is no news."""

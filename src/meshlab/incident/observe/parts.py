@@ -46,8 +46,8 @@ def part_marks(
     of_machines = (*_members(members), *_servers(samples), *_machines(samples), *_ways(samples, topology))
     for part, marks in (
         *of_machines,
-        *_disks(samples, topology),
-        *_widths(samples),
+        *disks_of(samples, topology),
+        *widths(samples),
         *_tunnels(samples, topology),
     ):
         yield part, [_unless_silent(mark, part, silent) for mark in marks]
@@ -169,7 +169,7 @@ def _ways(samples: Samples, topology: Topology) -> Told:
         yield Part.of("way", chain.machines[0]), _said(told)
 
 
-def _widths(samples: Samples) -> Told:
+def widths(samples: Samples) -> Told:
     """Gives where large questions are lost and small ones not: again and again, for once it may be chance."""
     for name, asked in samples.of("width").items():
         marks: list[Mark[State]] = []
@@ -184,7 +184,7 @@ def _widths(samples: Samples) -> Told:
         yield Part.of("width", name), marks
 
 
-def _disks(samples: Samples, topology: Topology) -> Told:
+def disks_of(samples: Samples, topology: Topology) -> Told:
     """Gives which machine no longer lists a data disk that the design names; others may come and go."""
     for name, asked in samples.of("disks").items():
         disks = topology.machine(name).disks if name in topology else ()
