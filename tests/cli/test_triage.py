@@ -160,3 +160,12 @@ def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(
         == 0
     )
     assert advised(meshlab, "--incident", folder)["states"] == {"master-1": "sealed"}
+
+
+def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Callable[..., Done]) -> None:
+    told = advised(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
+    etcd, vault = told["groups"]
+    assert (len(etcd["voters"]), etcd["margin"], vault["up"]) == (5, 0, [])
+    assert any("unseal keys" in one["who"] and one["at_once"] for one in told["wake"])
+    refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=dead-voter")
+    assert refused.returncode == 2 and "etcd=dead-voter" in refused.stderr

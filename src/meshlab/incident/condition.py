@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import NamedTuple
@@ -11,7 +11,7 @@ from meshlab.incident.causes.faults.interface import Fault
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.observe.observed import away_at_the_end, sealed_at_the_end, so_at_the_end
 from meshlab.model import RaftGroup, State, Timeline, Topology
-from meshlab.planning.advise import Advice, advise
+from meshlab.planning.advise import Action, Advice, Wake, advise, whom_to_wake
 
 
 class Costs(NamedTuple):
@@ -41,24 +41,66 @@ STATES = {
 DEAD = "dead-voter"
 """What a voter without a machine is called in advice."""
 _NO_VOTERS = ("removed", "learner")
+_OF_ETCD = (*_NO_VOTERS, "no-etcd")
+"""States of which one member of etcd has one at most."""
+_NEED_A_QUORUM = (*_NO_VOTERS, DEAD, "diskless", "nospace")
+"""States whose remedy is a change that etcd has to commit."""
 _AWAY = (State.DOWN, State.UNREACHABLE, State.BOOTING)
 
 
 @dataclass(frozen=True)
 class Condition:
-    """What is down, and how other parts stand (a word of `STATES`)."""
+    """What is down, and how other parts stand (a word of `STATES`).
+
+    `more` has the further states of parts that have several: a learner whose pod is sealed. A group is `DEAD` once for
+    each of its voters without a machine.
+    """
 
     down: tuple[str, ...] = ()
     states: Mapping[str, str] = field(default_factory=dict, hash=False)
+    more: tuple[tuple[str, str], ...] = ()
+
+    @classmethod
+    def of(cls, down: Iterable[str], states: Iterable[tuple[str, str]]) -> Condition:
+        """Gives the condition of pairs of a name and a state, in which a name may stand several times."""
+        first: dict[str, str] = {}
+        more: list[tuple[str, str]] = []
+        for name, what in states:
+            if name not in first:
+                first[name] = what
+            elif what == DEAD or (name, what) not in (*first.items(), *more):
+                more.append((name, what))
+        return cls(tuple(dict.fromkeys(down)), first, tuple(more))
+
+    @property
+    def every(self) -> tuple[tuple[str, str], ...]:
+        """Each state of each part."""
+        return (*self.states.items(), *self.more)
+
+    def that_are(self, *states: str) -> set[str]:
+        """Gives the parts that are in one of some states."""
+        return {name for name, what in self.every if what in states}
+
+    def dead_voters(self, group: str) -> tuple[str, ...]:
+        """Gives names for the voters of a group that have no machine."""
+        count = self.every.count((group, DEAD))
+        return (DEAD,) if count == 1 else tuple(f"{DEAD}-{number + 1}" for number in range(count))
 
     def joined(self, other: Condition) -> Condition:
-        """Gives both; what this one says of a part counts."""
-        return Condition(tuple(dict.fromkeys((*self.down, *other.down))), {**other.states, **self.states})
+        """Gives both; where both count dead voters, or say why one etcd has no vote, this one counts."""
+        own = {_about(*one) for one in self.every}
+        rest = (one for one in other.every if _about(*one) not in own)
+        return Condition.of((*self.down, *other.down), (*self.every, *rest))
+
+
+def _about(name: str, state: str) -> tuple[str, str]:
+    """Gives the same for states that exclude each other."""
+    return name, ETCD if state in _OF_ETCD else state
 
 
 def costs(told: Condition, group: RaftGroup) -> set[str]:
     """Gives what a group does not have: all that is down, and the parts whose state takes their vote in it."""
-    without = {name for name, what in told.states.items() if group.engine in STATES[what].engines}
+    without = {name for name, what in told.every if group.engine in STATES[what].engines}
     return {*told.down, *without - {group.name}}
 
 
@@ -71,17 +113,19 @@ def at_the_end(folder: Path, topology: Topology) -> Condition:
         return watched(seen, incident.topology)
     words = {one.fault: word for word, one in STATES.items() if one.alone} | {FAULTS["lost-log"]: "diskless"}
     down, states = [], {}
-    for one in incident.findings:
-        if one.end is not None or one.component not in topology:
+    lasting = [one for one in incident.findings if one.end is None]
+    for one in lasting:
+        if one.component not in topology:
             continue
         fault = FAULTS.get(one.fault or one.kind)
-        if fault in words:
-            states[one.component] = words[fault]
-        elif one.state is State.SEALED:  # whatever keeps it sealed
-            states[one.component] = "sealed"
+        if fault in words or one.state is State.SEALED:  # whatever keeps it sealed
+            word = words.get(fault, "sealed") if fault else "sealed"
+            states[_about(one.component, word)] = word
         elif one.state in (State.DOWN, State.UNREACHABLE):
             down.append(one.component)
-    return Condition(tuple(dict.fromkeys(down)), states)
+    ids = {member for one in lasting for member in one.dead_voters}
+    dead = [(group.name, DEAD) for group in topology.raft_groups if group.engine == ETCD for _ in ids]
+    return Condition.of(down, (*((name, word) for (name, _), word in states.items()), *dead))
 
 
 def watched(observed: Timeline, topology: Topology) -> Condition:
@@ -91,45 +135,68 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
     """
     end = observed.horizon - 1e-6
     machines = tuple(one.name for one in topology.machines if observed.state_at(one.name, end) in _AWAY)
-    said = dict.fromkeys(away_at_the_end(observed, "kubelet"), "no-kubelet")
-    said |= dict.fromkeys(sealed_at_the_end(observed), "sealed")
-    said |= dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
-    for state, ends in (("learner", "voter"), ("removed", "member"), ("dead-voter", "live-voters")):
-        said |= dict.fromkeys(so_at_the_end(observed, state, ends), state)
-    said |= dict.fromkeys(so_at_the_end(observed, "alarm", "disarm"), "nospace")
-    states = {name: state for name, state in said.items() if name not in machines}
-    known = Condition(machines, states)
+    of_etcd = dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
+    for state, ends in (("learner", "voter"), ("removed", "member")):
+        of_etcd |= dict.fromkeys(so_at_the_end(observed, state, ends), state)
+    kinds = [event.kind for event in observed.events]
+    said = (
+        *((name, "nospace") for name in so_at_the_end(observed, "alarm", "disarm")),
+        *[("etcd", DEAD)] * (kinds.count("dead-voter") - kinds.count("live-voters")),
+        *of_etcd.items(),
+        *((name, "sealed") for name in sealed_at_the_end(observed)),
+        *((name, "no-kubelet") for name in away_at_the_end(observed, "kubelet")),
+    )
+    # Who is no voter stays none while its machine is away.
+    known = Condition.of(machines, (one for one in said if one[0] not in machines or one[1] in _NO_VOTERS))
     groups = tuple(
         one.name
         for one in topology.raft_groups
         if (now := observed.state_at(one.name, end)) is not None
         and not now.serving
         and costs(known, one).isdisjoint(one.voters)
-        and one.name not in states
+        and one.name not in known.states
     )
-    return Condition((*machines, *groups), states)
+    return replace(known, down=(*machines, *groups))
 
 
 def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, str], ...], tuple[Advice, ...]]:
     """Gives what to do about parts that run and are not well, and the advice for each raft group."""
-    groups = []
-    for group in topology.raft_groups:
-        # Who is no voter any more counts for no quorum: the last one of three is a group of one, and serves.
-        others = {name for name, what in told.states.items() if what in _NO_VOTERS and group.engine == ETCD}
-        voters = tuple(name for name in group.voters if name not in others)
-        now = topology.with_component(replace(group, voters=voters)) if voters else topology
-        dead = {DEAD} if told.states.get(group.name) == "dead-voter" else set()
-        now = _with_dead_voter(now, group.name) if dead else now
-        advice = next(one for one in advise(now, costs(told, group) | dead) if one.group == group.name)
-        if advice.now.lost.keys() & {*told.states, *dead} - set(told.down):
-            # Who runs is not brought back: what to do about its state is said by itself.
-            away = tuple(action for action in advice.actions if action.component in told.down)
-            advice = replace(advice, actions=away)
-        groups.append(advice)
-    return tuple(STATES[what].fault.advice.of(name) for name, what in told.states.items()), tuple(groups)
+    groups = tuple(_of_group(told, topology, group) for group in topology.raft_groups)
+    stuck = any(not one.now.serving for one in groups if one.now.group.engine == ETCD)
+    parts = []
+    for name, what in dict.fromkeys(told.every):
+        advice = STATES[what].fault.advice.of(name)
+        if stuck and what in _NEED_A_QUORUM:
+            advice["do"] = f"only when etcd has a quorum again: {advice['do']}"
+        parts.append(advice)
+    return tuple(parts), groups
 
 
-def _with_dead_voter(topology: Topology, name: str) -> Topology:
-    group = topology.raft_group(name)
-    nobody = replace(topology.machine(group.voters[0]), name=DEAD, address="")
-    return topology.with_component(nobody).with_component(replace(group, voters=(*group.voters, DEAD)))
+def to_wake(told: Condition, topology: Topology, groups: Iterable[Advice]) -> tuple[Wake, ...]:
+    """Gives who is needed for it; `groups` is what `advised` gives."""
+    unwell = sorted({name for name, what in told.every if what != "sealed"})
+    return whom_to_wake(topology, groups, down=told.down, sealed=told.that_are("sealed"), unwell=unwell)
+
+
+def _of_group(told: Condition, topology: Topology, group: RaftGroup) -> Advice:
+    # Who is no voter any more counts for no quorum: the last one of three is a group of one, and serves.
+    others = told.that_are(*_NO_VOTERS) if group.engine == ETCD else set()
+    voters = tuple(name for name in group.voters if name not in others) or group.voters
+    dead = told.dead_voters(group.name)
+    for name in dead:
+        topology = topology.with_component(replace(topology.machine(voters[0]), name=name, address=""))
+    topology = topology.with_component(replace(group, voters=(*voters, *dead)))
+    advice = next(one for one in advise(topology, {*costs(told, group), *dead}) if one.group == group.name)
+    for_good = {*told.that_are("diskless"), *dead}
+
+    def helps(action: Action) -> bool:
+        """Who runs is not brought back, nor data that are gone: what to do about a state is said by itself."""
+        if action.kind == "rebuild":
+            away = for_good | {name for name, cause in advice.now.lost.items() if cause in told.down}
+            return len(set(advice.now.group.voters) - away) < advice.now.group.quorum
+        if action.kind == "bring-back" and action.component in for_good:
+            return False
+        return action.component in told.down or advice.now.lost.get(action.component) in told.down
+
+    full = group.engine == ETCD and bool(told.that_are("nospace"))
+    return replace(advice, actions=tuple(filter(helps, advice.actions)), full=full)

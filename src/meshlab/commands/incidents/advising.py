@@ -2,17 +2,23 @@
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, answer, topology_of
-from meshlab.model import InputError
+from meshlab.commands.output import Json, Spec, answer, span, target_of, topology_of
+from meshlab.model import InputError, Topology
 from meshlab.model.near import near_names
 
 if TYPE_CHECKING:
-    from meshlab.planning.advise import Action, Advice
+    from meshlab.incident.condition import Condition
+    from meshlab.planning.advise import Action, Advice, Wake
+
+MOST_DEAD = 9
 
 
 def advise(
@@ -26,47 +32,91 @@ def advise(
         typer.Option(
             "--state",
             help="what runs and is not well: master-2=sealed, =removed, =learner, =nospace, =diskless, =stalled (its"
-            " disks), =no-etcd or =no-kubelet; etcd=dead-voter",
+            " disks), =no-etcd or =no-kubelet; etcd=dead-voter, or =dead-voter:2 for two",
         ),
     ] = "",
     incident: Annotated[
         Path | None,
         typer.Option("--incident", help="an incident's folder: what was down or not well when it ended"),
     ] = None,
+    target: Annotated[
+        str | None,
+        typer.Option("--target", help="asks the cluster how it stands now: embedded, live, or a target file"),
+    ] = None,
+    seconds: Annotated[str, typer.Option("--for", help="how long to look at the target")] = "6s",
     as_json: Json = False,
 ) -> None:
     """Says what not to do now, and the safest way out. Example: `meshlab advise data/reference.yaml --down master-2`"""
-    from meshlab.incident.condition import Condition, advised, at_the_end
+    from meshlab.incident.condition import Condition, advised, at_the_end, to_wake
 
+    if incident and target:
+        raise InputError.single("--target", "tells of now, and --incident of then", "give one of the two")
     topology = topology_of(spec)
-    told = Condition(tuple(filter(None, map(str.strip, down.split(",")))), _states(state))
+    told = Condition.of(filter(None, map(str.strip, down.split(","))), _states(state, topology))
+    for name in (*told.down, *told.states):
+        topology[name]
+    doubts: tuple[str, ...] = ()
     if incident:
         told = told.joined(at_the_end(incident, topology))
+    if target:
+        seen, doubts = _look(topology, target, span("--for", seconds, "for example 6s"))
+        told = told.joined(seen)
     for name in (*told.down, *told.states):
         topology[name]
     first, groups = advised(told, topology)
+    people = to_wake(told, topology, groups)
     document = {
         "down": list(told.down),
         "states": dict(told.states),
+        "more_states": [{"name": name, "state": what} for name, what in told.more],
+        "doubts": list(doubts),
+        "wake": [asdict(one) for one in people],
         "advice": list(first),
         "groups": [one.to_dict() for one in groups],
     }
     words = [f"{one['do']}\n  {one['why']}" + f"\n  {one['never']}" * bool(one["never"]) for one in first]
-    answer(document, as_json, "\n\n".join([*words, *map(_told, groups)]))
+    read = "\n".join([_read(told), *doubts]) if incident or target else ""
+    answer(document, as_json, "\n\n".join(filter(None, [read, _people(people), *words, *map(_told, groups)])))
 
 
-def _states(text: str) -> dict[str, str]:
-    """Gives what ``--state`` says: NAME=STATE, separated by commas."""
-    from meshlab.incident.condition import STATES
+def _look(topology: Topology, target: str, seconds: float) -> tuple[Condition, tuple[str, ...]]:
+    from meshlab.incident.look import look
+    from meshlab.live.omni.reach import management_call
 
-    found = {}
+    where = target_of(target, topology)
+    return look(topology, where, seconds, omni=management_call(where))
+
+
+def _states(text: str, topology: Topology) -> list[tuple[str, str]]:
+    """Gives what ``--state`` says: NAME=STATE, separated by commas. A group that is sealed is so on all its voters."""
+    from meshlab.incident.condition import DEAD, STATES
+
+    groups = {one.name: one.voters for one in topology.raft_groups}
+    found = []
     for part in filter(None, map(str.strip, text.split(","))):
-        name, _, what = part.partition("=")
+        name, _, said = part.partition("=")
+        what, _, count = said.partition(":") if said.startswith(f"{DEAD}:") else (said, "", "1")
         if what not in STATES:
             hint = next(iter(near_names(what, STATES)), "|".join(STATES))
             raise InputError.single("--state", f"{part!r} does not say how {name} stands", f"{name}={hint}")
-        found[name] = what
+        if what == DEAD and (name not in groups or count not in map(str, range(1, MOST_DEAD + 1))):
+            problem = f"{part!r} does not name a raft group and 1 to {MOST_DEAD} voters without a machine"
+            raise InputError.single("--state", problem, f"{next(iter(groups), 'etcd')}={DEAD}:2")
+        names = groups.get(name, (name,)) if what == "sealed" else (name,) * int(count)
+        found += [(one, what) for one in names]
     return found
+
+
+def _read(told: Condition) -> str:
+    """Gives what the advice goes by, in the words of the options: who knows better can tell it so."""
+    states = (f"{name}={what}" + f":{n}" * (n > 1) for (name, what), n in Counter(told.every).items())
+    options = {"--down": ",".join(told.down), "--state": ",".join(states)}
+    said = " ".join(f"{option} {value}" for option, value in options.items() if value)
+    return f"goes by: {said or 'nothing was found down or unwell'}"
+
+
+def _people(people: Sequence[Wake]) -> str:
+    return "\n".join(f"{'wake' if one.at_once else 'tell'} {one.who}: {one.why}" for one in people)
 
 
 def _told(advice: Advice) -> str:

@@ -148,12 +148,17 @@ class Changes:
             )
             words = ("removed", f"{name} is no member of etcd"), ("member", f"{name} is a member of etcd")
             yield from self._turns(name, gone if own else (), words)
-        more = ((one, strangers(one.answer["voters"], self._names, self._topology) > 0) for one in lists)
-        words = (
-            ("dead-voter", "etcd has a voter without a machine"),
-            ("live-voters", "each voter has a machine"),
-        )
-        yield from self._turns("etcd", more, words)
+        yield from self._dead_voters(lists)
+
+    def _dead_voters(self, lists: Sequence[Sample]) -> Iterator[Event]:
+        """One event for each voter without a machine that comes, and one for each that goes."""
+        counts = [strangers(one.answer["voters"], self._names, self._topology) for one in lists]
+        for least in range(1, max(counts, default=0) + 1):
+            comes, goes = "etcd has a voter without a machine", "each voter has a machine"
+            if least > 1:
+                comes, goes = f"etcd has {least} voters without a machine", "one voter less has no machine"
+            told = zip(lists, (count >= least for count in counts), strict=True)
+            yield from self._turns("etcd", told, (("dead-voter", comes), ("live-voters", goes)))
 
     def _alarms(self) -> Iterator[Event]:
         leading = (

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass
 from typing import Any
 
-from meshlab.model import Topology
+from meshlab.model import State, Topology
 from meshlab.parameters import Parameters
 from meshlab.planning.advise.actions import Action, actions
 from meshlab.planning.advise.prohibitions import Prohibition, prohibitions
@@ -20,6 +20,8 @@ class Advice:
     now: Situation
     prohibitions: tuple[Prohibition, ...]
     actions: tuple[Action, ...]
+    full: bool = False
+    """Whether it refuses writes for want of space, whatever its voters do."""
 
     @property
     def group(self) -> str:
@@ -38,6 +40,9 @@ class Advice:
             return f"{has}, but they cannot reach each other: it does not serve"
         if not now.serving:
             return f"{has} and needs {now.group.quorum}: no quorum, no writes"
+        if self.full:
+            spare = f"may lose {now.margin} more" if now.margin else "ends with the next loss"
+            return f"{has} and refuses writes (NOSPACE); its quorum stands, and {spare}"
         if now.margin == 0:
             return f"{has} and needs {now.group.quorum}: it serves, and the next loss ends that"
         return f"{has}: it serves and may lose {now.margin} more"
@@ -47,7 +52,7 @@ class Advice:
         now = self.now
         return {
             "group": self.group,
-            "state": str(now.state),
+            "state": str(State.DOWN if self.full and now.serving else now.state),
             "verdict": self.verdict,
             "voters": list(now.group.voters),
             "up": list(now.up),

@@ -51,6 +51,8 @@ class Finding:
     state: State | None = None
     proof: tuple[str, ...] = ()
     fault: str = ""
+    dead_voters: tuple[str, ...] = ()
+    """The ids of those that it tells of which still count for etcd's quorum, and are no machine that runs."""
 
     def to_dict(self) -> dict[str, Any]:
         """Gives the finding for JSON: ``from`` and ``to`` are the earliest and the latest that it can have begun and
@@ -66,6 +68,7 @@ class Finding:
             "state": self.state.value if self.state else None,
             "proof": list(self.proof),
             "fault": self.fault,
+            **({"dead_voters": list(self.dead_voters)} if self.dead_voters else {}),
         }
 
     @classmethod
@@ -86,6 +89,7 @@ class Finding:
             state=State(data["state"]) if data["state"] else None,
             proof=tuple(map(str, data["proof"])),
             fault=str(data["fault"]),
+            dead_voters=tuple(map(str, data.get("dead_voters", ()))),
         )
 
 

@@ -86,7 +86,8 @@ def returned(evidence: Evidence) -> Iterator[Finding]:
             text += f"; {margin(len(after.voters), len(ids & after.voters))}"
         start, _ = span(rows)
         proof = places([*rows, *(one.rows[0] for one in (after, before) if one)])
-        yield Finding("membership", machine, text, start, None, State.DEGRADED, proof, "zombie-voters")
+        dead = tuple(sorted(ids & known[-1].voters if known else ids))
+        yield Finding("membership", machine, text, start, None, State.DEGRADED, proof, "zombie-voters", dead)
 
 
 def compared(evidence: Evidence) -> Iterator[Finding]:
@@ -105,7 +106,10 @@ def compared(evidence: Evidence) -> Iterator[Finding]:
             text += f"; {joined(came)} came" * bool(came) + f"; {joined(went)} went" * bool(went)
             proof = places([last.rows[0], early.rows[0]])
             text += f"; {margin(len(last.voters))}"
-            yield Finding("membership", "etcd", text, proof=proof, fault="members-differ")
+            # Who came in the place of one that went may be its successor, under a name that nobody knows.
+            new = sorted(last.voters - early.voters - explained)
+            dead = tuple(one for one in new if evidence.name(one) not in evidence.topology)[len(went) :]
+            yield Finding("membership", "etcd", text, proof=proof, fault="members-differ", dead_voters=dead)
     idle = [row for row in last.rows if row.keys.get("status") == "unstarted" and not row.keys["learner"]]
     idle = [row for row in idle if row.keys["member"] not in explained]
     if idle:
@@ -113,7 +117,10 @@ def compared(evidence: Evidence) -> Iterator[Finding]:
         text = f"{names} never started as a member of etcd, and counts as a voter all the same"
         text += f"; {margin(len(last.voters), len(idle))}"
         state, proof = State.DEGRADED, places(idle)
-        yield Finding("membership", "etcd", text, state=state, proof=proof, fault="members-differ")
+        dead = tuple(sorted(str(row.keys["member"]) for row in idle))
+        yield Finding(
+            "membership", "etcd", text, state=state, proof=proof, fault="members-differ", dead_voters=dead
+        )
 
 
 def too_few(evidence: Evidence) -> Iterator[Finding]:

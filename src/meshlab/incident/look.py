@@ -1,0 +1,59 @@
+"""A look of a few seconds at the live cluster: how its parts stand now, and of which nothing was seen."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from meshlab.incident.condition import Condition, watched
+from meshlab.incident.observe.observed import about_the_observer, observed
+from meshlab.incident.observe.samples import Samples, read_samples
+from meshlab.incident.record import SAMPLES
+from meshlab.incident.watch import watch
+from meshlab.live.target import Target
+from meshlab.model import State, Timeline, Topology
+
+
+def look(
+    topology: Topology, target: Target, seconds: float, *, omni: Callable[[], object] | None = None
+) -> tuple[Condition, tuple[str, ...]]:
+    """Asks the cluster on a target what a watch asks, keeps nothing, and gives what `looked` makes of it."""
+    with TemporaryDirectory(prefix="meshlab-look-") as scratch:
+        folder = Path(scratch) / "look"
+        watch(topology, target, folder, seconds=seconds, gather=False, omni=omni, anyway=True)
+        return looked(read_samples(folder / SAMPLES), topology)
+
+
+def looked(samples: Samples, topology: Topology) -> tuple[Condition, tuple[str, ...]]:
+    """Gives how the parts stood at the end of some samples, and what is to be doubted of that."""
+    seen = observed(samples, topology)
+    unlisted = Condition.of((), ((name, "removed") for name in _unlisted(samples, topology)))
+    return unlisted.joined(watched(seen, topology)), (*_doubts(seen, topology), *about_the_observer(seen))
+
+
+def _unlisted(samples: Samples, topology: Topology) -> list[str]:
+    """Gives who was removed from etcd before the look: it never says its id, but all that are listed are others."""
+    answers = [one for own in samples.of("etcd").values() for one in own if one.answered]
+    names = {one.answer.get("member_id"): one.component for one in answers}
+    lists = [
+        one
+        for one in answers
+        if "voters" in one.answer and one.answer.get("leader") == one.answer.get("member_id")
+    ]
+    if not lists:
+        return []
+    last = max(lists, key=lambda one: one.got).answer
+    members = {names.get(one) for one in (*last["voters"], *last.get("learners", ()))}
+    return (
+        [] if None in members else [one for one in topology.raft_group("etcd").voters if one not in members]
+    )
+
+
+def _doubts(seen: Timeline, topology: Topology) -> Iterator[str]:
+    end = seen.horizon - 1e-6
+    if all(seen.state_at(one.name, end) in (None, State.UNREACHABLE) for one in topology.machines):
+        yield "no machine answered: what follows holds only if the way from here to them works"
+    for group in topology.raft_groups:
+        if seen.state_at(group.name, end) is None:
+            yield f"{group.name} could not be asked: what follows of it goes by its machines alone"

@@ -1,0 +1,108 @@
+"""Guard, advisor and the margin of a watch count voters by one rule: that of majorities counted as sets."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from itertools import combinations, combinations_with_replacement
+
+import pytest
+from test_brute_force import decides, only_etcd, taking
+from test_guard import five_masters
+
+from fake_world import World
+from meshlab.incident.condition import DEAD, Condition, advised, watched
+from meshlab.incident.observe.margin import margins
+from meshlab.incident.observe.observed import observed
+from meshlab.model import Timeline, Topology
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.membership import Members
+from watching import REFUSES, SILENT, UP, Answer, asked, written
+
+STATES = ("serves", "dark", "no-etcd", "learner", "removed")
+BEGINS, END = 2.0, 10.0
+
+
+class Case:
+    """How each master stands, and how many voters have no machine."""
+
+    def __init__(self, states: dict[str, str], dead: int) -> None:
+        self.states, self.dead = states, frozenset(f"gone-{number}" for number in range(dead))
+        self.up = self.that("serves")
+        self.voters = self.that("serves", "dark", "no-etcd") | self.dead
+
+    def that(self, *states: str) -> frozenset[str]:
+        return frozenset(name for name, state in self.states.items() if state in states)
+
+    def spare(self) -> int:
+        """The most voters that may go, whichever they are; below zero, the fewest that have to come back."""
+        if not decides(self.voters, self.up):
+            away = sorted(self.voters - self.up)
+            return -next(n for n in range(len(away) + 1) if decides(self.voters, self.up.union(away[:n])))
+        return max(
+            n
+            for n in range(len(self.up))
+            if all(decides(self.voters, self.up.difference(gone)) for gone in combinations(self.up, n))
+        )
+
+    def told(self) -> Condition:
+        unwell = [(name, self.states[name]) for name in sorted(self.that("no-etcd", "learner", "removed"))]
+        return Condition.of(sorted(self.that("dark")), [*unwell, *[("etcd", DEAD)] * len(self.dead)])
+
+    def guard(self, cluster: Topology) -> Guard:
+        members = Members(self.voters - self.dead, self.that("no-etcd"), self.dead)
+        return Guard(cluster, lambda: self.that("dark"), lambda _: members)
+
+    def seen(self, cluster: Topology) -> Timeline:
+        runs = (
+            asked(probe, name, END, lambda time, name=name, says=says: says(name, time))
+            for probe, says in (("machine", self._machine), ("etcd", self._member))
+            for name in self.states
+        )
+        return observed(written(*runs, end=END), cluster)
+
+    def _machine(self, name: str, time: float) -> Answer:
+        state = self.states[name] if time > BEGINS else "serves"
+        without = {"stage": "running", "ready": False, "unmet": ["services: etcd not running"]}
+        return {"dark": SILENT, "no-etcd": ("answered", without, 0.01)}.get(state, UP)
+
+    def _member(self, name: str, time: float) -> Answer:
+        state = self.states[name] if time > BEGINS else "serves"
+        if state not in ("serves", "learner"):
+            return SILENT if state == "dark" else REFUSES
+        said = {
+            "member_id": f"id-{name}",
+            "leader": f"id-{min(self.up)}",
+            "term": 2,
+            "index": int(10 * time),
+            "learner": state == "learner",
+            "voters": [f"id-{one}" for one in (self.voters if time > BEGINS else self.states)],
+            "learners": [f"id-{one}" for one in self.that("learner") if time > BEGINS],
+        }
+        return "answered", said, 0.01
+
+
+def cases(cluster: Topology) -> Iterator[Case]:
+    """Masters are alike but for their zone; one of them serves, for somebody has to list the members."""
+    first, *others = cluster.raft_group("etcd").voters
+    for states in combinations_with_replacement(STATES, len(others)):
+        for dead in range(4):
+            yield Case({first: "serves", **dict(zip(others, states, strict=True))}, dead)
+
+
+@pytest.mark.parametrize("masters", [3, pytest.param(5, marks=pytest.mark.long)])
+def test_guard_advisor_and_margin_count_alike(cluster: Topology, world: World, masters: int) -> None:
+    design = five_masters(only_etcd(cluster)) if masters == 5 else only_etcd(cluster)
+    for case in cases(design):
+        spare, seen, which = case.spare(), case.seen(design), vars(case)
+        last = max(margins(design, seen), key=lambda one: one.stretches[-1])
+        assert last.spare == spare, which
+        for told in (case.told(), watched(seen, design)):
+            _, (advice,) = advised(told, design)
+            assert advice.now.margin == spare, (which, told)
+            forbidden = any(one.what.startswith("reboot") for one in advice.prohibitions)
+            assert forbidden == (spare == 0), which
+            assert spare < 0 or all(action.kind != "rebuild" for action in advice.actions), which
+        # Of five or more the guard keeps one more in hand: it is never the more daring one.
+        needed = 2 if len(case.voters) >= 5 else 1
+        refused = case.guard(design).judge(taking(world, frozenset({min(case.up)}), wipes=False))
+        assert (refused is None) == (spare >= needed), (which, refused)
