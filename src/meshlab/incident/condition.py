@@ -32,6 +32,7 @@ STATES = {
     "learner": Costs(FAULTS["learner-stuck"], (ETCD,)),
     "nospace": Costs(FAULTS["nospace"], ()),
     "dead-voter": Costs(FAULTS["members-differ"], (ETCD,), alone=False),
+    "zombie-voters": Costs(FAULTS["zombie-voters"], ()),
     "diskless": Costs(FAULTS["diskless"], (ETCD, VAULT)),
     "stalled": Costs(FAULTS["slow-disk"], (ETCD, VAULT), alone=False),
     "no-etcd": Costs(FAULTS["ended"], (ETCD,), alone=False),

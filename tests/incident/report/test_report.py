@@ -20,10 +20,12 @@ from meshlab.incident.observe.margin import margins
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import from_samples
 from meshlab.incident.report import sections
-from meshlab.incident.report.blocks import Page, Section, Statement, Table
+from meshlab.incident.report.actions import actions
+from meshlab.incident.report.blocks import REPLAY, Page, Section, Statement, Table
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.report.words import blur, outage_lines, percent
+from meshlab.incident.report.otherwise import CHANGES, IN_THE_SPEC, Otherwise
+from meshlab.incident.report.words import blur, outage_lines, percent, through_the_cluster
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.views.plots.report_figures import write_report
@@ -334,3 +336,40 @@ def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
         "vault: could not be seen for 40 s; not away otherwise",
         "not away: tron",
     ]
+
+
+def test_the_summary_has_the_error_budget_and_says_whether_it_is_over(judged):
+    said = [block.text for block in judged.report.sections[0].blocks]
+    assert any(text.startswith("vault: away") and "% of a month's error budget" in text for text in said)
+    assert any(text.startswith("It was not over") and "master-1 unreachable" in text for text in said)
+
+
+def test_the_chain_goes_from_the_cause_to_what_came_of_it(judged):
+    (chain,) = [one for one in judged.report.sections[2].blocks if one.text.startswith("Chain")]
+    assert chain.text.startswith("Chain: master-1 lost → ") and "vault" in chain.text
+
+
+def test_numbers_and_proposals_cite_a_line_or_a_simulation_that_is_described(judged, files):
+    blocks = [block for section in judged.report.sections for block in section.blocks]
+    for table in (one for one in blocks if isinstance(one, Table) and one.rows):
+        assert table.source or (table.evidence and all(table.evidence)), table.caption
+    assert set(judged.report.places()) <= judged.report.quotes.keys()
+    assert "60 replicates, seed 0" in judged.report.quotes[REPLAY]
+    assert f"](#{REPLAY})" in files.markdown.read_text() and f"### {REPLAY}" in files.markdown.read_text()
+
+
+def test_a_change_is_proposed_by_its_place_in_the_spec_where_it_saves_more_than_by_chance(judged):
+    tried = (
+        Otherwise("five masters", "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
+        Otherwise("pre-vote in every raft group", "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
+    )
+    found = actions(judged.incident, judged.explanation, (), Parameters.embedded(), tried)
+    (one,) = [action for action in found if action.why.startswith("in this incident")]
+    assert "role: control-plane" in one.text and "saves 58 s (50 s to 59 s) of etcd" in one.why
+    assert IN_THE_SPEC.keys() == dict(CHANGES).keys()
+
+
+def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluster):
+    silent = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
+    seen = Timeline("observed", 9.0, (*silent, Interval("worker-1", State.UP, 0.0, 9.0)))
+    assert through_the_cluster(seen, cluster) == ["solana"]

@@ -2,34 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.incident.causes.faults.table import FAULTS
+from meshlab.incident.condition import STATES, advised, to_wake, watched
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation
 from meshlab.incident.explain.replay import Outage
 from meshlab.incident.explain.together import machines_of
 from meshlab.incident.observe.margin import margins
-from meshlab.incident.observe.observed import sealed_at_the_end
 from meshlab.incident.record import Incident
-from meshlab.model import State, Topology
+from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
+from meshlab.incident.report.otherwise import BY_KMS, IN_THE_SPEC, Otherwise, worthwhile
+from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration
 
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
 
-Kind = Literal["now", "prevent", "detect", "tell apart", "model", "what if"]
+Kind = Literal["now", "never", "wake", "prevent", "detect", "tell apart", "model", "what if"]
+MOST_CITED = 2
 
 
 @dataclass(frozen=True)
 class Action:
-    """One proposal: specific, bounded, with its reason."""
+    """One proposal: specific, bounded, with its reason and the lines or simulations that this rests on."""
 
     kind: Kind
     text: str
     why: str
+    evidence: tuple[str, ...] = ()
 
 
 OWN_WAY = Action(
@@ -44,22 +49,44 @@ def actions(
     explanation: Explanation,
     table: Sequence[Outage],
     parameters: Parameters | None = None,
+    otherwise: Sequence[Otherwise] = (),
 ) -> tuple[Action, ...]:
-    """Gives the proposals, most urgent first; what several reasons ask for is one."""
+    """Gives the proposals, most urgent first; what several reasons ask for is one.
+
+    `otherwise` is what other designs would have saved.
+    """
     found = [
         *([OWN_WAY] if explanation.all_silent else []),
         *_of_the_named(explanation),
         *_now(incident, explanation),
         *_tell_apart(incident.topology, explanation),
-        *_prevent(incident),
+        *_changes(otherwise),
+        *_prevent(incident, worthwhile(otherwise)),
     ]
     if explanation.known:  # else what was simulated is not what happened
         found += [*_model(table), *what_if(incident, explanation.best, parameters)]
-    why: dict[tuple[Kind, str], list[str]] = {}
+    alike: dict[tuple[Kind, str], list[Action]] = {}
     for one in found:
-        why.setdefault((one.kind, one.text), []).append(one.why)
-    return tuple(Action(*what, "; ".join(reasons)) for what, reasons in why.items()) or (
-        Action("detect", "keep watching", "nothing that was seen calls for anything else"),
+        alike.setdefault((one.kind, one.text), []).append(one)
+    return tuple(
+        Action(
+            *what,
+            "; ".join(dict.fromkeys(one.why for one in own)),
+            tuple(dict.fromkeys(place for one in own for place in one.evidence))[:MOST_CITED],
+        )
+        for what, own in alike.items()
+    ) or (Action("detect", "keep watching", "nothing that was seen calls for anything else"),)
+
+
+def last_troubles(observed: Timeline, names: Iterable[str]) -> tuple[str, ...]:
+    """Gives the first line of the last stretch in which each part was not up."""
+    lanes = ([one for one in observed.of(name) if one.state is not State.UP] for name in names)
+    return tuple(line for lane in lanes if lane for line in lane[-1].evidence[:1])
+
+
+def _of_advice(advice: Mapping[str, str], evidence: tuple[str, ...]) -> Action:
+    return Action(
+        "now", "; but ".join(filter(None, (advice["do"], advice["never"]))), advice["why"], evidence
     )
 
 
@@ -68,42 +95,47 @@ def _of_the_named(explanation: Explanation) -> list[Action]:
     named = explanation.best.behind if explanation.known else explanation.first_named
     if named is None:
         return []
-    advice = FAULTS[named.kind].advice.of(named.components[0])
-    return [Action("now", "; but ".join(filter(None, (advice["do"], advice["never"]))), advice["why"])]
+    return [_of_advice(FAULTS[named.kind].advice.of(named.components[0]), named.proof)]
 
 
 def _now(incident: Incident, explanation: Explanation) -> list[Action]:
+    """What is left to do when the watch ends; voters are counted as `advise` counts them."""
     observed, topology = incident.timeline, incident.topology
-    end = observed.horizon - 1e-6
-    away = [
-        m.name
-        for m in topology.machines
-        if observed.state_at(m.name, end) in (State.UNREACHABLE, State.DOWN, State.BOOTING)
-    ]
+    told = watched(observed, topology)
+    parts, groups = advised(told, topology)
+    away = [one.name for one in topology.machines if one.name in told.down]
     found: list[Action] = []
-    for group in topology.raft_groups:
-        lost = [voter for voter in group.voters if voter in away]
-        if not lost:
-            continue
-        left = len(group.voters) - len(lost) - group.quorum
-        if left < 0:
-            text = f"bring back {-left} of {', '.join(lost)} before anything else"
-            found.append(Action("now", text, f"{group.name} has no quorum: nothing can be written"))
-        elif left == 0:
-            text = f"do not restart or drain any other voter of {group.name} until {', '.join(lost)} is back"
-            found.append(Action("now", text, "it is one failure from losing its quorum"))
-    sealed = [name for name in sealed_at_the_end(observed) if name not in away]
-    if sealed:
-        found.append(
-            Action(
-                "now",
-                f"unseal Vault on {', '.join(sealed)}",
-                "a Shamir-sealed pod neither votes nor serves until people come",
+    for advice in groups:
+        now, name = advice.now, advice.group
+        lost, lines = [voter for voter in now.lost if voter in away], last_troubles(observed, [name, *away])
+        if lost and now.margin < 0:
+            text = f"bring back {min(-now.margin, len(lost))} of {', '.join(lost)} before anything else"
+            found.append(Action("now", text, f"{name} has no quorum: nothing can be written", lines))
+        elif lost and now.margin == 0:
+            text = f"do not restart or drain any other voter of {name} until {', '.join(lost)} is back"
+            found.append(Action("now", text, "it is one failure from losing its quorum", lines))
+        elif now.margin == 0 and lines:
+            found.append(
+                Action("never", f"do not restart or drain {', '.join(now.up)}", advice.verdict, lines)
             )
+    for (name, what), part in zip(dict.fromkeys(told.every), parts, strict=True):
+        if what != "sealed":
+            found.append(
+                _of_advice(part, last_troubles(observed, [name, *["etcd"] * bool(STATES[what].engines)]))
+            )
+    if sealed := sorted(told.that_are("sealed")):
+        why = "a Shamir-sealed pod neither votes nor serves until people come"
+        found.append(
+            Action("now", f"unseal Vault on {', '.join(sealed)}", why, last_troubles(observed, ["vault"]))
         )
     if away:
-        names = ", ".join(away)
-        found.append(Action("now", f"bring back or replace {names}", "still silent when the watch ended"))
+        text = f"bring back or replace {', '.join(away)}"
+        found.append(Action("now", text, "still silent when the watch ended", last_troubles(observed, away)))
+    if not explanation.all_silent:
+        for one in to_wake(told, topology, groups):
+            named = [word for word in re.split("[,;]? ", one.why) if word in topology]
+            lines = last_troubles(observed, [*named, *(group.group for group in groups if group.now.lost)])
+            found += [Action("wake", one.who, one.why, lines[:1])] if one.at_once else []
     return found
 
 
@@ -137,11 +169,26 @@ def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
             "tell apart",
             "look at " + (", and ".join(looks) if looks else "what only one of them would leave behind"),
             "from what was watched these look the same: " + ", ".join(names),
+            (RANKING,),
         )
     ]
 
 
-def _prevent(incident: Incident) -> list[Action]:
+def _changes(otherwise: Sequence[Otherwise]) -> list[Action]:
+    """What to change in the spec or in conduct, each with what it saved in the simulation."""
+    return [
+        Action(
+            "prevent",
+            f"{change}: in the spec, {IN_THE_SPEC[change]}" if change in IN_THE_SPEC else change,
+            f"in this incident it {saves}",
+            (OTHERWISE,),
+        )
+        for change, saves in worthwhile(otherwise).items()
+    ]
+
+
+def _prevent(incident: Incident, proposed: Collection[str]) -> list[Action]:
+    """What the design suggests, though no simulation of this incident shows a saving."""
     topology, observed = incident.topology, incident.timeline
     found: list[Action] = []
     near = [m for m in margins(topology, observed) if m.spare <= 0 and m.seconds > 1.0]
@@ -153,15 +200,18 @@ def _prevent(incident: Incident) -> list[Action]:
                 "prevent",
                 f"give {' and '.join(shared)} voters on machines of their own, or a fifth voter each",
                 f"they stood without spare voters for {duration(seconds)} because they share every machine",
+                last_troubles(observed, shared),
             )
         )
     vault = next((w for w in topology.workloads if w.role == "vault"), None)
-    if vault is not None and vault.seal == "shamir" and _vault_machine_lost(incident):
+    by_people = vault is not None and vault.seal == "shamir" and BY_KMS not in proposed
+    if by_people and _vault_machine_lost(incident):
         found.append(
             Action(
                 "prevent",
-                "unseal Vault by a KMS key instead of by people",
+                f"unseal Vault by a KMS key instead of by people: in the spec, {IN_THE_SPEC[BY_KMS]}",
                 "a pod that restarts with its machine comes back sealed and does not vote until people have come",
+                last_troubles(observed, ["vault"]),
             )
         )
     return found
@@ -186,6 +236,7 @@ def _model(table: Sequence[Outage]) -> list[Action]:
             "model",
             f"find out why {o.service} was away for {duration(o.observed or 0.0)}, then calibrate",
             f"predicted {duration(o.predicted.low)} to {duration(o.predicted.high)} in 90 of 100 such incidents",
+            (REPLAY,),
         )
         for o in wrong
     ]
@@ -225,6 +276,7 @@ def what_if(
                 f" {duration(would.p50)} ({duration(would.p05)} to {duration(would.p95)})",
                 f"simulated {replicates} times; as it was: {duration(was.p50)} ({duration(was.p05)} to"
                 f" {duration(was.p95)})",
+                (OTHERWISE,),
             )
         )
     return found

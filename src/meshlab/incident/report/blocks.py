@@ -10,6 +10,8 @@ QUOTED = 2
 """Lines that stand beside a fact; its others are a link away."""
 LONGEST = 400
 """Characters of such a line."""
+RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
+"""What is cited in the place of a line by that which was simulated."""
 
 
 @dataclass(frozen=True)
@@ -32,12 +34,13 @@ class Fact:
 
 @dataclass(frozen=True)
 class Table:
-    """A table: headings, and rows of cells; the last column of `rows` may be evidence."""
+    """A table: headings, and rows of cells; the last column of `rows` may be evidence. `source` is that of all."""
 
     headings: tuple[str, ...]
     rows: tuple[tuple[str, ...], ...]
     caption: str = ""
     evidence: tuple[tuple[str, ...], ...] = ()
+    source: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
@@ -87,5 +90,5 @@ class Page:
                 if isinstance(block, Statement | Fact):
                     yield from block.evidence
                 elif isinstance(block, Table):
-                    for row in block.evidence:
+                    for row in (*block.evidence, block.source):
                         yield from row

@@ -13,7 +13,7 @@ from meshlab.incident.explain.replay import Outage, Replay, outages
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise, sections
 from meshlab.incident.report.actions import Action, actions
-from meshlab.incident.report.blocks import Page, Section
+from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
 from meshlab.model import Estimate, Timeline, Topology
@@ -79,12 +79,13 @@ def build_report(
     else:
         table, predicted = outages(prediction, incident.timeline), prediction.typical()
         how = f"{prediction.replicates} replicates, seed {prediction.seed}"
-    found = actions(incident, explanation, table, parameters)
+    tried = _otherwise(incident, explanation, parameters)
+    found = actions(incident, explanation, table, parameters, tried or ())
     report = Report(
         _title(incident, explanation),
         _subtitle(incident, author),
         (
-            sections.summary(incident, explanation, table),
+            sections.summary(incident, explanation, table, otherwise.worthwhile(tried or ())),
             sections.to_do("What to do now", urgent(found), "Nothing is urgent."),
             sections.course(incident, explanation),
             sections.impact(table, how),
@@ -97,7 +98,7 @@ def build_report(
             sections.to_do(
                 "What to do later", [action for action in found if action not in urgent(found)], "Nothing."
             ),
-            *_otherwise(incident, explanation, parameters),
+            *([] if tried is None else [otherwise.section(tried)]),
             sections.before(incident),
             sections.logs(incident),
             *([sections.closer()] if incident.folder and (incident.folder / FILE).exists() else []),
@@ -109,21 +110,35 @@ def build_report(
         incident.topology,
         found,
     )
+    cited = set(report.places())
+    quotes = {name: text for name, text in _simulations(explanation, how).items() if name in cited}
     if incident.folder is None:
-        return report
+        return replace(report, quotes=quotes)
     sources = incident.folder / SOURCES
-    return replace(report, quotes=quoted(incident.folder, sources, report.places()), evidence=sources)
+    return replace(report, quotes=quoted(incident.folder, sources, cited) | quotes, evidence=sources)
+
+
+def _simulations(explanation: Explanation, how: str) -> dict[str, str]:
+    """Says what each simulation was, so that it can be played again."""
+    scenario = explanation.best.scenario
+    faults = "; ".join(map(str, scenario.faults)) or "no fault"
+    leaders = "".join(f"; {name} leads {group}" for group, name in sorted(scenario.initial.items()))
+    return {
+        RANKING: f"{explanation.simulations} simulations of {explanation.candidates} candidates, each held against"
+        " what was seen; explanation.json has their numbers.",
+        REPLAY: f"The candidate that fits best, over {duration(scenario.horizon)}: {faults}{leaders}. {how}.",
+        OTHERWISE: f"The faults of the best candidate ({faults}), played as it was and with each change; seed 0.",
+    }
 
 
 def _otherwise(
     incident: Incident, explanation: Explanation, parameters: Parameters | None
-) -> tuple[Section, ...]:
+) -> tuple[otherwise.Otherwise, ...] | None:
     """What another design would have saved; of a cause that is not known nothing can be said."""
     if not explanation.known or explanation.best.fault is None:
-        return ()
+        return None
     responded = sections.responded(incident, explanation)
-    found = otherwise.otherwise(incident.topology, explanation.best, parameters, responded=responded)
-    return (otherwise.section(found),)
+    return otherwise.otherwise(incident.topology, explanation.best, parameters, responded=responded)
 
 
 def _title(incident: Incident, explanation: Explanation) -> str:

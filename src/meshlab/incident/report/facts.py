@@ -84,6 +84,13 @@ def _summary(known: Known, times: Times, found: int, changed: int) -> Section:
     ]
     seen = f"{counted(changed, 'change')} seen" if changed else "no line tells of a change"
     blocks.append(Statement(f"{counted(found, 'fact')} found; {seen}."))
+    if left := [one for one in parted(known["findings"])[0] if one["state"] and not one["ended"]]:
+        still = first_few(list(dict.fromkeys(f"{one['component']} {one['state']}" for one in left)))
+        lines = tuple(dict.fromkeys(place for one in left for place in one["proof"][:1]))[:3]
+        blocks.append(Statement(f"No line shows that this is over: {still}.", lines))
+    blocks.append(
+        Statement("Nobody watched: how long each service was away is not known from these files alone.")
+    )
     clocks = list(clock_lines(known["clocks"]))
     if clocks:
         blocks.append(

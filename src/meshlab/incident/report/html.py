@@ -28,9 +28,9 @@ body {
 }
 h1 { font-size: 1.7rem; line-height: 1.2; margin: .4rem 0; }
 h2 { font-size: 1.2rem; margin: 2.2rem 0 .6rem; border-bottom: 1px solid var(--line); padding-bottom: .25rem; }
-.sub { color: var(--soft); margin: 0 0 1rem; }
+.sub { color: var(--soft); margin: 0 0 .4rem; }
 nav ul { display: flex; flex-wrap: wrap; gap: .2rem .9rem; padding: 0; margin: .4rem 0; list-style: none; }
-nav { font-size: .9rem; }
+nav { font-size: .9rem; margin-top: 1rem; }
 a { color: var(--link); }
 a:focus-visible { outline: 2px solid var(--link); outline-offset: 2px; }
 .scroll { overflow-x: auto; }
@@ -38,7 +38,9 @@ table { border-collapse: collapse; width: 100%; font-size: .9rem; }
 caption { text-align: left; color: var(--soft); padding: .2rem 0 .4rem; }
 th, td { border-bottom: 1px solid var(--line); padding: .35rem .5rem; text-align: left; vertical-align: top; }
 thead th { background: var(--head); }
-td { min-width: 6rem; overflow-wrap: anywhere; }
+td, li { overflow-wrap: break-word; }
+td.short { white-space: nowrap; }
+td.long { min-width: 10rem; overflow-wrap: anywhere; }
 td:first-child { font-weight: 600; }
 summary { cursor: pointer; color: var(--link); }
 ul.facts { padding-left: 1.1rem; }
@@ -68,24 +70,58 @@ pre { white-space: pre-wrap; overflow-wrap: anywhere; font-size: .78rem; margin:
 dt { font-size: .8rem; font-weight: 600; margin-top: .5rem; }
 dt:target { background: var(--mark); }
 dd { margin: 0; }
-@media (max-width: 40rem) {
+.first table, .first :is(caption, tbody, tr) { display: block; }
+.first thead { position: absolute; width: 1px; height: 1px; overflow: hidden; clip-path: inset(50%); }
+.first tr { border-bottom: 1px solid var(--line); padding: .3rem 0; }
+.first td { display: inline; border: 0; padding: 0 .4rem 0 0; }
+.first td:nth-child(3) { color: var(--soft); }
+.first td:nth-child(3)::before { content: "\\2014  "; }
+.first h2 { margin-top: .6rem; }
+.first ul.facts { margin: .4rem 0; }
+@media screen and (min-width: 64rem) {
+  body { max-width: 78rem; }
+  .first { display: grid; grid-template-columns: minmax(0, 5fr) minmax(0, 4fr); gap: 2rem; line-height: 1.4; }
+  .first ul.facts { font-size: .95rem; }
+}
+@media screen and (max-width: 40rem) {
   body { padding: .7rem; font-size: 15px; }
   table, caption, tbody, tr, td { display: block; }
   thead { position: absolute; width: 1px; height: 1px; overflow: hidden; clip-path: inset(50%); }
   tr { border-bottom: 1px solid var(--line); padding: .4rem 0; }
   td { border: 0; padding: .05rem 0; }
   td:empty { display: none; }
+  td:is(.long, .short) { min-width: 0; white-space: normal; }
   td:not(:first-child)::before { content: attr(data-name) ": "; color: var(--soft); }
 }
+@page {
+  margin: 14mm 14mm 16mm;
+  @bottom-right { content: counter(page) " / " counter(pages); font: 8pt system-ui, sans-serif; }
+}
 @media print {
-  :root { --ink: #000; --soft: #333; --paper: #fff; --line: #999; --head: #eee; --link: #000; }
-  nav { display: none; }
-  body { max-width: none; padding: 0; font-size: 10.5pt; }
-  h2 { break-after: avoid; }
-  tr, figure { break-inside: avoid; }
+  :root { --ink: #000; --soft: #333; --paper: #fff; --line: #999; --head: #eee; --link: #000; font-size: 9.5pt; }
+  nav, summary, .screen { display: none; }
+  details::details-content { content-visibility: visible; }
+  body { max-width: none; padding: 0; font-size: 1rem; line-height: 1.35; }
+  a { text-decoration: none; }
+  h2 { margin-top: 1.3rem; }
+  h2, caption, thead, dt { break-after: avoid; }
+  tr, li, figure, .fact, dl > div { break-inside: avoid; }
+  th, td { padding: .2rem .35rem; }
+  table { font-size: .82rem; }
+  .first table { font-size: 1rem; }
+  .ev { font-size: .72rem; color: var(--soft); }
   .scroll { overflow: visible; }
+  figure img { max-height: 205mm; }
+  figure.outages img { max-height: 72mm; }
+  .lines { break-before: page; }
+  .lines dl { columns: 2; column-gap: 1.2rem; }
+  .lines pre { font-size: .66rem; line-height: 1.25; }
 }
 """
+SHORT_CELL, LONG_WORD = 13, 26
+"""Characters: no shorter cell is broken, one with a longer word is anywhere; in all others words stay whole."""
+ON_SCREEN = ("lines",)
+"""Figures that are worked with, and are nothing on paper."""
 
 
 def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> str:
@@ -99,13 +135,12 @@ def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> 
         The only one that the page lets run, whatever the lines in it say.
     """
     quotes = report.quotes
-    body = [
-        f"<h1>{_text(report.title)}</h1>",
-        f'<p class="sub">{_text(report.subtitle)}</p>',
-        _contents(report),
-    ]
-    for number, section in enumerate(report.sections):
-        body.append(_section(section, number, figures, report))
+    body = [f"<h1>{_text(report.title)}</h1>", f'<p class="sub">{_text(report.subtitle)}</p>']
+    made = [_section(section, number, figures, report) for number, section in enumerate(report.sections)]
+    # What happened and what to do about it share the first screen; the contents come after them.
+    first = 2 if len(made) > 2 else 0
+    body += [f'<div class="first">{"".join(made[:first])}</div>'] if first else []
+    body += [_contents(report), *made[first:]]
     if quotes:
         body.append(_evidence_section(quotes))
     policy = "default-src 'none'; img-src data:; style-src 'unsafe-inline'"
@@ -129,12 +164,14 @@ def _text(text: str) -> str:
 
 def _contents(report: Page) -> str:
     items = "".join(f'<li><a href="#s{n}">{_text(s.title)}</a></li>' for n, s in enumerate(report.sections))
+    items += '<li><a href="#evidence">Evidence</a></li>' if report.quotes else ""
     return f'<nav aria-label="Contents"><ul>{items}</ul></nav>'
 
 
 def _section(section: Section, number: int, figures: Mapping[str, bytes | str], report: Page) -> str:
     quotes = report.quotes
-    parts = [f'<section><h2 id="s{number}">{_text(section.title)}</h2>']
+    unprinted = all(isinstance(one, Figure) and one.name in ON_SCREEN for one in section.blocks)
+    parts = [f'<section{_screen(unprinted)}><h2 id="s{number}">{_text(section.title)}</h2>']
     facts: list[str] = []
 
     def flush() -> None:
@@ -158,6 +195,10 @@ def _section(section: Section, number: int, figures: Mapping[str, bytes | str], 
     return "\n".join(parts)
 
 
+def _screen(only: bool) -> str:
+    return ' class="screen"' if only else ""
+
+
 def _fact(fact: Fact, report: Page) -> str:
     """A fact with its first lines: whoever doubts it sees at once what it rests on."""
     beside = report.beside(fact)
@@ -178,27 +219,36 @@ def _table(table: Table, quotes: Mapping[str, str]) -> str:
     head = "".join(f'<th scope="col">{_text(heading)}</th>' for heading in headings)
     rows = []
     for number, row in enumerate(table.rows):
-        cells = [_text(cell) for cell in row]
+        cells = [(_text(cell), cell) for cell in row]
         if cited:
-            cells.append(_evidence(table.evidence[number], quotes))
-        named = zip(headings, cells, strict=True)
-        told = "".join(f'<td data-name="{_text(name)}">{cell}</td>' for name, cell in named)
+            cells.append((_evidence(table.evidence[number], quotes), " ".join(table.evidence[number])))
+        told = "".join(
+            f'<td data-name="{_text(name)}"{_breaks(words)}>{cell}</td>'
+            for name, (cell, words) in zip(headings, cells, strict=True)
+        )
         rows.append(f"<tr>{told}</tr>")
     caption = _text(table.caption)
     return (
-        f'<div class="scroll" tabindex="0" role="region" aria-label="{caption}"><table><caption>{caption}</caption>'
+        f'<div class="scroll" tabindex="0" role="region" aria-label="{caption}"><table>'
+        f"<caption>{caption}{_evidence(table.source, quotes)}</caption>"
         f"<thead><tr>{head}</tr></thead><tbody>{''.join(rows)}</tbody></table></div>"
     )
+
+
+def _breaks(words: str) -> str:
+    if len(words) <= SHORT_CELL:
+        return ' class="short"'
+    return ' class="long"' if any(len(word) > LONG_WORD for word in words.split()) else ""
 
 
 def _figure(figure: Figure, figures: Mapping[str, bytes | str]) -> str:
     caption = f"<figcaption>{_text(figure.caption)}. {_text(figure.description)}</figcaption>"
     picture = figures.get(figure.name)
     if picture is None or isinstance(picture, str):
-        return f"<figure>{picture or ''}{caption}</figure>"
+        return f"<figure{_screen(figure.name in ON_SCREEN)}>{picture or ''}{caption}</figure>"
     data = base64.b64encode(picture).decode("ascii")
     alt = _text(f"{figure.caption}. {figure.description}")
-    return f'<figure><img alt="{alt}" src="data:image/png;base64,{data}">{caption}</figure>'
+    return f'<figure class="{_text(figure.name)}"><img alt="{alt}" src="data:image/png;base64,{data}">{caption}</figure>'
 
 
 def _evidence(places: Iterable[str], quotes: Mapping[str, str]) -> str:
@@ -211,10 +261,10 @@ def _evidence(places: Iterable[str], quotes: Mapping[str, str]) -> str:
 
 def _evidence_section(quotes: Mapping[str, str]) -> str:
     rows = "".join(
-        f'<dt id="{_anchor(place)}">{_text(place)}</dt><dd><pre>{_text(text)}</pre></dd>'
+        f'<div><dt id="{_anchor(place)}">{_text(place)}</dt><dd><pre>{_text(text)}</pre></dd></div>'
         for place, text in sorted(quotes.items(), key=lambda item: _order(item[0]))
     )
-    return f'<section><h2 id="evidence">Evidence: the lines cited</h2><dl>{rows}</dl></section>'
+    return f'<section class="lines"><h2 id="evidence">Evidence: the lines cited</h2><dl>{rows}</dl></section>'
 
 
 def _order(place: str) -> tuple[str, int]:

@@ -8,7 +8,7 @@ from os.path import relpath
 from pathlib import Path
 from urllib.parse import quote
 
-from meshlab.incident.report.blocks import Fact, Figure, Page, Statement, Table
+from meshlab.incident.report.blocks import SIMULATIONS, Fact, Figure, Page, Statement, Table
 from meshlab.model.plain_text import plain
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
@@ -39,6 +39,11 @@ def markdown(report: Page, figures: Mapping[str, str] | None = None, at: Path | 
             parts.append(_table(block, way) if isinstance(block, Table) else _figure(block, figures or {}))
         if bullets:
             parts.append("\n".join(bullets))
+    if cited := [name for name in SIMULATIONS if name in report.quotes]:
+        parts += [
+            "## The simulations cited",
+            *(f"### {name}\n\n{escape(report.quotes[name])}" for name in cited),
+        ]
     return "\n\n".join(part for part in parts if part) + "\n"
 
 
@@ -73,7 +78,8 @@ def _table(table: Table, way: str) -> str:
         if any(table.evidence):
             cells.append(_links(table.evidence[number], way))
         lines.append("| " + " | ".join(cells) + " |")
-    return f"*{escape(table.caption)}*\n\n" + "\n".join(lines)
+    source = f" ({_links(table.source, way)})" if table.source else ""
+    return f"*{escape(table.caption)}*{source}\n\n" + "\n".join(lines)
 
 
 def _figure(figure: Figure, files: Mapping[str, str]) -> str:
@@ -91,5 +97,5 @@ def _links(places: Iterable[str], way: str) -> str:
             path = name if way == "." else f"{way}/{name}"
             found.append(f"[{escape(place)}]({quote(plain(path, line=True), safe='/._-')}#L{line})")
         else:
-            found.append(escape(place))
+            found.append(f"[{place}](#{place})" if place in SIMULATIONS else escape(place))
     return ", ".join(found)

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
 from meshlab.incident.explain.explain import Cause
-from meshlab.incident.report.blocks import Section, Statement, Table
+from meshlab.incident.report.blocks import OTHERWISE, Section, Statement, Table
 from meshlab.model import InputError, State, Topology
 from meshlab.model.units import duration
 from meshlab.planning.explore.dimensions import DIMENSIONS
@@ -72,14 +72,24 @@ def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
     return change
 
 
+BY_KMS = "Vault unsealed by a KMS key"
 CHANGES: tuple[tuple[str, Callable[[Topology], Topology]], ...] = (
     ("five masters", _more("masters", "5")),
     ("masters in three zones", _more("zones", "3")),
-    ("Vault unsealed by a KMS key", by_kms),
+    (BY_KMS, by_kms),
     ("pre-vote in every raft group", with_pre_vote),
     ("Vault on the workers", lambda topology: DIMENSIONS["vault"].change(topology, "workers")),
     ("two nodes of each chain", _more("chain-replicas", "2")),
 )
+IN_THE_SPEC = {
+    "five masters": "five 'machines' with 'role: control-plane', all among the 'voters' of the 'raft-groups'",
+    "masters in three zones": "another 'zone' for each of the control plane's 'machines'",
+    BY_KMS: "'seal: awskms' in Vault's entry of 'workloads'",
+    "pre-vote in every raft group": "'prevote: true' in 'raft-groups'",
+    "Vault on the workers": "workers as Vault's 'machines' in 'workloads' and as its 'voters' in 'raft-groups'",
+    "two nodes of each chain": "'replicas: 2' and a second of the 'machines' for each chain in 'workloads'",
+}
+"""What each of the `CHANGES` is in a spec."""
 
 
 def otherwise(
@@ -186,7 +196,12 @@ def section(found: tuple[Otherwise, ...]) -> Section:
     title = "What would have made it shorter"
     if not found:
         return Section(
-            title, (Statement("None of the changes that were tried would have made an outage shorter."),)
+            title,
+            (
+                Statement(
+                    "None of the changes that were tried would have made an outage shorter.", (OTHERWISE,)
+                ),
+            ),
         )
     rows = tuple(
         (one.change, one.service, duration(one.was), duration(one.would), _saves(one.saved))
@@ -195,7 +210,24 @@ def section(found: tuple[Otherwise, ...]) -> Section:
     headings = ("with", "service", "away as it is", "away then", "saves (nine of ten between)")
     caption = "The same faults, as long as was watched; where one waits, until all is over."
     caption += f" {REPLICATES} simulations of each, seed 0."
-    return Section(title, (Table(headings, rows, caption),))
+    return Section(title, (Table(headings, rows, caption, source=(OTHERWISE,)),))
+
+
+def worthwhile(found: Sequence[Otherwise]) -> dict[str, str]:
+    """Gives the changes that save more than they cost, the greatest saving first, with what they do to each service.
+
+    One whose every interval reaches down to nothing may be chance, and is left out.
+    """
+    by_change: dict[str, list[Otherwise]] = {}
+    for one in sorted(found, key=lambda one: -one.saved[1]):
+        by_change.setdefault(one.change, []).append(one)
+    return {
+        change: "; ".join(
+            f"{'saves ' * (one.saved[1] > 0)}{_saves(one.saved)} of {one.service}" for one in own
+        )
+        for change, own in by_change.items()
+        if sum(one.saved[1] for one in own) > 0 and any(one.saved[0] > 0 for one in own)
+    }
 
 
 def _saves(saved: tuple[float, float, float]) -> str:

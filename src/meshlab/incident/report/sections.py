@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from meshlab.incident.evidence.findings.changes import LANE
 from meshlab.incident.evidence.findings.interface import Finding
@@ -12,10 +12,19 @@ from meshlab.incident.explain.explain import Cause, Explanation
 from meshlab.incident.explain.replay import Outage
 from meshlab.incident.explain.window import BLIP_S
 from meshlab.incident.observe.margin import margins
-from meshlab.incident.observe.observed import about_the_observer
+from meshlab.incident.observe.observed import SPARE, about_the_observer
 from meshlab.incident.record import Incident
-from meshlab.incident.report.actions import Action
-from meshlab.incident.report.blocks import Block, Figure, Section, Statement, Table
+from meshlab.incident.report.actions import Action, last_troubles
+from meshlab.incident.report.blocks import (
+    OTHERWISE,
+    RANKING,
+    REPLAY,
+    Block,
+    Figure,
+    Section,
+    Statement,
+    Table,
+)
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.words import (
@@ -28,6 +37,7 @@ from meshlab.incident.report.words import (
     moment,
     outage_lines,
     percent,
+    through_the_cluster,
     unknown_share,
 )
 from meshlab.model import Interval, State, Timeline
@@ -41,8 +51,10 @@ BUDGET_S = 30 * 86400 * 0.001
 """What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
 
 
-def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage]) -> Section:
-    """What it was, what it did, and how it began."""
+def summary(
+    incident: Incident, explanation: Explanation, table: Sequence[Outage], savings: Mapping[str, str]
+) -> Section:
+    """What it was, what it cost, whether it is over, and which of some changes would have saved most."""
     observed = incident.timeline
     blocks: list[Block] = []
     first = explanation.first_sign
@@ -54,20 +66,25 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
         )
         blocks.append(Statement(f"{said}: {named.text}.", named.proof))
     elif first is not None:
-        blocks.append(Statement(_cause_sentence(explanation.best, explanation), first.evidence))
+        blocks.append(
+            Statement(_cause_sentence(explanation.best, explanation), (*first.evidence[:1], RANKING))
+        )
     if first is None:
         blocks.append(Statement(f"Nothing deviated in {duration(observed.horizon)} of watching."))
         return Section("Summary", tuple(blocks))
     if explanation.known and (reason := explanation.best.behind):
         blocks.append(Statement(f"It came about because {reason.name}: {reason.text}.", reason.proof))
-    for line in outage_lines(table, foreseen=explanation.known):
-        lane = (one for one in observed.of(line.partition(":")[0]) if one.state is not State.UP)
-        blocks.append(Statement(f"{line}.", _first_lines(lane)[:2]))
+    blocks.append(_at_the_end(observed))
+    blocks += [
+        Statement(f"What would have helped most: {change}, which {saves}.", (OTHERWISE,))
+        for change, saves in list(savings.items())[:1]
+    ]
+    blocks += _outages(incident, table, foreseen=explanation.known)
     blocks.append(
         Statement(
             f"The first sign was seen at {moment(observed, first.start)}: {first.component} became {first.state}"
             f" ({first.cause or 'no cause recorded'}).",
-            first.evidence,
+            first.evidence[:1],
         )
     )
     blocks += _before(explanation.unexplained)
@@ -75,6 +92,51 @@ def summary(incident: Incident, explanation: Explanation, table: Sequence[Outage
     if incident.notes.strip():
         blocks.append(Statement(f"Notes of those who were there: {incident.notes.strip()}"))
     return Section("Summary", tuple(blocks))
+
+
+def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> list[Statement]:
+    """Each service's outage with its share of the error budget, the longest first; of which nothing is known is said too."""
+    observed, seconds = incident.timeline, {one.service: one.observed for one in table}
+    indirect = through_the_cluster(observed, incident.topology)
+    found = []
+    for line in outage_lines(sorted(table, key=lambda one: -(one.observed or 0.0)), foreseen=foreseen):
+        service, _, rest = line.partition(": ")
+        if gone := seconds.get(service):
+            line += f"; {_budget(gone)} of a month's error budget"
+        if gone and service in indirect:
+            line += "; through the cluster only"
+        lane = [one for one in observed.of(service) if one.state is not State.UP]
+        lanes = (observed.of(name) for name in ([service] if service in seconds else rest.split(", ")))
+        lines = _first_lines(lane or (one for own in lanes for one in own[:1]))[:1]
+        found.append(Statement(f"{line}.", (*lines, *[REPLAY] * ("expected" in line))))
+    if unseen := [name for name, gone in seconds.items() if gone is None]:
+        found.append(Statement(f"Nothing was seen of: {', '.join(unseen)}."))
+    return found
+
+
+def _budget(seconds: float) -> str:
+    share = 100 * seconds / BUDGET_S
+    return f"{share:.2g} %" if share < 10 else f"{share:,.0f} %"
+
+
+def _at_the_end(observed: Timeline) -> Statement:
+    lanes = [lane for name in observed.components if (lane := observed.of(name))]
+    last = [lane[-1] for lane in lanes]
+    left = [
+        one
+        for lane, one in zip(lanes, last, strict=True)
+        if one.state is not State.UP
+        and (one.length > BLIP_S or all(own.state is not State.UP for own in lane[-2:]))
+    ]
+    if not left:
+        return Statement(
+            "It is over: all that was seen was well when the watch ended.", _first_lines(last)[:2]
+        )
+    states = dict.fromkeys(one.state for one in left)
+    still = "; ".join(
+        f"{', '.join(one.component for one in left if one.state is state)} {state}" for state in states
+    )
+    return Statement(f"It was not over when the watch ended: {still}.", _first_lines(left)[:2])
 
 
 def _before(odd: Sequence[Interval]) -> list[Statement]:
@@ -111,8 +173,9 @@ def to_do(title: str, found: Sequence[Action], otherwise: str) -> Section:
     if not found:
         return Section(title, (Statement(otherwise),))
     rows = tuple((action.kind, action.text, action.why) for action in found)
+    lines = tuple(action.evidence for action in found)
     return Section(
-        title, (Table(("kind", "action", "because"), rows, "Proposals, for people to decide on."),)
+        title, (Table(("kind", "action", "because"), rows, "Proposals, for people to decide on.", lines),)
     )
 
 
@@ -125,7 +188,7 @@ def impact(table: Sequence[Outage], how: str) -> Section:
             duration(o.predicted.mid),
             away(o),
             "" if o.inside is None else "yes" if o.inside else "no",
-            f"{100 * o.observed / BUDGET_S:.2g} %" if o.observed else "",
+            _budget(o.observed) if o.observed else "",
             o.note,
         )
         for o in table
@@ -149,11 +212,13 @@ def impact(table: Sequence[Outage], how: str) -> Section:
                 rows,
                 f"Outage per service: predicted for the most likely cause ({how}), and observed. The error budget"
                 f" is that of 30 days at 99.9 %: {duration(BUDGET_S)}.",
+                source=(REPLAY,),
             ),
             Statement(
                 f"{inside} of {len(judged)} observed outages lie in their predicted 90 % interval, each taken with the"
                 " uncertainty of its observation (±). Where they do not, that is a finding about the model or about a"
-                " second fault."
+                " second fault.",
+                (REPLAY,),
             ),
             Figure(
                 "outages",
@@ -180,6 +245,7 @@ def course(incident: Incident, explanation: Explanation) -> Section:
 
     blocks = [
         Statement(f"Trigger: {_trigger(explanation, observed)}.", first.evidence),
+        *_chain(incident, explanation),
         Statement(f"Detection: the observer saw it at {moment(observed, first.start)}.", first.evidence),
         *([Statement(f"The first fact in the logs is of {after(told)}", told.proof)] if told else []),
         *(Statement(f"Response: something was changed {after(one)}", one.proof) for one in done[:3]),
@@ -188,6 +254,29 @@ def course(incident: Incident, explanation: Explanation) -> Section:
         *_well_and_luckily(incident, explanation),
     ]
     return Section("How it went", tuple(blocks))
+
+
+def _chain(incident: Incident, explanation: Explanation) -> list[Statement]:
+    """What came of the cause, in the order in which it was seen; of two faults, what each brought about."""
+    best, observed = explanation.best, incident.timeline
+    if named := explanation.first_named:
+        later = "; ".join(f"{of} {kind}" for kind, of in named.follows)
+        return [Statement(f"Chain: {named.name} → {later}.", named.proof)] if later else []
+    if not explanation.known or best.fault is None:
+        return []
+    left: dict[tuple[str, State], Interval] = {}
+    for one in sorted(explanation.deviations, key=lambda one: one.start):
+        if best.why.tells(one) and observed.of(one.component):
+            left.setdefault((one.component, one.state), one)
+    links = [(part.name, part) for part in best.parts]
+    found = []
+    for name, cause in (*links, ("both together" if links else best.name, best)):
+        own = [left.pop(key) for key, one in list(left.items()) if cause.why.tells(one)]
+        because = f"{best.behind.name} → " if best.behind and not found else ""
+        later = ", then ".join(f"{one.component} {one.state} ({one.start:+.1f} s)" for one in own)
+        if own:
+            found.append(Statement(f"Chain: {because}{name} → {later}.", (*_first_lines(own)[:4], RANKING)))
+    return found
 
 
 def _facts_since(incident: Incident, first: Interval) -> list[Finding]:
@@ -284,9 +373,15 @@ def changes(incident: Incident) -> Section:
         if written.isdisjoint(event.evidence):
             cells = (moment(observed, event.time), "", event.component, event.kind, event.text)
             entries.append((event.time, 1, cells, event.evidence))
+    epoch = observed.epoch or 0.0
+    for done in incident.findings:
+        if done.component == LANE and 0 <= (time := sum(done.start) / 2 - epoch) <= observed.horizon:
+            half = (done.start[1] - done.start[0]) / 2
+            cells = (moment(observed, time), blur(half) if half else "", "", "change", done.text)
+            entries.append((time, 2, cells, done.proof[:2]))
     entries.sort(key=lambda entry: (entry[0], entry[1], entry[2]))
     shown = entries[:MOST_ROWS]
-    caption = "Every observed change of state, and every election."
+    caption = "Every observed change of state, every election, and what lines say was changed meanwhile."
     if len(entries) > len(shown):
         caption += f" The first {len(shown)} of {len(entries)}; the rest is in timeline.json."
     return Section(
@@ -363,7 +458,7 @@ def causes(explanation: Explanation) -> Section:
             tuple(
                 (
                     str(n),
-                    c.name + (f" (cannot be told from: {', '.join(c.alike)})" if c.alike else ""),
+                    c.name + (f" (cannot be told from: {', '.join(c.looks_like)})" if c.alike else ""),
                     percent(c.probability),
                     f"+{c.fault.at:.1f} s" if c.fault else "",
                     lasted(c),
@@ -379,6 +474,7 @@ def causes(explanation: Explanation) -> Section:
             + ((("", UNKNOWN_CAUSE, none, "", "", "", ""),) if none else ()),
             f"The first of {explanation.candidates} candidates, by {explanation.simulations} simulations"
             f" in {duration(explanation.seconds)}. The ratio is to that of nothing having failed.",
+            source=(RANKING,),
         )
     ]
     for number, cause in enumerate(explanation.causes[:3], 1):
@@ -390,12 +486,15 @@ def causes(explanation: Explanation) -> Section:
         ):
             lines = _first_lines(one for one in lasting if why.tells(one) is told)[:4]
             blocks += (
-                [Statement(f"{number}. {cause.name} - {words}: {'; '.join(some)}.", lines)] if some else []
+                [Statement(f"{number}. {cause.name} - {words}: {'; '.join(some)}.", (*lines, RANKING))]
+                if some
+                else []
             )
         if why.would_show:
             blocks.append(
                 Statement(
-                    f"{number}. {cause.name} - would have shown, which was not seen: {'; '.join(why.would_show)}."
+                    f"{number}. {cause.name} - would have shown, which was not seen: {'; '.join(why.would_show)}.",
+                    (RANKING,),
                 )
             )
     return Section("Causes, ranked by simulation", tuple(blocks))
@@ -404,7 +503,10 @@ def causes(explanation: Explanation) -> Section:
 def discarded(explanation: Explanation) -> Section:
     """The candidates that were thrown away, and why."""
     table = Table(
-        ("candidate", "why it was not"), explanation.discarded, "Candidates that tell of no trouble seen."
+        ("candidate", "why it was not"),
+        explanation.discarded,
+        "Candidates that tell of no trouble seen.",
+        source=(RANKING,),
     )
     return Section(
         "What was thrown away", (table if table.rows else Statement("No candidate was."),), folded=True
@@ -434,15 +536,23 @@ def automation(incident: Incident) -> Section:
 
 def margin(incident: Incident) -> Section:
     """How long each raft group was how far from losing its quorum."""
-    rows = []
-    for one in margins(incident.topology, incident.timeline):
+    observed, rows, lines = incident.timeline, [], []
+    for one in margins(incident.topology, observed):
         if one.spare > 0:
             meaning = f"{one.spare} more may fail"
         elif one.spare == 0:
             meaning = "one failure from losing its quorum"
         else:
-            meaning = "without a quorum"
+            meaning = f"without a quorum, by {-one.spare} voter{'s' * (one.spare < -1)}"
         rows.append((one.group, meaning, duration(one.seconds)))
+        counted = (own for own in observed.series if (own.component, own.quantity) == (one.group, SPARE))
+        said = [
+            at
+            for own in counted
+            for at, spare in zip(own.evidence, own.values, strict=False)
+            if spare == one.spare
+        ]
+        lines.append(tuple(filter(None, said))[:1] or last_troubles(observed, [one.group]))
     return Section(
         "How near it was",
         (
@@ -451,6 +561,7 @@ def margin(incident: Incident) -> Section:
                 tuple(rows),
                 "How long each raft group was how far from losing its quorum, by what its members said: a learner and a"
                 " sealed pod have no vote.",
+                tuple(lines),
             ),
         ),
     )

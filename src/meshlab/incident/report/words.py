@@ -9,12 +9,12 @@ from datetime import UTC, datetime
 from meshlab.incident.explain.explain import Cause, Explanation, Named
 from meshlab.incident.explain.replay import Outage
 from meshlab.incident.report.actions import Action
-from meshlab.model import Timeline
+from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration
 
 LEAST_BLUR_S = 0.001
 """Nothing that is asked over a network is known more exactly."""
-URGENT = ("now", "tell apart")
+URGENT = ("now", "never", "wake", "tell apart")
 ALL_SILENT = (
     "no machine answered, which is also how it looks when the observer itself is cut off or overloaded"
 )
@@ -125,6 +125,23 @@ def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[st
         else:
             well.append(outage.service)
     return [*lines, *([f"not away: {', '.join(well)}"] if well else [])]
+
+
+def through_the_cluster(observed: Timeline, topology: Topology) -> list[str]:
+    """Gives the services in pods that were away only by being silent while a machine of theirs answered.
+
+    They are asked through the API, which their own clients need not do.
+    """
+    found = []
+    for pods in topology.workloads:
+        lacking = [one for one in observed.of(pods.group or pods.name) if not one.state.serving]
+        if lacking and all(
+            one.state is State.UNREACHABLE
+            and any(observed.state_at(name, (one.start + one.end) / 2) is State.UP for name in pods.machines)
+            for one in lacking
+        ):
+            found.append(lacking[0].component)
+    return found
 
 
 def urgent(found: Sequence[Action]) -> list[Action]:

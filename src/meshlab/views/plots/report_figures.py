@@ -12,9 +12,14 @@ from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.report.words import through_the_cluster
+from meshlab.model import State, Timeline
 from meshlab.views.lines.closer import closer, script
 from meshlab.views.plots.outages import plot_outages
-from meshlab.views.plots.timeline import plot_timeline
+from meshlab.views.plots.timeline import default_lanes, plot_timeline
+
+ON_PAPER = 8.5
+"""Inches: a wider picture has letters that nobody reads when it is printed."""
 
 
 @dataclass(frozen=True)
@@ -27,16 +32,19 @@ class Written:
     outages: Path
 
 
-def report_figures(report: Report, dpi: int = 110) -> dict[str, bytes]:
+def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     """Gives the report's pictures as PNG, by the names that the report calls them by."""
     end = report.observed.horizon
     predicted = report.predicted.clipped(end)
+    indirect = through_the_cluster(report.observed, report.topology)
     timeline = plot_timeline(
         predicted,
         report.observed,
-        topology=report.topology,
-        title="What was predicted for the most likely cause, and what was observed?",
+        components=_lanes(report, predicted),
+        title="What was predicted, and what was observed?",
         zoom=True,
+        remarks=dict.fromkeys(indirect, "away through the\ncluster only"),
+        inches=ON_PAPER,
     )
     outages = plot_outages(
         report.predicted_estimates, report.observed_seconds, uncertainty=report.uncertainties
@@ -47,6 +55,17 @@ def report_figures(report: Report, dpi: int = 110) -> dict[str, bytes]:
         figure.savefig(out, format="png", dpi=dpi, metadata={"Software": None})
         pictures[name] = out.getvalue()
     return pictures
+
+
+def _lanes(report: Report, predicted: Timeline) -> list[str]:
+    """Gives the services, and of all that was watched what either history has in trouble: they fit one page."""
+    both = (predicted, report.observed)
+    troubled = {one.component for history in both for one in history.intervals if one.state is not State.UP}
+    return [
+        name
+        for name in default_lanes(both, report.topology)
+        if name in report.topology.service_names or (name in troubled and report.observed.of(name))
+    ]
 
 
 def report_page(report: Report, pictures: Mapping[str, bytes]) -> str:

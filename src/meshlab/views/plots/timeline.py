@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import SERVICES, Interval, State, Timeline, Topology
@@ -31,6 +31,8 @@ LETTERS: dict[State, str] = {
 ROW = 0.36
 """Height of one history's row, in the units in which a component's band without padding is its rows."""
 GAP = 0.34
+WIDE, NAMES = 11.0, 2.0
+"""Inches: of the whole figure, and of that for the names of the lanes."""
 
 
 def plot_timeline(
@@ -40,6 +42,8 @@ def plot_timeline(
     topology: Topology | None = None,
     span: tuple[float, float] | None = None,
     zoom: bool = False,
+    remarks: Mapping[str, str] | None = None,
+    inches: float = WIDE,
     ax: Axes | None = None,
 ) -> Figure:
     """Draws histories side by side: predicted above observed for each component, on one time axis.
@@ -60,6 +64,10 @@ def plot_timeline(
         The seconds to show; by default all.
     zoom
         Shows the stretch in which things happen, where that is much shorter than all; the axis says so.
+    remarks
+        What is said below the names of some lanes.
+    inches
+        How wide it is; letters keep their size.
     """
     if not timelines:
         raise ValueError("plot_timeline needs at least one timeline")
@@ -67,7 +75,7 @@ def plot_timeline(
     whole = (0.0, max(t.horizon for t in timelines) or 1.0)
     start, end = span or (busy_span(timelines, lanes) if zoom else whole)
     height = _height(len(lanes), len(timelines))
-    figure, axes = canvas(ax, (11.0, height))
+    figure, axes = canvas(ax, (inches, height))
     band = len(timelines) * ROW + GAP
     for place, component in enumerate(lanes):
         top = place * band
@@ -82,7 +90,7 @@ def plot_timeline(
     _faults(axes, timelines, (start, end), len(lanes) * band)
     axes.set_yticks(
         [place * band + (len(timelines) * ROW) / 2 for place in range(len(lanes))],
-        [lane.replace(" — ", "\n") for lane in lanes],
+        ["\n".join(filter(None, (*lane.split(" — "), (remarks or {}).get(lane)))) for lane in lanes],
         fontsize=9,
         color=INK,
     )
@@ -170,7 +178,7 @@ def _write(axes: Axes, interval: Interval, left: float, width: float, y: float, 
     letter = LETTERS[interval.state]
     if not letter or share < 0.010:
         return
-    room = int(share * 125) - 2
+    room = int(share * 125 * _narrower(axes)) - 2
     parts = [letter]
     if not interval.state.serving:
         parts.append(duration(interval.length))
@@ -182,6 +190,12 @@ def _write(axes: Axes, interval: Interval, left: float, width: float, y: float, 
         left + shown * 0.004, y + ROW * 0.43, text, va="center", ha="left", fontsize=6.9, color=style.text, zorder=5,
         clip_on=True, bbox={"boxstyle": "square,pad=0.18", "fc": style.colour, "ec": "none"},
     )  # fmt: skip
+
+
+def _narrower(axes: Axes) -> float:
+    """Gives the share of the usual room for words that the lanes of this figure have."""
+    inches = float(axes.figure.bbox.width / axes.figure.dpi)
+    return min(1.0, max(0.5, (inches - NAMES) / (WIDE - NAMES)))
 
 
 def _absent(interval: Interval) -> bool:
@@ -217,7 +231,7 @@ def _faults(axes: Axes, timelines: Iterable[Timeline], span: tuple[float, float]
     for time, text in faults:
         if not span[0] <= time <= span[1]:
             continue
-        if groups and time - groups[-1][0] < shown * _room(groups[-1][1][0]):
+        if groups and time - groups[-1][0] < shown * _room(groups[-1][1][0]) / _narrower(axes):
             groups[-1][1].append(text)
         else:
             groups.append((time, [text]))
@@ -274,7 +288,8 @@ def _legend(
         handles.append(Line2D([], [], color="#b00020", ls=(0, (4, 2)), lw=1.1, label="fault"))
     if handles:
         axes.legend(
-            handles=handles, loc="upper left", bbox_to_anchor=(0.0, -0.62 / (height - 1.3)), ncols=min(6, len(handles)),
+            handles=handles, loc="upper left", bbox_to_anchor=(0.0, -0.62 / (height - 1.3)),
+            ncols=min(round(6 * _narrower(axes)), len(handles)),
             frameon=False, fontsize=8.5, handlelength=2.2, handleheight=1.1, borderaxespad=0.0,
         )  # fmt: skip
 
