@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.incident.causes.faults.interface import Fault
 from meshlab.incident.causes.faults.table import FAULTS
+from meshlab.incident.evidence.findings.interface import Finding
 from meshlab.incident.observe.observed import away_at_the_end, sealed_at_the_end, so_at_the_end
 from meshlab.model import RaftGroup, State, Timeline, Topology
 from meshlab.planning.advise import Action, Advice, Wake, advise, whom_to_wake
@@ -105,16 +105,11 @@ def costs(told: Condition, group: RaftGroup) -> set[str]:
     return {*told.down, *without - {group.name}}
 
 
-def at_the_end(folder: Path, topology: Topology) -> Condition:
-    """Gives how the parts of a design stood when an incident's evidence ended; of the rest nothing is said."""
-    from meshlab.incident.gathered import read_incident
-
-    incident = read_incident(folder)
-    if (seen := incident.watched) is not None:
-        return watched(seen, incident.topology)
+def found(findings: Iterable[Finding], topology: Topology) -> Condition:
+    """Gives how the parts of a design stood by the facts of which no line shows an end; of the rest nothing is said."""
     words = {one.fault: word for word, one in STATES.items() if one.alone} | {FAULTS["lost-log"]: "diskless"}
     down, states = [], {}
-    lasting = [one for one in incident.findings if one.end is None]
+    lasting = [one for one in findings if one.end is None]
     for one in lasting:
         if one.component not in topology:
             continue

@@ -1,24 +1,38 @@
-"""A look of a few seconds at the live cluster: how its parts stand now, and of which nothing was seen."""
+"""Where advice learns by itself how parts stand: from an incident's folder, or by a short look at the live cluster."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING
 
-from meshlab.incident.condition import Condition, watched
+from meshlab.incident.condition import Condition, found, watched
 from meshlab.incident.observe.observed import about_the_observer, observed
 from meshlab.incident.observe.samples import Samples, read_samples
 from meshlab.incident.record import SAMPLES
-from meshlab.incident.watch import watch
-from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
+
+if TYPE_CHECKING:
+    from meshlab.live.target import Target
+
+
+def at_the_end(folder: Path, topology: Topology) -> Condition:
+    """Gives how the parts of a design stood when an incident's evidence ended."""
+    from meshlab.incident.gathered import read_incident
+
+    incident = read_incident(folder)
+    if (seen := incident.watched) is not None:
+        return watched(seen, incident.topology)
+    return found(incident.findings, topology)
 
 
 def look(
     topology: Topology, target: Target, seconds: float, *, omni: Callable[[], object] | None = None
 ) -> tuple[Condition, tuple[str, ...]]:
     """Asks the cluster on a target what a watch asks, keeps nothing, and gives what `looked` makes of it."""
+    from meshlab.incident.watch import watch
+
     with TemporaryDirectory(prefix="meshlab-look-") as scratch:
         folder = Path(scratch) / "look"
         watch(topology, target, folder, seconds=seconds, gather=False, omni=omni, anyway=True)

@@ -6,9 +6,9 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.condition import DEAD, Condition, advised, at_the_end, to_wake, watched
+from meshlab.incident.condition import DEAD, Condition, advised, to_wake, watched
 from meshlab.incident.gathered import gather
-from meshlab.incident.look import looked
+from meshlab.incident.look import at_the_end, looked
 from meshlab.incident.observe.observed import observed
 from meshlab.model import Topology
 from meshlab.planning.advise.people import DATA_OWNER, KEY_HOLDERS, OPERATOR

@@ -47,7 +47,7 @@ def advise(
     as_json: Json = False,
 ) -> None:
     """Says what not to do now, and the safest way out. Example: `meshlab advise data/reference.yaml --down master-2`"""
-    from meshlab.incident.condition import Condition, advised, at_the_end, to_wake
+    from meshlab.incident.condition import Condition, advised, to_wake
 
     if incident and target:
         raise InputError.single("--target", "tells of now, and --incident of then", "give one of the two")
@@ -57,6 +57,8 @@ def advise(
         topology[name]
     doubts: tuple[str, ...] = ()
     if incident:
+        from meshlab.incident.look import at_the_end
+
         told = told.joined(at_the_end(incident, topology))
     if target:
         seen, doubts = _look(topology, target, span("--for", seconds, "for example 6s"))

@@ -248,7 +248,8 @@ def _figure(figure: Figure, figures: Mapping[str, bytes | str]) -> str:
         return f"<figure{_screen(figure.name in ON_SCREEN)}>{picture or ''}{caption}</figure>"
     data = base64.b64encode(picture).decode("ascii")
     alt = _text(f"{figure.caption}. {figure.description}")
-    return f'<figure class="{_text(figure.name)}"><img alt="{alt}" src="data:image/png;base64,{data}">{caption}</figure>'
+    image = f'<img alt="{alt}" src="data:image/png;base64,{data}">'
+    return f'<figure class="{_text(figure.name)}">{image}{caption}</figure>'
 
 
 def _evidence(places: Iterable[str], quotes: Mapping[str, str]) -> str:

@@ -95,7 +95,7 @@ def summary(
 
 
 def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> list[Statement]:
-    """Each service's outage with its share of the error budget, the longest first; of which nothing is known is said too."""
+    """Each service's outage with its share of the error budget, the longest first; then those that nobody saw."""
     observed, seconds = incident.timeline, {one.service: one.observed for one in table}
     indirect = through_the_cluster(observed, incident.topology)
     found = []
@@ -269,7 +269,7 @@ def _chain(incident: Incident, explanation: Explanation) -> list[Statement]:
         if best.why.tells(one) and observed.of(one.component):
             left.setdefault((one.component, one.state), one)
     links = [(part.name, part) for part in best.parts]
-    found = []
+    found: list[Statement] = []
     for name, cause in (*links, ("both together" if links else best.name, best)):
         own = [left.pop(key) for key, one in list(left.items()) if cause.why.tells(one)]
         because = f"{best.behind.name} → " if best.behind and not found else ""
