@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -15,6 +16,9 @@ from meshlab.model import State, Timeline, Topology
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
+
+PATIENCE = 3
+"""So many times as long a look goes on while a machine is silent: on a busy host the first answers take seconds."""
 
 
 def at_the_end(folder: Path, topology: Topology) -> Condition:
@@ -35,8 +39,24 @@ def look(
 
     with TemporaryDirectory(prefix="meshlab-look-") as scratch:
         folder = Path(scratch) / "look"
-        watch(topology, target, folder, seconds=seconds, gather=False, omni=omni, anyway=True)
+        until = partial(enough, topology, seconds)
+        watch(
+            topology,
+            target,
+            folder,
+            seconds=PATIENCE * seconds,
+            until=until,
+            gather=False,
+            omni=omni,
+            anyway=True,
+        )
         return looked(read_samples(folder / SAMPLES), topology)
+
+
+def enough(topology: Topology, seconds: float, seen: Timeline) -> bool:
+    """Says whether a look has lasted its time, and every machine has answered last."""
+    lanes = (seen.of(one.name) for one in topology.machines)
+    return seen.horizon >= seconds and all(lane and lane[-1].state is not State.UNREACHABLE for lane in lanes)
 
 
 def looked(samples: Samples, topology: Topology) -> tuple[Condition, tuple[str, ...]]:

@@ -8,11 +8,11 @@ import pytest
 
 from meshlab.incident.condition import DEAD, Condition, advised, to_wake, watched
 from meshlab.incident.gathered import gather
-from meshlab.incident.look import at_the_end, looked
+from meshlab.incident.look import at_the_end, enough, looked
 from meshlab.incident.observe.observed import observed
 from meshlab.model import Topology
 from meshlab.planning.advise.people import DATA_OWNER, KEY_HOLDERS, OPERATOR
-from watching import IDS, MACHINES, MASTERS, REFUSES, SILENT, asked, situation, written
+from watching import IDS, MACHINES, MASTERS, REFUSES, SILENT, UP, asked, situation, written
 
 OWN = [IDS[name] for name in MASTERS]
 
@@ -124,3 +124,15 @@ def test_a_look_that_hears_nobody_doubts_itself(cluster: Topology) -> None:
     silence = written(*(asked("machine", name, 6.0, lambda _: SILENT) for name in MACHINES), end=6.0)
     _, doubts = looked(silence, cluster)
     assert doubts[0].startswith("no machine answered") and "vault could not be asked" in doubts[-1]
+
+
+def test_a_look_goes_on_while_a_machine_has_not_answered(cluster: Topology) -> None:
+    """On a busy host no first answer came within six seconds, and a cluster that was well was said to be down."""
+
+    def ends(after: float, first_answer: float) -> bool:
+        runs = (
+            asked("machine", name, after, lambda t: UP if t > first_answer else SILENT) for name in MACHINES
+        )
+        return enough(cluster, 6.0, observed(written(*runs, end=after), cluster))
+
+    assert [ends(3.0, 0.0), ends(7.0, 0.0), ends(7.0, 9.0), ends(14.0, 9.0)] == [False, True, False, True]

@@ -43,7 +43,12 @@ def advise(
         str | None,
         typer.Option("--target", help="asks the cluster how it stands now: embedded, live, or a target file"),
     ] = None,
-    seconds: Annotated[str, typer.Option("--for", help="how long to look at the target")] = "6s",
+    seconds: Annotated[
+        str,
+        typer.Option(
+            "--for", help="how long to look at the target; three times that while a machine is silent"
+        ),
+    ] = "6s",
     as_json: Json = False,
 ) -> None:
     """Says what not to do now, and the safest way out. Example: `meshlab advise data/reference.yaml --down master-2`"""
