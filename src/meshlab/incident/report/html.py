@@ -105,10 +105,14 @@ dd { margin: 0; }
   a { text-decoration: none; }
   h2 { margin-top: 1.3rem; }
   h2, caption, thead, dt { break-after: avoid; }
-  tr, li, figure, .fact, dl > div { break-inside: avoid; }
+  tr, li, caption, figure, .fact, dl > div { break-inside: avoid; }
   th, td { padding: .2rem .35rem; }
   table { font-size: .82rem; }
   .first table { font-size: 1rem; }
+  details table { font-size: .72rem; line-height: 1.25; }
+  details td[data-name="what"] { width: 48%; }
+  details td.long { min-width: 7rem; }
+  details .ev { font-size: .62rem; }
   .ev { font-size: .72rem; color: var(--soft); }
   .scroll { overflow: visible; }
   figure img { max-height: 205mm; }
@@ -136,7 +140,7 @@ def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> 
     """
     quotes = report.quotes
     body = [f"<h1>{_text(report.title)}</h1>", f'<p class="sub">{_text(report.subtitle)}</p>']
-    made = [_section(section, number, figures, report) for number, section in enumerate(report.sections)]
+    made = [_section(section, number, figures, report) for number, section in _in_order(report)]
     # What happened and what to do about it share the first screen; the contents come after them.
     first = 2 if len(made) > 2 else 0
     body += [f'<div class="first">{"".join(made[:first])}</div>'] if first else []
@@ -162,8 +166,13 @@ def _text(text: str) -> str:
     return escaping.escape(plain(text), quote=True)
 
 
+def _in_order(report: Page) -> list[tuple[int, Section]]:
+    """Gives the sections with their numbers, folded ones last: on paper they are open, and many pages long."""
+    return sorted(enumerate(report.sections), key=lambda one: one[1].folded)
+
+
 def _contents(report: Page) -> str:
-    items = "".join(f'<li><a href="#s{n}">{_text(s.title)}</a></li>' for n, s in enumerate(report.sections))
+    items = "".join(f'<li><a href="#s{n}">{_text(s.title)}</a></li>' for n, s in _in_order(report))
     items += '<li><a href="#evidence">Evidence</a></li>' if report.quotes else ""
     return f'<nav aria-label="Contents"><ul>{items}</ul></nav>'
 

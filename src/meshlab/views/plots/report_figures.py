@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from io import BytesIO
 from pathlib import Path
 
@@ -12,6 +12,7 @@ from meshlab.incident.report.document import Report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.incident.report.words import through_the_cluster
 from meshlab.model import State, Timeline
 from meshlab.views.lines.closer import closer, script
@@ -39,7 +40,10 @@ def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
     indirect = through_the_cluster(report.observed, report.topology)
     timeline = plot_timeline(
         predicted,
-        report.observed,
+        # Each warning in a log is an event too, and would get the mark of an election.
+        replace(
+            report.observed, events=tuple(one for one in report.observed.events if one.kind in AUTOMATIC)
+        ),
         components=_lanes(report, predicted),
         title="What was predicted, and what was observed?",
         zoom=True,
