@@ -8,7 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from meshlab.incident.condition import Condition, found, watched
+from meshlab.incident.condition import ETCD, Condition, found, watched
 from meshlab.incident.observe.observed import about_the_observer, observed
 from meshlab.incident.observe.samples import Samples, read_samples
 from meshlab.incident.record import SAMPLES
@@ -79,9 +79,8 @@ def _unlisted(samples: Samples, topology: Topology) -> list[str]:
         return []
     last = max(lists, key=lambda one: one.got).answer
     members = {names.get(one) for one in (*last["voters"], *last.get("learners", ()))}
-    return (
-        [] if None in members else [one for one in topology.raft_group("etcd").voters if one not in members]
-    )
+    own = (one for group in topology.raft_groups if group.engine == ETCD for one in group.voters)
+    return [] if None in members else [one for one in own if one not in members]
 
 
 def _doubts(seen: Timeline, topology: Topology) -> Iterator[str]:
