@@ -73,6 +73,15 @@ def test_only_a_disk_of_the_design_is_missed(cluster: Topology, gone: str, parts
     assert [one.text for one in seen.events] == ["a data disk of worker-1 is gone"] * len(parts)
 
 
+@pytest.mark.parametrize(("until_s", "states"), [(1.0, [State.UP]), (9.0, [State.UNREACHABLE, State.UP])])
+def test_one_first_question_that_ran_out_of_time_is_no_silence(
+    cluster: Topology, until_s: float, states: list[State]
+) -> None:
+    well = ("answered", {"stage": "running", "ready": True}, 0.01)
+    said = asked("machine", "master-1", 60.0, lambda t: SILENT if t < until_s else well)
+    assert [one.state for one in observed(written(said, end=60.0), cluster).of("master-1")] == states
+
+
 def test_a_node_that_the_api_lists_no_more_is_down(cluster: Topology) -> None:
     listed = asked(
         "nodes", "kubernetes-api", 60.0, lambda t: ("answered", {"nodes": MACHINES[t > BEGINS_S :]}, 0.01)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 import shutil
 from pathlib import Path
@@ -38,6 +39,22 @@ def facts(folder: Path) -> Facts:
 @pytest.fixture(scope="module")
 def page(facts: Facts, folder: Path) -> str:
     return html(facts, {"lanes": lanes_drawn(facts.lanes), "lines": closer(lines(folder))}, script())
+
+
+def test_the_report_names_no_person_and_the_line_that_it_cites_does(tmp_path: Path) -> None:
+    said = {"kind": "Event", "apiVersion": "audit.k8s.io/v1", "stage": "ResponseComplete", "verb": "delete"}
+    said |= {"auditID": "a1", "stageTimestamp": "2026-05-02T03:00:00.000000Z"}
+    whose = {"worker-1": "ada@example.org", "worker-2": "system:kube-controller-manager"}
+    entries = (
+        said | {"user": {"username": who}, "objectRef": {"resource": "nodes", "name": node}}
+        for node, who in whose.items()
+    )
+    (tmp_path / "audit.log").write_text("".join(f"{json.dumps(one)}\n" for one in entries))
+    read = gather([tmp_path / "audit.log"], tmp_path / "incident")
+    page = facts_page(read.incident, read.known)
+    assert "worker-1 was deleted by account 1" in str(page.sections)
+    assert "worker-2 was deleted by system:kube-controller-manager" in str(page.sections)
+    assert "ada@" not in str(page.sections) and "ada@" in str(page.quotes)
 
 
 def test_a_fact_stands_beside_the_line_that_proves_it(page: str) -> None:

@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from dataclasses import dataclass, field
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
+
+from meshlab.incident.evidence.rows import Row
 
 QUOTED = 2
 """Lines that stand beside a fact; its others are a link away."""
@@ -12,6 +16,9 @@ LONGEST = 400
 """Characters of such a line."""
 RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
 """What is cited in the place of a line by that which was simulated."""
+_AUDITS = ("cloudtrail", "kube-apiserver", "omni", "vault", "shell")
+_NOBODY = ("", "somebody", "root", "admin", "token", "Omni itself")
+"""Who writes down who acted; and what they write where that names no one person."""
 
 
 @dataclass(frozen=True)
@@ -92,3 +99,27 @@ class Page:
                 elif isinstance(block, Table):
                     for row in (*block.evidence, block.source):
                         yield from row
+
+
+def blameless(sections: Iterable[Section], rows: Sequence[Row]) -> tuple[Section, ...]:
+    """Gives sections that call who acted ``account 1``, ``account 2``; the lines that they cite say who it is."""
+    parts = {*_NOBODY, *(name for row in rows for name in (row.component, row.actor))}
+    acted = (
+        str(row.keys.get("actor") or row.keys.get("who") or "")
+        for row in rows
+        if row.actor in _AUDITS and not row.keys.get("service")
+    )
+    names = [name for name in dict.fromkeys(acted) if name not in parts and not name.startswith("system:")]
+    if not names:
+        return tuple(sections)
+    either = "|".join(map(re.escape, sorted(names, key=len, reverse=True)))
+    without = partial(
+        re.compile(rf"(?<![\w./-])({either})(?![\w/-])").sub, lambda one: f"account {names.index(one[1]) + 1}"
+    )
+
+    def told(block: Block) -> Block:
+        if isinstance(block, Table):
+            return replace(block, rows=tuple(tuple(map(without, row)) for row in block.rows))
+        return block if isinstance(block, Figure) else replace(block, text=without(block.text))
+
+    return tuple(replace(one, blocks=tuple(map(told, one.blocks))) for one in sections)

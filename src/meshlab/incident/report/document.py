@@ -13,7 +13,7 @@ from meshlab.incident.explain.replay import Outage, Replay, outages
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise, sections
 from meshlab.incident.report.actions import Action, actions
-from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page
+from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, blameless
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
 from meshlab.model import Estimate, Timeline, Topology
@@ -110,6 +110,7 @@ def build_report(
         incident.topology,
         found,
     )
+    report = replace(report, sections=blameless(report.sections, incident.rows))
     cited = set(report.places())
     quotes = {name: text for name, text in _simulations(explanation, how).items() if name in cited}
     if incident.folder is None:

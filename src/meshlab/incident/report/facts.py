@@ -11,7 +11,7 @@ from meshlab.incident.evidence.findings.words import first as first_few
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.record import Incident
-from meshlab.incident.report.blocks import Block, Fact, Figure, Page, Section, Statement, Table
+from meshlab.incident.report.blocks import Block, Fact, Figure, Page, Section, Statement, Table, blameless
 from meshlab.incident.report.known import (
     WORTH,
     Known,
@@ -69,7 +69,7 @@ def facts_page(incident: Incident, known: Known) -> Facts:
         ),
         drawn,
     )
-    sources = incident.folder / SOURCES
+    page, sources = replace(page, sections=blameless(page.sections, incident.rows)), incident.folder / SOURCES
     return replace(page, quotes=quoted(incident.folder, sources, page.places()), evidence=sources)
 
 
