@@ -82,6 +82,20 @@ def test_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
     assert found.known and found.best.fault is None
 
 
+@pytest.mark.parametrize(
+    ("lasted", "api", "doubted"),
+    [(15.0, State.DEGRADED, True), (15.0, State.DOWN, False), (31.0, State.DEGRADED, False)],
+)
+def test_masters_that_take_writes_live_though_they_are_silent_for_a_while(
+    cluster, memory, lasted, api, doubted
+):
+    away = [(one.name, SILENT, 20.0, 20.0 + lasted) for one in cluster.machines]
+    watch = seen(cluster, 70.0, *away, ("kubernetes-api", api, 19.0, 21.0 + lasted))
+    found = explain(cluster, watch, among=named(cluster, "us-east-1 lost"), memory=memory)
+    assert (found.known and found.best.fault is None) is doubted
+    assert any("are left out" in note for note in found.notes) is doubted
+
+
 def within(watch, horizon):
     """The same incident at the end of a longer watch, in which a question a minute went unanswered before it."""
     before = horizon - watch.horizon

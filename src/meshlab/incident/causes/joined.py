@@ -46,8 +46,8 @@ EARLY = (
 """Faults that are told before they do anything."""
 ANSWERED = 0.9
 """That a chain node which says that it gets no further is the cause, where nothing else is amiss."""
-UNNOTICED = ("webhook", "overload", "clock-step")
-"""Faults that may stop others and spare the observer, which writes one thing, and as an administrator."""
+UNNOTICED = ("webhook", "overload", "clock-step", "connections-full")
+"""Faults that may stop others and spare the observer: it writes one thing, as an administrator, on old connections."""
 BY_OTHERS = ("certificate", "not-yet-valid")
 """Faults that are told by others than who has them."""
 

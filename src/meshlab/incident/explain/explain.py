@@ -24,6 +24,7 @@ from meshlab.incident.explain.window import (
     deviating,
     incident_in,
     leaders,
+    unheard,
     with_parts,
     without_stalls,
 )
@@ -231,14 +232,19 @@ def explain(
     started = clock.monotonic()
     check(observed, topology)
     known = [one for one in (candidates(topology) if among is None else among) if one.fault]
-    observed, looks = without_stalls(with_parts(observed), topology), looks or fitted()
+    observed, looks = with_parts(observed), looks or fitted()
+    left_out = tuple(
+        f"{duration(end - start)} from +{duration(start)} on are left out: most masters were silent, and took writes"
+        for start, end in unheard(observed, topology)
+    )
+    observed = without_stalls(observed, topology)
     deviations = deviating(observed, topology)
     if not deviations:
-        return _quiet(observed, len(known) + 1, clock.monotonic() - started)
+        return _quiet(observed, len(known) + 1, clock.monotonic() - started, left_out)
     window = incident_in(deviations, observed.horizon)
     what = seen(observed, sorts_of(topology), window, looks)
     if not what.troubles:
-        return _quiet(observed, len(known) + 1, clock.monotonic() - started, window.deviations)
+        return _quiet(observed, len(known) + 1, clock.monotonic() - started, left_out, window.deviations)
     first = what.troubles[0].start
     stage = staged(topology, observed, window, first, parameters, seed, {} if memory is None else memory)
     found = Search(stage, Scales(what, looks), window, known, favoured or {}, progress).found()
@@ -253,7 +259,7 @@ def explain(
         len(known) + 1,
         found.simulations,
         clock.monotonic() - started,
-        _notes(window, deviations, observed),
+        (*_notes(window, deviations, observed), *left_out),
         found.none_of_these,
         all_silent(window.deviations, topology),
         discarded=tuple(found.discarded.items()),
@@ -352,11 +358,13 @@ def _nothing(found: Found, what: Seen, observed: Timeline) -> Cause:
     return Cause(NOTHING.name, None, scenario, found.nothing_failed, 0.0, 0.0, NOTHING.source, why)
 
 
-def _quiet(observed: Timeline, known: int, seconds: float, blips: tuple[Interval, ...] = ()) -> Explanation:
+def _quiet(
+    observed: Timeline, known: int, seconds: float, notes: Sequence[str], blips: tuple[Interval, ...] = ()
+) -> Explanation:
     how = f" for more than {duration(BLIP_S)}" if blips else ""
     why = Reasons((f"nothing deviated{how} in {duration(observed.horizon)}",), (), ())
     cause = Cause(
         NOTHING.name, None, Scenario(NOTHING.name, observed.horizon), 1.0, 0.0, 0.0, NOTHING.source, why
     )
     note = "a fault that leaves no trace in what was looked at cannot be excluded"
-    return Explanation((cause,), blips, blips[0].start if blips else None, known, 0, seconds, (note,))
+    return Explanation((cause,), blips, blips[0].start if blips else None, known, 0, seconds, (note, *notes))

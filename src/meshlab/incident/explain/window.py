@@ -15,6 +15,8 @@ BLIP_S = 3.0
 """A deviation no longer than this may be a question or two that went unanswered."""
 STALL_S = 8.0
 """An observer stands still for no longer."""
+UNHEARD_S, AROUND_S = 20.0, 5.0
+"""Masters that live and are not heard for longer are trouble by themselves; others fall silent so near to them."""
 MISSES_S = 30.0
 """An observer that misses a question as often as once in so many seconds misses two in a row now and then."""
 ALL_SILENT_S = 10.0
@@ -91,7 +93,8 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     """Gives the lanes without the brief troubles of moments in which several machines were silent together.
 
     Machines do not fail together and come back within seconds: so it looks when the observer or its way stands still.
-    Where it misses single questions all the time, a silence of two is doubted as well.
+    Where it misses single questions all the time, a silence of two is doubted as well; and so is what
+    came and went with a time in which the masters were `unheard`.
     """
     names = (one.name for one in topology.machines)
     of = {lane: name for name in names for lane in (name, *(Part.of(one, name).name for one in _ASKED))}
@@ -111,7 +114,32 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     doubted = {
         one for one in brief if any(one.start < end + 1.0 and start < one.end for start, end in stalls)
     }
+    for start, end in unheard(observed, topology):
+        within = (
+            one for one in observed.intervals if start - AROUND_S < one.start and one.end < end + AROUND_S
+        )
+        doubted |= {
+            one for one in within if one.state is not State.UP and one.start < end and start < one.end
+        }
     return replace(observed, intervals=tuple(one for one in observed.intervals if one not in doubted))
+
+
+def unheard(observed: Timeline, topology: Topology) -> list[tuple[float, float]]:
+    """Gives the short stretches in which most masters were silent, and the API took writes: so they lived.
+
+    It was the way to their Talos API that failed, or they were too busy for it.
+    """
+    masters = [one.name for one in topology.control_plane]
+    silent = [one for name in masters for one in observed.of(name) if one.state is State.UNREACHABLE]
+    serving = [one for one in observed.of("kubernetes-api") if one.state.serving]
+    found: list[tuple[float, float]] = []
+    for start, end in pairwise(
+        sorted({time for one in (*silent, *serving) for time in (one.start, one.end)})
+    ):
+        away, served = (sum(one.start <= start < one.end for one in some) for some in (silent, serving))
+        if served and 2 * away > len(masters):
+            found.append((found.pop()[0] if found and start - found[-1][1] <= BLIP_S else start, end))
+    return [(start, end) for start, end in found if BLIP_S < end - start <= UNHEARD_S]
 
 
 def _blips(brief: Sequence[Interval]) -> int:
