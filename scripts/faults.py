@@ -34,9 +34,10 @@ What `meshlab incident` names as a cause, and what `meshlab advise` goes by; NAM
 This page is made by `scripts/faults.py` of the table in `incident/causes/faults/`.
 
 *Scenario* is how the simulator plays a fault, by an example on the reference cluster ([the kinds](reference.md#the-
-scenario-file)); *embedded* how the embedded cluster is given it. A scenario says what happens to the parts and not
-why, so several faults are played alike. One without a scenario is ranked by what lines say, and nothing is predicted
-of it. A way that loses large packets is played as one that is cut, which is worse than it is;
+scenario-file)); *embedded* how the embedded cluster is given it. Where no process there can have it, its words are
+put *only in what is collected* (`data/said.yaml` has them, with their sources). A scenario says what happens to the
+parts and not why, so several faults are played alike. One without a scenario is ranked by what lines say, and nothing
+is predicted of it. A way that loses large packets is played as one that is cut, which is worse than it is;
 a watch asks small questions, and does not see it.
 """
 EXAMS = """## Beside the faults of SREGym and ITBench
@@ -90,7 +91,7 @@ def _beside_theirs() -> Iterator[str]:
     cluster = reference()
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     for theirs, ours in THEIRS.items():
-        played = PLAYED.get(ours, Played(()))
+        played = PLAYED[ours]
         given = ["its effect"] * bool(played.injected) + ["its words"] * bool(played.said)
         modelled, ranked = ("yes" if one else "no" for one in (played.faults, ours in FAULTS))
         apart = "a watch, or lines" if ours in watched else "lines"
@@ -107,11 +108,18 @@ def _told(name: str, fault: Fault) -> Iterator[str]:
     yield f"- Look: `{fault.look.format('NAME')}`"
     if fault.leads_to:
         yield f"- Leads to: {', '.join(dict.fromkeys(fault.leads_to))}."
-    if played := PLAYED.get(name):
-        embedded = f" Embedded: `meshlab emulate {played.injected}`" if played.injected else ""
-        embedded += f" Only in what is collected: `meshlab emulate {played.said}`" if played.said else ""
-        yield f"- Scenario: {' and '.join(f'`{one}`' for one in played.faults)}.{embedded}"
+    yield f"- {' '.join(_played(PLAYED[name]))}"
     yield ""
+
+
+def _played(played: Played) -> Iterator[str]:
+    yield f"Scenario: {' and '.join(f'`{one}`' for one in played.faults) or 'none'}."
+    if played.injected:
+        yield f"Embedded: `meshlab emulate {played.injected}`"
+    if played.said:
+        yield f"Only in what is collected: `meshlab emulate {played.said}`"
+    if played.but:
+        yield f"(but {played.but})." if played.injected or played.said else f"Not embedded: {played.but}."
 
 
 def main() -> int:

@@ -10,11 +10,8 @@ import psutil
 import pytest
 
 from meshlab.emulate.faults.in_force import Faults
-from meshlab.emulate.faults.told import KERNEL, KUBELET, PODS, kubelets_lines, pods_lines
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.emulate.talos.log import KernelLog
-from meshlab.incident.gathered import gather
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
 from talos_site import until
@@ -79,23 +76,42 @@ def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) ->
     asyncio.run(story())
 
 
-@pytest.mark.parametrize("word", KERNEL)
-def test_what_a_kernel_is_made_to_say_is_read_as_that_fault(tmp_path: Path, word: str) -> None:
-    here, kernel = world(tmp_path), KernelLog()
-    here.site.machines["master-1"] = SimpleNamespace(powered=True, kernel=kernel)
-    asyncio.run(Faults(here).inject({"fault": "say", "component": "master-1", "word": word}))
-    (tmp_path / "dmesg.log").write_text("".join(kernel.lines))
-    found = gather([tmp_path / "dmesg.log"], tmp_path / "read").findings
-    assert [one.fault or one.kind for one in found] == [word]
+def test_a_program_that_fails_without_a_machine_ends_wherever_it_runs(tmp_path: Path) -> None:
+    async def story() -> None:
+        here = world(tmp_path)
+        faults = Faults(here)
+        with pytest.raises(MeshlabError, match="no process of etcd runs on master-1"):
+            await faults.inject({"fault": "fail", "component": "etcd"})
+
+        async def start(machine: str):
+            return await here.processes.spawn(f"etcd-{machine}", ["/bin/sleep", "600"], log=tmp_path / "log")
+
+        members = [await start("master-1"), await start("master-3")]
+        said = await faults.inject({"fault": "fail", "component": "etcd"})
+        assert said.startswith("etcd ended on master-1, master-3")
+        assert not any(one.running for one in members)
+        again = await start("master-3")
+        await until(lambda: not again.running, "it ends again")
+        await faults.inject({"fault": "heal", "component": "etcd"})
+        assert (await start("master-3")).running and not faults.in_force
+        await here.processes.close()
+
+    asyncio.run(story())
 
 
-@pytest.mark.parametrize("word", [*KUBELET, *PODS])
-def test_what_a_program_is_made_to_say_is_read_as_that_fault(tmp_path: Path, word: str) -> None:
-    log = tmp_path / "worker-2" / f"{PODS[word][0] if word in PODS else 'kubelet'}.log"
-    log.parent.mkdir()
-    log.write_text("\n".join(pods_lines(word) if word in PODS else kubelets_lines(word, "worker-2")))
-    found = gather([log.parent], tmp_path / "read").findings
-    assert word in [one.fault or one.kind for one in found]
+def test_a_process_that_is_throttled_goes_on_when_it_is_healed(tmp_path: Path) -> None:
+    async def story() -> None:
+        here = world(tmp_path)
+        faults = Faults(here)
+        child = await here.processes.spawn("etcd-master-1", ["/bin/sleep", "600"], log=tmp_path / "log")
+        process = psutil.Process(child.pid)
+        await faults.inject({"fault": "throttle", "component": "etcd", "machine": "master-1"})
+        await until(lambda: process.status() == psutil.STATUS_STOPPED, "it stands")
+        await faults.inject({"fault": "heal"})
+        await until(lambda: process.status() != psutil.STATUS_STOPPED, "it goes on")
+        await here.processes.close()
+
+    asyncio.run(story())
 
 
 def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(tmp_path: Path) -> None:

@@ -16,7 +16,7 @@ app = typer.Typer(
     help="The whole reference cluster on this machine: real etcd, real OpenBao, faults on demand."
 )
 
-Place = Annotated[str, typer.Argument(help="a machine, zone or site; or omni, discovery")]
+Place = Annotated[str, typer.Argument(help="a machine, zone or site; omni, discovery; or a program")]
 Other = Annotated[str, typer.Argument(help="a machine, zone or site")]
 Master = Annotated[str, typer.Argument(help="a machine of the control plane")]
 OfMachine = Annotated[
@@ -127,7 +127,7 @@ def kill(place: Place, machine: OfMachine = None, as_json: Json = False) -> None
     """Takes the power away: silence, no goodbye. Example: `meshlab emulate kill master-1`
 
     With `--machine` only one process ends, again and again, on a machine that lives:
-    `meshlab emulate kill etcd --machine master-1`
+    `meshlab emulate kill etcd --machine master-1`. Without it, on all its machines: `meshlab emulate kill etcd`
     """
     _fault({"fault": "fail", "component": place, "machine": machine}, as_json)
 
@@ -199,6 +199,16 @@ def pause(
     _fault({"fault": "pause", "component": what, "machine": machine}, as_json)
 
 
+@app.command()
+def throttle(
+    component: Annotated[str, typer.Argument(help="etcd, vault or a chain's workload")],
+    machine: Annotated[str, typer.Argument(help="where it runs")],
+    as_json: Json = False,
+) -> None:
+    """Lets a process run for 2 ms of every 100. Example: `meshlab emulate throttle etcd master-1`"""
+    _fault({"fault": "throttle", "component": component, "machine": machine}, as_json)
+
+
 @app.command("stall-disk")
 def stall_disk(machine: Master, as_json: Json = False) -> None:
     """Lets every sync of a master's etcd wait; needs strace. Example: `meshlab emulate stall-disk master-1`"""
@@ -220,6 +230,11 @@ class Harm(StrEnum):
     FORGET = "forget"
     EXPIRE = "expire"
     EARLY = "early"
+    MISNAME = "misname"
+    DISOWN = "disown"
+    MISJOIN = "misjoin"
+    BOOTSTRAP = "bootstrap"
+    WIPE = "wipe"
     GHOST = "ghost"
 
 
@@ -229,7 +244,9 @@ def member(
         Harm,
         typer.Argument(
             help="remove it while it runs; keep it a learner; spoil its log; let it forget what it acknowledged;"
-            " let its certificate expire, or come too early; have it add a ghost, a voter that never runs"
+            " let its certificate expire, or come too early; misname it for another address, or disown it by"
+            " another authority; let it misjoin with a wrong list of members; bootstrap it a second time;"
+            " wipe its machine's EPHEMERAL; have it add a ghost, a voter that never runs"
         ),
     ],
     machine: Master,
@@ -243,6 +260,18 @@ def member(
 def delete_node(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
     """Deletes the Node object of a machine that lives. Example: `meshlab emulate delete-node worker-1`"""
     _fault({"fault": "delete-node", "component": machine}, as_json)
+
+
+@app.command()
+def cordon(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+    """Closes a node, and deletes pods that can run only there. Example: `meshlab emulate cordon worker-3`"""
+    _fault({"fault": "cordon", "component": machine}, as_json)
+
+
+@app.command()
+def restrict(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+    """Lets Pod Security refuse a machine's pod, and deletes it. Example: `meshlab emulate restrict worker-1`"""
+    _fault({"fault": "restrict", "component": machine}, as_json)
 
 
 @app.command()
@@ -270,6 +299,15 @@ def seal(as_json: Json = False) -> None:
 
     pod = seal_vault()
     answer({"pod": pod}, as_json, f"{pod} is sealed")
+
+
+@app.command("remove-peer")
+def remove_peer(machine: Master, as_json: Json = False) -> None:
+    """Takes a Vault that runs out of its raft group. Example: `meshlab emulate remove-peer master-2`"""
+    from meshlab.commands.bringup.mishaps import remove_vault_peer
+
+    pod = remove_vault_peer(machine)
+    answer({"pod": pod}, as_json, f"{pod} is no member of Vault")
 
 
 @app.command()

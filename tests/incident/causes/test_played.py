@@ -18,7 +18,10 @@ def scenario(played: Played, cluster: Topology) -> Scenario:
     return parse_scenario(f"horizon: 20m\nfaults: [{faults}]\n", cluster)
 
 
-@pytest.mark.parametrize("played", sorted(set(PLAYED.values())), ids=lambda played: played.faults[0])
+SIMULATED = {word: played for word, played in PLAYED.items() if played.faults}
+
+
+@pytest.mark.parametrize("played", sorted(set(SIMULATED.values())), ids=lambda played: played.faults[0])
 def test_each_example_shows_in_some_part(played: Played, cluster: Topology) -> None:
     (timeline,) = simulate(cluster, scenario(played, cluster), replicates=1, seed=0).timelines
     assert {interval.state for interval in timeline.intervals} > {State.UP}
@@ -27,10 +30,16 @@ def test_each_example_shows_in_some_part(played: Played, cluster: Topology) -> N
 def test_every_kind_of_a_scenario_has_a_word_and_every_word_that_a_watch_names_is_played(
     cluster: Topology,
 ) -> None:
-    faults = {word: scenario(played, cluster).faults for word, played in PLAYED.items()}
-    assert PLAYED.keys() <= FAULTS.keys()
+    faults = {word: scenario(played, cluster).faults for word, played in SIMULATED.items()}
+    assert PLAYED.keys() == FAULTS.keys()
     assert {fault.kind for some in faults.values() for fault in some} == KINDS.keys()
-    assert {word_of(one, cluster) for one in candidates(cluster) if one.fault} <= PLAYED.keys()
+    assert {word_of(one, cluster) for one in candidates(cluster) if one.fault} <= SIMULATED.keys()
     named = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
     named |= {kind_of(fault, cluster) for some in faults.values() for fault in some}
     assert {word: kind_of(faults[word][0], cluster) for word in named} == {word: word for word in named}
+
+
+def test_the_embedded_cluster_is_given_every_fault_but_two_of_which_the_table_says_why() -> None:
+    left = {word: played.but for word, played in PLAYED.items() if not (played.injected or played.said)}
+    assert left.keys() == {"omni-link", "observation-gap"}
+    assert all(left.values())

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import closing, suppress
 
 from meshlab.emulate.lifecycle import status
 from meshlab.live.aws import compute
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
-from meshlab.live.vault import InitKeys, VaultError
+from meshlab.live.vault import InitKeys, VaultClient, VaultError
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.cluster.strongbox import Strongbox
@@ -19,16 +20,35 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 def seal_vault() -> str:
     """Seals the pod that is active, which is the only one that lets itself be sealed; gives its name."""
-    found, target = status(), Target.embedded()
-    box = Strongbox.of(Workspace.of(target, found["spec"]))
+    return _by_the_active(lambda client: client.write("sys/seal", {}))
+
+
+def remove_vault_peer(machine: str) -> str:
+    """Takes the Vault of a machine out of its raft group, as autopilot does; gives the name of its pod."""
+    running = next((one["running"] for one in status()["machines"] if one["name"] == machine), ())
+    pod = next((pod for pod in _pods() if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
+    if pod is None:
+        raise InputError.single("emulate remove-peer", f"no Vault runs on {machine[:60]}")
+    _by_the_active(lambda client: client.remove_peer(pod))
+    return pod
+
+
+def _pods() -> list[str]:
+    keys = (key.partition("/") for key in status()["pods"])
+    return [name for namespace, _, name in keys if namespace == vault.NAMESPACE]
+
+
+def _by_the_active(do: Callable[[VaultClient], None]) -> str:
+    """Does something as root in the pod of Vault that is active; gives its name."""
+    spec, target = status()["spec"], Target.embedded()
+    box = Strongbox.of(Workspace.of(target, spec))
     token = InitKeys.parse(box.need(INIT_REPLY)).root_token
-    pods = (key.partition("/") for key in found["pods"])
-    with closing(Connections(target, found["spec"], box)) as live:
-        for pod in (name for namespace, _, name in pods if namespace == vault.NAMESPACE):
+    with closing(Connections(target, spec, box)) as live:
+        for pod in _pods():
             with suppress(VaultError), live.vault(pod, token) as client:
                 if client.health().active:
-                    client.write("sys/seal", {})
-                    return str(pod)
+                    do(client)
+                    return pod
     raise MeshlabError("no pod of Vault is active")
 
 

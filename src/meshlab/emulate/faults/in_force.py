@@ -12,17 +12,19 @@ from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any
 
-from meshlab.emulate.faults import machines, members, processes, told
+from meshlab.emulate.faults import machines, members, objects, processes, told
 from meshlab.emulate.faults.interface import Asked, Strike, Struck, named, powered
 from meshlab.emulate.network.fabric import OUTSIDE, LinkPolicy
 from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.world import World
-from meshlab.model import Discovery, MeshlabError, Orchestrator
+from meshlab.model import Discovery, MeshlabError, Orchestrator, RaftGroup
+from meshlab.model.components import Service, Workload
 
 OF_PROCESSES: dict[str, Strike] = {
     "fail": processes.ends,
     "restart": processes.ends,
     "pause": processes.hangs,
+    "throttle": processes.throttled,
 }
 """What a fault is where a `machine` is named beside its component."""
 OTHERS: dict[str, Strike] = {
@@ -41,10 +43,18 @@ OTHERS: dict[str, Strike] = {
     "forget": members.forgets,
     "expire": members.expires,
     "early": members.too_early,
+    "misname": members.misnamed,
+    "disown": members.disowned,
+    "misjoin": members.misjoins,
+    "bootstrap": members.founds_another,
+    "wipe": members.comes_back_empty,
     "ghost": members.gets_a_dead_voter,
     "fill-disk": processes.has_no_room,
+    "cordon": objects.cordoned,
+    "restrict": objects.restricted,
     "say": told.says,
 }
+_OF_PROGRAMS = (RaftGroup, Service, Workload)
 OF_WAYS = ("partition", "degrade", "narrow")
 NARROW_BYTES = 1200
 """What a packet still carries on a way that loses large ones: less than the tunnel's MTU of 1420 lets TCP send."""
@@ -90,6 +100,8 @@ class Faults:
                 return await self._strike(OF_PROCESSES[fault], body)
             case str(fault) if fault in OTHERS:
                 return await self._strike(OTHERS[fault], body)
+            case "fail" if isinstance(self.world.topology[named(body, "component")], _OF_PROGRAMS):
+                return await self._strike(processes.all_end, body)
             case "fail":
                 return await self._fail(named(body, "component"))
             case "pause":
@@ -101,7 +113,7 @@ class Faults:
             case "heal":
                 return await self._heal(body.get("component"))
             case other:
-                known = ", ".join(("fail", "pause", *OTHERS, *OF_WAYS, "heal"))
+                known = ", ".join(("fail", "pause", "throttle", *OTHERS, *OF_WAYS, "heal"))
                 raise MeshlabError(f"there is no fault {other!r}; known: {known}")
 
     async def _strike(self, strike: Strike, body: Asked) -> str:
@@ -129,7 +141,7 @@ class Faults:
         within = [m.name for m in self.world.topology.machines_in(name)]
         if not within:
             raise MeshlabError(
-                f"{name} is a {component.kind}; take down a machine, zone, site, omni or discovery"
+                f"{name} is a {component.kind}; take down a machine, zone, site, program, omni or discovery"
             )
         said = self._enter(
             name, f"{name} lost power" + (f": {', '.join(within)}" if within != [name] else "")

@@ -12,9 +12,11 @@ from typing import Any
 from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.wire import Alarm, EtcdError, EtcdUnavailable
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
-from meshlab.emulate.faults.processes import child_of
+from meshlab.emulate.faults.machines import power
+from meshlab.emulate.faults.processes import child_of, end_api_server, start_api_server
 from meshlab.emulate.talos.etcd import EtcdService
 from meshlab.emulate.talos.pki import YEAR
+from meshlab.emulate.talos.site import Flaw
 from meshlab.emulate.world import World
 from meshlab.model import MeshlabError
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -84,24 +86,77 @@ async def forgets(world: World, asked: Asked) -> Struck:
 
 async def expires(world: World, asked: Asked) -> Struck:
     """Starts a member anew with a certificate whose time is over."""
-    return await _certified(_runs(world, asked), world, -YEAR - timedelta(seconds=1), "has expired")
+    return await _certified(world, asked, Flaw(ahead=-YEAR - timedelta(seconds=1)), "has expired")
 
 
 async def too_early(world: World, asked: Asked) -> Struck:
     """Starts a member anew with a certificate whose time has not come, as a signer whose clock is ahead makes it."""
-    return await _certified(_runs(world, asked), world, timedelta(days=1), "is not valid yet")
+    return await _certified(world, asked, Flaw(ahead=timedelta(days=1)), "is not valid yet")
 
 
-async def _certified(machine: Any, world: World, ahead: timedelta, how: str) -> Struck:
+async def misnamed(world: World, asked: Asked) -> Struck:
+    """Starts a member anew with a certificate that is made for another address."""
+    return await _certified(world, asked, Flaw(misnamed=True), "is made for another address")
+
+
+async def disowned(world: World, asked: Asked) -> Struck:
+    """Starts a member anew with a certificate of an authority that nobody knows."""
+    return await _certified(world, asked, Flaw(foreign=True), "is of another authority")
+
+
+async def _certified(world: World, asked: Asked, flaw: Flaw, how: str) -> Struck:
+    machine = _runs(world, asked)
     service = machine.etcd
 
-    async def certify(by: timedelta) -> None:
-        service.signer_ahead = by
+    async def certify(flaw: Flaw) -> None:
+        service.flaw = flaw
         await world.processes.kill(f"etcd-{machine.name}")
 
-    await certify(ahead)
+    await certify(flaw)
     text = f"the certificate of etcd on {machine.name} {how}"
-    return Struck((machine.name,), text, partial(certify, timedelta(0)))
+    return Struck((machine.name,), text, partial(certify, Flaw()))
+
+
+async def misjoins(world: World, asked: Asked) -> Struck:
+    """Starts a member anew without its data, and with a list of members that has one too many."""
+    machine = _runs(world, asked)
+    try:
+        listed = await machine.etcd.client().member_list()
+    except (EtcdUnavailable, EtcdError) as error:
+        raise MeshlabError(f"etcd does not list its members now: {error}") from None
+    machine.etcd.initial_cluster = {one.name: one.peer_urls[0] for one in listed if one.name} | {
+        "gone": NOWHERE
+    }
+    await world.processes.kill(f"etcd-{machine.name}")
+    shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
+    text = f"etcd on {machine.name} starts with another list of members"
+    return Struck((machine.name,), text, partial(_join_anew, machine))
+
+
+async def founds_another(world: World, asked: Asked) -> Struck:
+    """Wipes a member and bootstraps it, while the others still list it.
+
+    Its API server is stopped meanwhile: kubelets that asked it would take their pods for deleted. The machine that
+    founded the cluster gets the same id of a cluster again, and is then a member that has lost its log.
+    """
+    machine = _runs(world, asked)
+    await end_api_server(world, machine)
+    await _join_anew(machine, bootstrap=True)
+
+    async def undo() -> None:
+        await _join_anew(machine)
+        await start_api_server(world, machine)
+
+    return Struck((machine.name,), f"{machine.name} has founded an etcd of its own", undo)
+
+
+async def comes_back_empty(world: World, asked: Asked) -> Struck:
+    """Starts a master anew with an empty EPHEMERAL, and without having left etcd; it joins anew by itself."""
+    machine = _runs(world, asked)
+    await power(world, machine.name, on=False)
+    machine.disk.wipe(frozenset({"EPHEMERAL"}))
+    await power(world, machine.name, on=True)
+    return Struck((machine.name,), f"{machine.name} comes back with an empty EPHEMERAL")
 
 
 async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
@@ -140,11 +195,13 @@ async def _taken_out(world: World, asked: Asked) -> Any:
     return machine
 
 
-async def _join_anew(machine: Any) -> None:
+async def _join_anew(machine: Any, *, bootstrap: bool = False) -> None:
     if machine.etcd is not None:
         await machine.etcd.stop(wipe=True)
         shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
         machine.etcd = EtcdService(machine)
+        if bootstrap:
+            machine.etcd.bootstrap()
         machine.etcd.start()
 
 

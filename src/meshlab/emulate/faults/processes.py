@@ -23,6 +23,8 @@ from meshlab.simulate.scenario.kinds.table import KINDS
 NO_ROOM = "error=ENOSPC"
 ATTACHED_S = 0.5
 """A tracer that may not attach has ended by then."""
+PERIOD_S, QUOTA_S = 0.1, 0.002
+"""The period of Linux' ``cpu.max``, and how long a throttled process runs in each: a limit of 20m."""
 
 
 async def ends(world: World, asked: Asked) -> Struck:
@@ -36,7 +38,7 @@ async def ends(world: World, asked: Asked) -> Struck:
         kill, start = partial(_end_kubelet, world, host), partial(_start_kubelet, host)
     elif _within_the_supervisor(world, component, machine):
         host = powered(world, machine)
-        kill, start = partial(_end_api_server, world, host), partial(_start_api_server, world, host)
+        kill, start = partial(end_api_server, world, host), partial(start_api_server, world, host)
     else:
         kill, start = partial(world.processes.kill, child_of(world, *key).name), partial(asyncio.sleep, 0)
     await kill()
@@ -49,6 +51,46 @@ async def ends(world: World, asked: Asked) -> Struck:
     async def undo() -> None:
         await end(ending)
         await start()
+
+    return Struck(key, text, undo)
+
+
+async def all_end(world: World, asked: Asked) -> Struck:
+    """Ends the processes of a component wherever they run, and again whenever they are started."""
+    name = named(asked, "component")
+    struck, refusals = [], []
+    for machine in world.topology.machines:
+        if no_process(name, machine.name, world.topology) is None:
+            try:
+                struck.append(await ends(world, {**asked, "machine": machine.name}))
+            except MeshlabError as error:
+                refusals.append(str(error))
+    if not struck:
+        raise MeshlabError("; ".join(refusals) or f"no single process of {name} is known")
+
+    async def undo() -> None:
+        await asyncio.gather(*(one.undo() for one in struck if one.undo))
+
+    where = ", ".join(one.components[1] for one in struck)
+    return Struck((name,), f"{name} ended on {where}, and does whenever it is started", undo)
+
+
+async def throttled(world: World, asked: Asked) -> Struck:
+    """Lets one process stand still for most of each period, as the kernel does to one at its limit of processor."""
+    key = named(asked, "component"), named(asked, "machine")
+    child = child_of(world, *key)
+
+    async def one_period() -> None:
+        await tell(world, [child], signal.SIGSTOP)
+        await asyncio.sleep(PERIOD_S - QUOTA_S)
+        await tell(world, [child], signal.SIGCONT)
+
+    text = f"{process_name(*key)} is throttled"
+    throttling = asyncio.create_task(again_and_again(one_period, QUOTA_S), name=text)
+
+    async def undo() -> None:
+        await end(throttling)
+        await tell(world, [child], signal.SIGCONT)
 
     return Struck(key, text, undo)
 
@@ -160,11 +202,13 @@ async def _start_kubelet(machine: Any) -> None:
         await machine.restart_kubelet()
 
 
-async def _end_api_server(world: World, machine: Any) -> None:
+async def end_api_server(world: World, machine: Any) -> None:
+    """Stops the control plane of a machine."""
     withdraw_control_plane_pods(machine)
     await world.hooks.stop_control_plane(machine)
 
 
-async def _start_api_server(world: World, machine: Any) -> None:
+async def start_api_server(world: World, machine: Any) -> None:
+    """Starts the control plane of a machine, as soon as its etcd votes."""
     if machine.powered and machine.etcd is not None and machine.name not in world.hooks.api_servers():
         machine.start_control_plane(machine.etcd)

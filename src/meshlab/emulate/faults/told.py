@@ -6,105 +6,102 @@ What such a fault does (a process ends, a machine loses power) is another fault 
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
+import asyncio
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
-from meshlab.emulate.faults.processes import child_of
+from meshlab.emulate.faults.objects import administrator, pods_of_sets
+from meshlab.emulate.faults.said import Saying, sayings
+from meshlab.emulate.kubernetes.controllers.base import Recorder
+from meshlab.emulate.kubernetes.objects.resources import resource_named
+from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.world import World
 from meshlab.model import MeshlabError
 
-KERNEL = {
-    # mm/oom_kill.c, __oom_kill_process
-    "oom-kill": "Out of memory: Killed process 4211 (vault) total-vm:7340032kB, anon-rss:6291456kB, file-rss:0kB",
-    # kernel/panic.c
-    "kernel-failed": "Kernel panic - not syncing: Fatal exception in interrupt",
-    # block/blk-mq.c, blk_print_req_error
-    "hardware": "critical medium error, dev nvme1n1, sector 81920 op 0x0:(READ) flags 0x0 phys_seg 1 prio class 2",
-    # net/netfilter/nf_conntrack_core.c
-    "connections-full": "nf_conntrack: nf_conntrack: table full, dropping packet",
-    # Talos, controllers/runtime/oom.go
-    "killed-by-oom-controller": '[talos] Sending SIGKILL to cgroup {"controller": "runtime.OOMController",'
-    ' "cgroup": "/sys/fs/cgroup/kubepods/burstable/pod1"}',
-    # Talos, internal/pkg/ntp/ntp.go
-    "clock-step": "[talos] adjusting time (jump) by 1m30s via 192.0.2.123, state TIME_OK, status STA_NANO",
-}
-"""What a kernel's log has, by the word of the vocabulary."""
-_LEASE = 'Put \\"https://127.0.0.1:7445/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/NAME\\"'
-KUBELET = {
-    # kubernetes/kubernetes#87615
-    "stale-connection": f"{_LEASE}: write tcp 127.0.0.1:41522->127.0.0.1:7445: use of closed network connection",
-    # Go, net/net.go, DNSError
-    "dns": f"{_LEASE}: dial tcp: lookup api.example.org on 127.0.0.53:53: server misbehaving",
-    # connect(2), EADDRNOTAVAIL
-    "ports-used-up": f"{_LEASE}: dial tcp 127.0.0.1:7445: connect: cannot assign requested address",
-    # kubernetes/kubernetes#107678
-    "webhook": 'Internal error occurred: failed calling webhook \\"check.example.org\\": context deadline exceeded',
-    # apimachinery, api/errors/errors.go
-    "overload": "the server has received too many requests and has asked us to try again later",
-}
-"""Why a kubelet cannot renew its lease (component-helpers, apimachinery/lease/controller.go)."""
-PODS = {
-    # vault/request_handling.go. Our pods audit on their standard output too, so a full volume does not stop them.
-    "audit-blocked": (
-        "vault",
-        "%Y-%m-%dT%H:%M:%S.MSZ [ERROR] core: failed to audit request: path=auth/kubernetes/login"
-        ' error="write /vault/audit/audit.log: no space left on device"',
-    ),
-    # go-ethereum, internal/shutdowncheck and core/blockchain.go
-    "unclean-shutdown": (
-        "ethereum",
-        "WARN [%m-%d|%H:%M:%S.MS] Unclean shutdown detected age=1m",
-        "WARN [%m-%d|%H:%M:%S.MS] Head state missing, repairing number=21,000,128",
-        "INFO [%m-%d|%H:%M:%S.MS] Rewound to block with state number=21,000,000",
-    ),
-    # sigp/lighthouse#4202
-    "missed-fork": (
-        "ethereum",
-        "%b %d %H:%M:%S.MS ERRO Error decoding gossip block error: UnknownFork([1, 2, 3, 4]), service: network",
-        "%b %d %H:%M:%S.MS INFO Syncing est_time: --, distance: 310 slots, peers: 25, service: slot_notifier",
-    ),
-}
-"""The role of a workload, and its lines as formats of `strftime`; MS stands for the milliseconds."""
 IMPAIRED, ENDED = "instance-impaired", "terminated-by-asg"
-WORDS = (*KERNEL, *KUBELET, *PODS, IMPAIRED, ENDED)
+"""What AWS says, which has no lines."""
+
+
+def words() -> list[str]:
+    """Gives the faults that can be said."""
+    return sorted((*sayings(), IMPAIRED, ENDED))
 
 
 async def says(world: World, asked: Asked) -> Struck:
     """Lets a machine, one of its programs or its cloud say that it has a fault."""
     name, word = named(asked, "component"), named(asked, "word")
-    if word not in WORDS:
-        raise MeshlabError(f"nothing is said of {word!r}; known: {', '.join(WORDS)}")
+    if word not in words():
+        raise MeshlabError(f"nothing is said of {word!r}; known: {', '.join(words())}")
     machine, text = powered(world, name), f"what is collected of {name} tells of {word}"
-    if word in KERNEL:
-        machine.kernel.put(KERNEL[word], "user" if KERNEL[word].startswith("[talos]") else "kern", "err")
-    elif word in KUBELET:
-        if "kubelet" not in machine.services.logs:
-            raise MeshlabError(f"no kubelet runs on {name}: it has no configuration yet")
-        machine.services.logs["kubelet"].extend(kubelets_lines(word, name))
-    elif word in PODS:
-        role = PODS[word][0]
-        own = (one.name for one in world.topology.workloads if one.role == role and name in one.machines)
-        if (workload := next(own, None)) is None:
-            raise MeshlabError(f"{word} is said by {role}, which does not run on {name}")
-        with child_of(world, workload, name).log.open("a") as log:
-            log.writelines(f"{line}\n" for line in pods_lines(word))
-    else:
+    if word not in sayings():
         return _by_the_cloud(world, machine, word, text)
-    return Struck((name,), text)
+    saying = sayings()[word]
+    await _say(world, name, saying)
+    if not saying.every:
+        return Struck((name,), text)
+
+    async def go_on() -> None:
+        while True:
+            await asyncio.sleep(saying.every)
+            with suppress(MeshlabError):  # its machine is away just now
+                await _say(world, name, saying)
+
+    text += f", every {saying.every:g} s"
+    return Struck((name,), text, partial(end, asyncio.create_task(go_on(), name=text)))
 
 
-def kubelets_lines(word: str, machine: str) -> list[str]:
-    """Gives the five tries of a kubelet to renew its lease."""
-    said = f'controller.go:195] "Failed to update lease" err="{KUBELET[word].replace("NAME", machine)}"'
-    now = datetime.now(UTC)
-    return [f"E{now + timedelta(milliseconds=number):%m%d %H:%M:%S.%f}       1 {said}" for number in range(5)]
+async def _say(world: World, name: str, saying: Saying) -> None:
+    machine, lines = powered(world, name), partial(saying.at, datetime.now(UTC), machine=name)
+    match saying.by:
+        case "kernel":
+            for line in lines():
+                machine.kernel.put(line, "user" if line.startswith("[talos]") else "kern", "err")
+        case "kubelet":
+            if "kubelet" not in machine.services.logs:
+                raise MeshlabError(f"no kubelet runs on {name}: it has no configuration yet")
+            machine.services.logs["kubelet"].extend(lines())
+        case "etcd":
+            if machine.etcd is None or not world.hooks.etcd_log(machine).exists():
+                raise MeshlabError(f"that is said by etcd, which does not run on {name}")
+            _append(world.hooks.etcd_log(machine), lines())
+        case "events":
+            await _record(world, machine, saying)
+        case program:
+            pod, log = peer, _ = _container(world, program, [name])
+            if saying.by_peer:
+                others = [one.name for one in world.topology.machines if one.name != name]
+                peer, log = _container(world, program, others)
+            _append(log, lines(pod=pod, peer=peer))
 
 
-def pods_lines(word: str) -> list[str]:
-    """Gives what a pod says of a fault now."""
-    now = datetime.now(UTC)
-    return [now.strftime(line.replace(".MS", f".{now.microsecond // 1000:03}")) for line in PODS[word][1:]]
+def _container(world: World, program: str, machines: list[str]) -> tuple[str, Path]:
+    """Gives the pod and the log of the first container of a program on some machines."""
+    for machine in machines:
+        for key, one in world.pods.containers(machine):
+            if program in (one.name, one.kind.value):
+                return key.partition("/")[2], one.log
+    raise MeshlabError(f"that is said by {program}, which does not run on {' or '.join(machines)}")
+
+
+def _append(log: Path, lines: list[str]) -> None:
+    with log.open("a", encoding="utf-8") as file:
+        file.writelines(f"{line}\n" for line in lines)
+
+
+async def _record(world: World, machine: Any, saying: Saying) -> None:
+    async with administrator(world, machine) as client:
+        if saying.about == "Node":
+            about = await client.get(resource_named("nodes"), "", machine.hostname)
+        else:
+            about, *_ = await pods_of_sets(client, machine)
+        recorder = Recorder(client, "kubelet", machine.hostname)
+        for line in saying.at(datetime.now(UTC), machine=machine.name, pod=about["metadata"]["name"]):
+            reason, _, message = line.partition(": ")
+            await recorder.event(about, "Warning", reason, message)
 
 
 def _by_the_cloud(world: World, machine: Any, word: str, text: str) -> Struck:

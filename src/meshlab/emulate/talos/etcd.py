@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -12,6 +11,7 @@ from meshlab.emulate.etcd.restore import restore
 from meshlab.emulate.etcd.wire import EtcdError, EtcdUnavailable
 from meshlab.emulate.network.addresses import cluster_address, loopback
 from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.talos.site import Flaw
 from meshlab.live._generated import talos_etcd_pb2
 from meshlab.live.talos import resources as types
 
@@ -35,8 +35,8 @@ class EtcdService:
     ----------
     initial_cluster
         Peer URL by member name, for the process that is about to start.
-    promoted, signer_ahead
-        Whether it gets its vote when it is a learner; how far the clock is ahead by which its certificate is made.
+    promoted, flaw
+        Whether it gets its vote when it is a learner; what is wrong with the certificate that it gets.
     """
 
     def __init__(self, machine: Host) -> None:
@@ -45,7 +45,7 @@ class EtcdService:
         self._go = asyncio.Event()
         self._bootstrap = self._recover = self._skip_hash_check = False
         self.initial_cluster: dict[str, str] = {}
-        self.running, self.promoted, self.signer_ahead = False, True, timedelta(0)
+        self.running, self.promoted, self.flaw = False, True, Flaw()
         self.voting = asyncio.Event()
 
     @property

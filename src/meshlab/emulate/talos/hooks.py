@@ -165,7 +165,7 @@ class ClusterHooks:
         await plane.start()
         assert machine.config is not None
         self._static[machine.name] = static_pods(machine.config)
-        making = make_missing(self._admin(machine), manifests(machine.config))
+        making = make_missing(self.admin(machine), manifests(machine.config))
         self._making[machine.name] = asyncio.create_task(making, name=f"manifests of {machine.name}")
 
     def _api_server(self, machine: Host, tls: ServingTls) -> Server:
@@ -229,7 +229,7 @@ class ClusterHooks:
 
     async def listed(self, machine: Host, plural: str, namespace: str = "") -> list[dict[str, Any]] | None:
         """Gives the objects of a kind as a control plane is told them; none while no API server answers it."""
-        client = self._admin(machine)
+        client = self.admin(machine)
         try:
             return list((await client.list(resource_named(plural), namespace))["items"])
         except KubeError:
@@ -239,7 +239,7 @@ class ClusterHooks:
 
     async def delete_node(self, machine: Host) -> None:
         """Deletes a machine's Node object, as an administrator."""
-        client = self._admin(machine)
+        client = self.admin(machine)
         try:
             await client.delete(resource_named("nodes"), "", machine.hostname)
         finally:
@@ -315,7 +315,8 @@ class ClusterHooks:
         context = client_context(self._trusted(machine), _pair(issued))
         return KubeClient(urls, context, local_addr=loopback(machine.hardware.address), agent=user)
 
-    def _admin(self, machine: Host) -> KubeClient:
+    def admin(self, machine: Host) -> KubeClient:
+        """Gives a client of the API that may do everything, on a machine; who asks closes it."""
         issued = machine_pki.kubernetes_certificate(
             self._issuer(machine), "admin", ["system:masters"], "client"
         )
@@ -330,7 +331,7 @@ class ClusterHooks:
             self._in_cluster[machine.name] = InCluster(
                 machine.name,
                 self._pods,
-                lambda: self._admin(machine),
+                lambda: self.admin(machine),
                 lambda: self._serving_tls(self._issuer(machine)).serving_context(),
             )
         user, known = self._node_certificate(machine)
@@ -359,7 +360,7 @@ class ClusterHooks:
     def _network(self, machine: Host) -> PodNetwork:
         """Gives the pod network of a machine, which outlives its kubelet."""
         if machine.name not in self._networks:
-            folder, admin = folder_of(machine, "/etc/cni/net.d"), partial(self._admin, machine)
+            folder, admin = folder_of(machine, "/etc/cni/net.d"), partial(self.admin, machine)
             network = PodNetwork(machine.name, self._pods, folder, admin, partial(machine.node_is, True))
             self._networks[machine.name], self._fabric.filters[machine.name] = network, network.admits
             machine.node_is(network.configured)

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.talos.site import Flaw
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.live.talos import pki
@@ -107,15 +108,16 @@ def etcd_tls(machine: Host, directory: Path) -> TlsFiles:
         The machine is no configured control plane.
     """
     authority = _authority(machine, "cluster.etcd.ca")
+    ahead, misnamed, foreign = machine.etcd.flaw if machine.etcd is not None else Flaw()
     pair = pki.issue(
-        authority,
+        pki.new_authority("ecdsa", organization="etcd") if foreign else authority,
         usage="both",
         organizations=["etcd"],
         common_name=machine.hostname,
-        addresses=[*addresses(machine), "127.0.0.1"],
+        addresses=["192.0.2.1"] if misnamed else [*addresses(machine), "127.0.0.1"],
         names=[machine.hostname, "localhost"],
         lifetime=YEAR,
-        now=datetime.now(UTC) + machine.etcd.signer_ahead if machine.etcd is not None else None,
+        now=datetime.now(UTC) + ahead,
     )
     return write_files(directory, authority.certificate, pair)
 

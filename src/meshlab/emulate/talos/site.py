@@ -7,7 +7,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 from urllib.parse import urlsplit
 
 from meshlab.emulate.kubespan.discovery import DiscoveryService
@@ -58,13 +58,21 @@ class Api(Protocol):
     ) -> AsyncGenerator[Any, None]: ...
 
 
+class Flaw(NamedTuple):
+    """What is wrong with a certificate: its signer's clock is ahead, it is for another address, or of a stranger."""
+
+    ahead: timedelta = timedelta(0)
+    misnamed: bool = False
+    foreign: bool = False
+
+
 class Etcd(Protocol):
     """The etcd service of a control plane; `etcd.EtcdService` is it."""
 
     initial_cluster: dict[str, str]
     """Peer URL by member name, for the process that is about to start."""
     running: bool
-    signer_ahead: timedelta
+    flaw: Flaw
     voting: asyncio.Event
 
     @property

@@ -1,7 +1,7 @@
 """How faults of the vocabulary are played: by the simulator, and on the embedded cluster.
 
 A scenario says what happens to the parts, and not why: a program that the kernel kills is one that ends. So several
-faults are played alike, and only lines tell them apart. What is not here has no effect that the model could tell.
+faults are played alike, and only lines tell them apart. One without a scenario has no effect that the model could tell.
 """
 
 from __future__ import annotations
@@ -14,16 +14,22 @@ class Played(NamedTuple):
 
     `faults` are those of a scenario file, without their `at`; `injected` is what follows ``meshlab emulate``, empty
     where the embedded cluster cannot be given the fault. `said` follows it too, and puts into what is collected what
-    no process there can be given: it needs root, or a program that is a stand-in.
+    no process there can be given: it needs root, or a program that is a stand-in. `but` says where both fall short,
+    and why.
     """
 
     faults: tuple[str, ...]
     injected: str = ""
     said: str = ""
+    but: str = ""
 
 
-def _as(*faults: str, injected: str = "", said: str = "") -> Played:
-    return Played(faults, injected, said)
+def _as(*faults: str, injected: str = "", said: str = "", but: str = "") -> Played:
+    return Played(faults, injected, said, but)
+
+
+def _only_said(machine: str, *words: str) -> dict[str, Played]:
+    return {word: _as(said=f"say {word} {machine}") for word in words}
 
 
 _MACHINE_LOST = _as("fail: master-2", injected="kill master-2")
@@ -38,6 +44,7 @@ _LOSSY = _as("degrade: [worker-1, us-east-1], loss: 30%", injected="delay worker
 _STALLED = _as("stall-disk: master-1, for: 1m", injected="stall-disk master-1")
 _TOO_OLD = _as("fail: ethereum, for: 2h", injected="kill ethereum --machine worker-2")
 _DEAD_VOTER = _as("add-voter: etcd", injected="member ghost master-1")
+_BY_METRICS = "only a Prometheus tells it by this name, and the embedded cluster has none"
 
 PLAYED: dict[str, Played] = {
     # etcd
@@ -50,13 +57,31 @@ PLAYED: dict[str, Played] = {
     "learner-stuck": _as("remove: etcd, machine: master-2", injected="member learner master-2"),
     "members-differ": _DEAD_VOTER,
     "zombie-voters": _DEAD_VOTER,
-    "members-ended": _as("fail: etcd"),
-    "diskless": _as("lose-disk: master-2"),
+    "members-ended": _as("fail: etcd", injected="kill etcd"),
+    "diskless": _as("lose-disk: master-2", injected="member wipe master-2"),
+    "misjoined": _as(injected="member misjoin master-2"),
+    "second-cluster": _as(injected="member bootstrap master-2"),
+    "late-heartbeats": _as(injected="throttle etcd master-1", said="say late-heartbeats master-1"),
+    "slow-answers": _as(injected="throttle etcd master-1", said="say slow-answers master-1"),
+    "etcd-mute": _as(injected="partition master-1 us-east-1", said="say etcd-mute master-1"),
+    **_only_said("master-1", "too-few-started", "revision-back"),
     # Vault
     "sealed": _as("seal: vault, machine: master-2", injected="seal"),
     "audit-blocked": _as("block-audit: vault, for: 12m", said="say audit-blocked master-2"),
-    "vaults-ended": _as("fail: vault"),
-    "removed-by-autopilot": _as("remove: vault, machine: master-2"),
+    "vaults-ended": _as("fail: vault", injected="kill vault"),
+    "vault-ended": _as(injected="kill vault --machine master-2"),
+    "vault-peer": _as(injected="pause master-2"),
+    "peers-unreached": _as(injected="partition master-2 us-east-1"),
+    "removed-by-autopilot": _as(
+        "remove: vault, machine: master-2",
+        injected="remove-peer master-2",
+        said="say removed-by-autopilot master-2",
+    ),
+    "uninitialized": _as(
+        said="say uninitialized master-2",
+        but="beside a server that is open it is taken for one that joins, as it should be",
+    ),
+    **_only_said("master-2", "keeper-away", "other-keys", "vault-loopback"),
     "disruptive-rejoin": _as(
         "pause: vault, machine: master-2, for: 30s", injected="pause vault --machine master-2"
     ),
@@ -91,9 +116,23 @@ PLAYED: dict[str, Played] = {
     "not-yet-valid": _as(*_ETCD_ENDS.faults, injected="member early master-2"),
     "clock-step": _as(*_NO_KUBELET.faults, said="say clock-step worker-1"),
     "ports-used-up": _NO_KUBELET._replace(said="say ports-used-up worker-1"),
-    "throttled": _as("pause: kubernetes-api, machine: master-1, for: 5m"),
+    "throttled": _as(
+        "pause: kubernetes-api, machine: master-1, for: 5m",
+        injected="throttle etcd master-1",
+        but=_BY_METRICS,
+    ),
     "overload": _as("pause: kubernetes-api, machine: master-1, for: 5m", said="say overload worker-1"),
     "connections-full": _LOSSY._replace(said="say connections-full worker-1"),
+    "small-skew": _as(said="skew worker-1 --seconds 3"),
+    "certificate-name": _as(injected="member misname master-2"),
+    "certificate-authority": _as(injected="member disown master-2"),
+    "certificate-shown": _as(
+        injected="member disown master-2", but="it is named only where the logs of the others are missing"
+    ),
+    "killed": _as(
+        injected="restart tron --machine worker-3", but="no line here says by which signal it ended"
+    ),
+    **_only_said("worker-1", "filesystem", "limit"),
     # network
     "cut-apart": _as("partition: [[us-east-1], [dc-1]]", injected="partition us-east-1 dc-1"),
     "one-way-path": _as(
@@ -110,6 +149,14 @@ PLAYED: dict[str, Played] = {
     "mtu": _as("partition: [[us-east-1], [dc-1]]", injected="narrow us-east-1 dc-1"),
     "dns": _NO_KUBELET._replace(said="say dns worker-1"),
     "provider-away": _as("fail: omni", injected="kill omni"),
+    "slow-way": _as(injected="delay worker-1 us-east-1 200ms", but=_BY_METRICS),
+    "outside-away": _as(injected="kill discovery", said="say outside-away worker-1"),
+    "omni-link": _as(
+        but="the embedded Omni has no WireGuard tunnels, and only Omni's own log tells of them, which its API"
+        " does not hand out"
+    ),
+    "name-gone": _as(said="say name-gone master-2"),
+    **_only_said("worker-1", "dns-loop", "no-way-out", "no-answer"),
     # Kubernetes
     "kubelet-away": _as("fail: kubelet, machine: worker-1", injected="kill kubelet --machine worker-1"),
     "stale-connection": _NO_KUBELET._replace(said="say stale-connection worker-1"),
@@ -117,14 +164,20 @@ PLAYED: dict[str, Played] = {
     "deleted": _NO_NODE,
     "deleted-by-controller": _NO_NODE,
     "webhook": _NO_PODS._replace(said="say webhook worker-1"),
-    "pod-security": _NO_PODS,
-    "addresses-used-up": _NO_PODS,
-    "no-place": _NO_PODS,
+    "pod-security": _NO_PODS._replace(injected="restrict worker-1"),
+    "addresses-used-up": _NO_PODS._replace(said="say addresses-used-up worker-3"),
+    "no-place": _NO_PODS._replace(injected="cordon worker-3"),
     "api-away": _as(
         "fail: kubernetes-api, machine: master-1", injected="kill kubernetes-api --machine master-1"
     ),
     "evicted": _POD_ENDS,
     "ends-again": _POD_ENDS,
+    "lease": _as(injected="partition worker-1 us-east-1", said="say lease worker-1"),
+    "unhealthy": _as(injected="kill kubernetes-api --machine master-1", said="say unhealthy master-1"),
+    "observation-gap": _as(but="it is a fault of a Prometheus, and the embedded cluster has none"),
+    **_only_said("master-1", "client-fault", "leads-no-more"),
+    **_only_said("worker-3", "unknown-client", "network-plugin", "volume-held", "volume", "image"),
+    **_only_said("worker-3", "runs-low", "probes-fail"),
     # chain nodes
     "unclean-shutdown": _as(
         "rewind: ethereum, by: 4d",
@@ -134,6 +187,8 @@ PLAYED: dict[str, Played] = {
     "missed-fork": _TOO_OLD._replace(said="say missed-fork worker-2"),
     "missed-upgrade": _TOO_OLD,
     "chain-stands": _as("halt: solana, for: 5h", injected="halt solana"),
+    **_only_said("worker-1", "bad-block", "bad-snapshot", "duplicate-identity", "snapshot"),
+    **_only_said("worker-3", "damaged-chain", "too-slow"),
 }
 
 _ENDS = (
