@@ -7,8 +7,9 @@
 # every:    seconds after which they are said again, until it is healed: such a fault is known by how long it lasts
 # about:    of an event: Pod (one of a StatefulSet on the machine) or Node
 # by-peer:  it is a Vault on another machine that says it, of the one on this machine
+# anywhere: the scheduler places the program: where this machine has none, another one says it
 #
-# $machine and $pod are who has the fault. The time is $iso, $nanos, $klog, $geth, $lighthouse or $tron.
+# $machine and $pod are who has the fault, $peer is who says it. The time is $iso, $nanos, $klog, $geth, $lighthouse or $tron.
 
 # etcd
 late-heartbeats:
@@ -138,6 +139,7 @@ dns:
     E$klog controller.go:195] "Failed to update lease" err="Put \"https://127.0.0.1:7445/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/$machine\": dial tcp: lookup api.example.org on 127.0.0.53:53: server misbehaving"
 dns-loop:
   by: coredns
+  anywhere: true
   source: "CoreDNS, plugin/loop/loop.go [R]"
   lines: |
     [FATAL] plugin/loop: Loop (127.0.0.1:55953 -> :53) detected for zone ".", see https://coredns.io/plugins/loop#troubleshooting. Query: "HINFO 4547991504243258144.3688648895315093531."
@@ -155,6 +157,7 @@ outside-away:
     [talos] hello failed {"component": "controller-runtime", "controller": "cluster.DiscoveryServiceController", "error": "rpc error: code = DeadlineExceeded desc = context deadline exceeded", "endpoint": "discovery.talos.dev:443"}
 no-answer:
   by: coredns
+  anywhere: true
   source: "client-go, tools/cache/reflector.go [R]"
   times: 3
   lines: |

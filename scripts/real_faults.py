@@ -89,6 +89,16 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("members-differ=etcd", "member ghost {m}"),
         ("not-yet-valid", "member early {m}"),
         ("full-disk={m}", "fill-disk {m}"),
+        ("members-ended=etcd", "kill etcd"),
+        ("vaults-ended=vault", "kill vault"),
+        ("api-away=kubernetes-api", "kill kubernetes-api"),
+        ("diskless={m}", "member wipe {m}"),
+        ("misjoined={m}", "member misjoin {m}"),
+        ("second-cluster=etcd", "member bootstrap {joined}"),
+        ("certificate-name", "member misname {m}"),
+        ("certificate-authority", "member disown {m}"),
+        ("no-place", "cordon {on}"),
+        ("pod-security", "restrict {on}"),
         ("mtu", "narrow {cloud} {racks}"),
         # what is put into what is collected
         ("clock-skew={any}", "skew {any}"),
@@ -111,6 +121,7 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         chain = chance.choice(chains)
         names = {
             "m": chance.choice(masters),
+            "joined": masters[-1],
             "w": chance.choice(workers),
             "any": chance.choice(masters + workers),
             "chain": chain.name,

@@ -306,8 +306,8 @@ def remove_peer(machine: Master, as_json: Json = False) -> None:
     """Takes a Vault that runs out of its raft group. Example: `meshlab emulate remove-peer master-2`"""
     from meshlab.commands.bringup.mishaps import remove_vault_peer
 
-    pod = remove_vault_peer(machine)
-    answer({"pod": pod}, as_json, f"{pod} is no member of Vault")
+    remove_vault_peer(machine)
+    _fault({"fault": "remove-peer", "component": machine}, as_json)
 
 
 @app.command()

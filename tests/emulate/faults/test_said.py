@@ -38,8 +38,8 @@ CONTAINERS = {
 }
 LED = "raft.node: 2bf21d07e5a84c22 elected leader 2bf21d07e5a84c22 at term 8"
 """A fault of etcd's clients is one only where etcd is known to have a leader."""
-WITH_IT = {"keeper-away": {"sealed"}, "other-keys": {"sealed"}}
-"""What the same line tells of too: who does not get to unseal is sealed."""
+WITH_IT = {"keeper-away": {"sealed"}, "other-keys": {"sealed"}, "client-fault": {"election"}}
+"""What the lines tell of too: who does not get to unseal is sealed; and that leader was elected."""
 COMMANDS = sorted({one for played in PLAYED.values() for one in (played.injected, played.said) if one})
 
 

@@ -23,14 +23,13 @@ def seal_vault() -> str:
     return _by_the_active(lambda client: client.write("sys/seal", {}))
 
 
-def remove_vault_peer(machine: str) -> str:
-    """Takes the Vault of a machine out of its raft group, as autopilot does; gives the name of its pod."""
+def remove_vault_peer(machine: str) -> None:
+    """Takes the Vault of a machine out of its raft group, as autopilot does."""
     running = next((one["running"] for one in status()["machines"] if one["name"] == machine), ())
     pod = next((pod for pod in _pods() if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
     if pod is None:
         raise InputError.single("emulate remove-peer", f"no Vault runs on {machine[:60]}")
     _by_the_active(lambda client: client.remove_peer(pod))
-    return pod
 
 
 def _pods() -> list[str]:

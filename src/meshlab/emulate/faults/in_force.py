@@ -50,6 +50,7 @@ OTHERS: dict[str, Strike] = {
     "wipe": members.comes_back_empty,
     "ghost": members.gets_a_dead_voter,
     "fill-disk": processes.has_no_room,
+    "remove-peer": processes.is_no_peer,
     "cordon": objects.cordoned,
     "restrict": objects.restricted,
     "say": told.says,

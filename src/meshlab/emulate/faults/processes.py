@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
+from meshlab.emulate.pods.pod_spec import Kind
 from meshlab.emulate.processes.processes import Child
 from meshlab.emulate.processes.tasks import again_and_again, end
 from meshlab.emulate.talos.facts import withdraw_control_plane_pods
@@ -101,6 +102,23 @@ async def hangs(world: World, asked: Asked) -> Struck:
     child = child_of(world, *key)
     await world.processes.pause(child.name)
     return Struck(key, f"{process_name(*key)} hangs", partial(tell, world, [child], signal.SIGCONT))
+
+
+async def is_no_peer(world: World, asked: Asked) -> Struck:
+    """Notes a Vault that was taken out of its group. Healed, it starts without its data: it joins, and is sealed."""
+    name = named(asked, "component")
+    server = next((one for _, one in world.pods.containers(name) if one.kind is Kind.VAULT), None)
+    if server is None:
+        raise MeshlabError(f"no Vault runs on {name}")
+
+    async def undo() -> None:
+        for _, place in server.mounted():
+            if (place / "vault.db").exists():
+                shutil.rmtree(place / "raft", ignore_errors=True)
+                (place / "vault.db").unlink()
+        await world.processes.kill(server.process_name)
+
+    return Struck((name,), f"Vault on {name} is no member of its group", undo)
 
 
 async def stalls(world: World, asked: Asked) -> Struck:

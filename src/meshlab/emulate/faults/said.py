@@ -23,6 +23,7 @@ class Saying:
     every: float = 0.0
     about: str = ""
     by_peer: bool = False
+    anywhere: bool = False
 
     def at(self, now: datetime, **names: str) -> list[str]:
         """Gives the lines as they are said at a moment of UTC, a millisecond apart: equal ones would count once."""

@@ -71,10 +71,9 @@ async def _say(world: World, name: str, saying: Saying) -> None:
         case "events":
             await _record(world, machine, saying)
         case program:
-            pod, log = peer, _ = _container(world, program, [name])
-            if saying.by_peer:
-                others = [one.name for one in world.topology.machines if one.name != name]
-                peer, log = _container(world, program, others)
+            others = [one.name for one in world.topology.machines if one.name != name]
+            pod, log = _container(world, program, [name, *others] if saying.anywhere else [name])
+            peer, log = _container(world, program, others) if saying.by_peer else (pod, log)
             _append(log, lines(pod=pod, peer=peer))
 
 

@@ -273,7 +273,7 @@ class Container:
         argv += engine(
             self.kind,
             self._spec,
-            self._mounted(),
+            self.mounted(),
             self._around.shared,
         )
         return _Launch(argv, env, dict.fromkeys(ports, hidden), _NOWHERE)
@@ -301,7 +301,7 @@ class Container:
                 return self._around.folders[mount["name"]]
         return self._around.scratch / "data"
 
-    def _mounted(self) -> list[tuple[str, Path]]:
+    def mounted(self) -> list[tuple[str, Path]]:
         """Mount paths with their places here; a folder that is missing is made, as by the kubelet."""
         found = mounts(self._spec, self._around.folders, self._around.variables)
         for _, place in found:
@@ -313,7 +313,7 @@ class Container:
         around = self._around
         openbao = is_openbao(self.image)
         server = binaries.vault_for(openbao=openbao)
-        mounted = self._mounted()
+        mounted = self.mounted()
         source = self._vault_config(mounted)
         config = local_config(
             local_paths(source.read_text(), mounted),

@@ -123,7 +123,7 @@ PLAYED: dict[str, Played] = {
     ),
     "overload": _as("pause: kubernetes-api, machine: master-1, for: 5m", said="say overload worker-1"),
     "connections-full": _LOSSY._replace(said="say connections-full worker-1"),
-    "small-skew": _as(said="skew worker-1 --seconds 3"),
+    "small-skew": _as(said="skew worker-2 --seconds 3"),
     "certificate-name": _as(injected="member misname master-2"),
     "certificate-authority": _as(injected="member disown master-2"),
     "certificate-shown": _as(
@@ -132,7 +132,8 @@ PLAYED: dict[str, Played] = {
     "killed": _as(
         injected="restart tron --machine worker-3", but="no line here says by which signal it ended"
     ),
-    **_only_said("worker-1", "filesystem", "limit"),
+    "filesystem": _as(said="say filesystem worker-2"),
+    "limit": _as(said="say limit worker-1"),
     # network
     "cut-apart": _as("partition: [[us-east-1], [dc-1]]", injected="partition us-east-1 dc-1"),
     "one-way-path": _as(
@@ -172,7 +173,7 @@ PLAYED: dict[str, Played] = {
     ),
     "evicted": _POD_ENDS,
     "ends-again": _POD_ENDS,
-    "lease": _as(injected="partition worker-1 us-east-1", said="say lease worker-1"),
+    "lease": _as(injected="partition worker-2 us-east-1", said="say lease worker-2"),
     "unhealthy": _as(injected="kill kubernetes-api --machine master-1", said="say unhealthy master-1"),
     "observation-gap": _as(but="it is a fault of a Prometheus, and the embedded cluster has none"),
     **_only_said("master-1", "client-fault", "leads-no-more"),
