@@ -62,15 +62,20 @@ PLAYED: dict[str, Played] = {
     "misjoined": _as(injected="member misjoin master-2"),
     "second-cluster": _as(injected="member bootstrap master-2"),
     "late-heartbeats": _as(injected="throttle etcd master-1", said="say late-heartbeats master-1"),
-    "slow-answers": _as(injected="throttle etcd master-1", said="say slow-answers master-1"),
-    "etcd-mute": _as(injected="partition master-1 us-east-1", said="say etcd-mute master-1"),
-    **_only_said("master-1", "too-few-started", "revision-back"),
+    "slow-answers": _as(
+        injected="throttle etcd master-1",
+        said="say slow-answers master-1",
+        but="it is not named once a member has told of a slow disk or of late heartbeats, as on a busy host",
+    ),
+    **_only_said("master-1", "etcd-mute", "too-few-started", "revision-back"),
     # Vault
     "sealed": _as("seal: vault, machine: master-2", injected="seal"),
     "audit-blocked": _as("block-audit: vault, for: 12m", said="say audit-blocked master-2"),
     "vaults-ended": _as("fail: vault", injected="kill vault"),
-    "vault-ended": _as(injected="kill vault --machine master-2"),
-    "vault-peer": _as(injected="pause master-2"),
+    "vault-ended": _as(
+        injected="kill vault --machine master-2", but="only a watch names it here, as `ended`"
+    ),
+    "vault-peer": _as(injected="partition master-2 us-east-1"),
     "peers-unreached": _as(injected="partition master-2 us-east-1"),
     "removed-by-autopilot": _as(
         "remove: vault, machine: master-2",
@@ -130,7 +135,7 @@ PLAYED: dict[str, Played] = {
         injected="member disown master-2", but="it is named only where the logs of the others are missing"
     ),
     "killed": _as(
-        injected="restart tron --machine worker-3", but="no line here says by which signal it ended"
+        injected="restart tron --machine worker-3", but="no line that is collected here names it so"
     ),
     "filesystem": _as(said="say filesystem worker-2"),
     "limit": _as(said="say limit worker-1"),
