@@ -91,6 +91,16 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         ("full-disk={m}", "fill-disk {m}"),
         ("mtu={cloud}+{racks}", "narrow {cloud} {racks}"),
         ("mtu={cloud}+{w}", "narrow {cloud} {w}"),
+        ("members-ended=etcd", "kill etcd"),
+        ("vaults-ended=vault", "kill vault"),
+        ("api-away=kubernetes-api", "kill kubernetes-api"),
+        ("diskless={m}", "member wipe {m}"),
+        ("misjoined={m}", "member misjoin {m}"),
+        ("second-cluster=etcd", "member bootstrap {joined}"),
+        ("certificate-name", "member misname {m}"),
+        ("certificate-authority", "member disown {m}"),
+        ("no-place", "cordon {on}"),
+        ("pod-security", "restrict {on}"),
         # what is put into what is collected
         ("clock-skew={any}", "skew {any}"),
         ("audit-blocked={m}", "say audit-blocked {m}"),
@@ -112,6 +122,7 @@ def singles(topology: Topology, chance: Random) -> Iterator[Blow]:
         chain = chance.choice(chains)
         names = {
             "m": chance.choice(masters),
+            "joined": masters[-1],
             "w": chance.choice(workers),
             "any": chance.choice(masters + workers),
             "chain": chain.name,
