@@ -48,7 +48,7 @@ ANSWERED = 0.9
 """That a chain node which says that it gets no further is the cause, where nothing else is amiss."""
 UNNOTICED = ("webhook", "overload", "clock-step", "connections-full")
 """Faults that may stop others and spare the observer: it writes one thing, as an administrator, on old connections."""
-BY_OTHERS = ("certificate", "not-yet-valid")
+BY_OTHERS = ("certificate", "not-yet-valid", "certificate-name", "certificate-authority")
 """Faults that are told by others than who has them."""
 
 

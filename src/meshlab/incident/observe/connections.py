@@ -72,15 +72,16 @@ class Connections:
     _lines: list[TalosLine] = field(default_factory=list, repr=False)
 
     def probes(self) -> tuple[Probe, ...]:
-        """Gives the probes of everything that can be asked; each with a connection of its own."""
+        """Gives the probes of everything that can be asked; those whose silence counts have a connection of their own."""
         found: list[Probe] = []
         masters = {machine.name for machine in self.topology.control_plane}
         if self.talos is not None:
             for machine in self.topology.machines:
                 found.append(MachineProbe(machine.name, self._line(machine.name)))
-                found.append(MeshProbe(machine.name, self._line(machine.name)))
+                seldom = self._line(machine.name)
+                found.append(MeshProbe(machine.name, seldom))
                 if any(not disk.system for disk in machine.disks):
-                    found.append(DisksProbe(machine.name, self._line(machine.name)))
+                    found.append(DisksProbe(machine.name, seldom))
                 if machine.name in masters:
                     found.append(EtcdProbe(machine.name, self._line(machine.name)))
         if self.door is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import threading
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -38,6 +39,7 @@ class TalosLine:
     def __init__(self, make: Callable[[], TalosClient]) -> None:
         self._make = make
         self._client: TalosClient | None = None
+        self._making = threading.Lock()
         self._late = 0
 
     def ask(self, question: Callable[[TalosClient], Any]) -> Any:
@@ -55,9 +57,9 @@ class TalosLine:
         from meshlab.live.talos.errors import TalosError
 
         try:
-            if self._client is None:
-                self._client = self._make()
-            answer, self._late = question(self._client), 0
+            with self._making:
+                client = self._client = self._client or self._make()
+            answer, self._late = question(client), 0
             return answer
         except TalosError as error:
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):

@@ -210,6 +210,16 @@ _ENDS = (
     ),
     *("corrupt", "lost-log", "removed-alive", "full-disk", "damaged-chain", "missed-fork", "missed-upgrade"),
 )
+_REFUSED = ("certificate", "not-yet-valid", "certificate-name", "certificate-authority")
+_NO_POD = (
+    "pod-security",
+    "no-place",
+    "addresses-used-up",
+    "network-plugin",
+    "image",
+    "volume",
+    "volume-held",
+)
 BEHIND: dict[str, tuple[str, ...]] = {
     "machine-lost": (
         *("terminated-by-asg", "terminated-by-aws", "terminated-by-person", "instance", "instance-impaired"),
@@ -219,14 +229,14 @@ BEHIND: dict[str, tuple[str, ...]] = {
     "machine-hangs": ("stalled", "instance-impaired", "kernel-failed"),
     "disk-lost": ("hardware", "filesystem"),
     "slow-disk": ("hardware",),
-    "ended": (*_ENDS, "certificate", "not-yet-valid"),
+    "ended": (*_ENDS, *_REFUSED, "misjoined", "second-cluster", "keeper-away", "other-keys"),
     "api-away": _ENDS,
     "slow-path": ("connections-full",),
-    "process-lost": (*_ENDS, "unclean-shutdown"),
+    "process-lost": (*_ENDS, *_NO_POD, "unclean-shutdown", "bad-snapshot", "duplicate-identity"),
     "kubelet-away": ("stale-connection", "runtime-hangs", "dns", "name-gone", "ports-used-up"),
     "cut-apart": ("mesh-pair-down", "mtu"),
     "members-differ": ("zombie-voters",),
-    "members-ended": (*_ENDS, "certificate", "not-yet-valid"),
+    "members-ended": (*_ENDS, *_REFUSED),
     "vaults-ended": _ENDS,
 }
 """By a fault that a watch is held against: those that lines name, and that look like it from outside."""
