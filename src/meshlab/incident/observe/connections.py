@@ -72,7 +72,7 @@ class Connections:
     _lines: list[TalosLine] = field(default_factory=list, repr=False)
 
     def probes(self) -> tuple[Probe, ...]:
-        """Gives the probes of everything that can be asked; those whose silence counts have a connection of their own."""
+        """Gives the probes of everything that can be asked; where silence counts, each has a connection."""
         found: list[Probe] = []
         masters = {machine.name for machine in self.topology.control_plane}
         if self.talos is not None:
