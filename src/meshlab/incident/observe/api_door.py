@@ -2,7 +2,8 @@
 
 An ordinary client waits long on a silent endpoint before it tries the next. An observer must not: it would
 take its own client's patience for an outage. So a question that one endpoint has not answered within
-`HEDGE_S` is put to the next as well, and the first answer counts; all questions are safe to ask twice.
+`HEDGE_S` is put to the next as well, and the first answer counts; all questions are safe to ask twice. Where all
+answers are slow it waits longer: asking thrice would be the retry storm that keeps a busy API down.
 """
 
 from __future__ import annotations
@@ -27,6 +28,8 @@ if TYPE_CHECKING:
     from urllib3 import PoolManager
 
 HEDGE_S = 0.6
+USUALS, RECENT = 4.0, 0.2
+"""A question is put to the next only after so many usual waits; the share by which each answer moves what is usual."""
 PATIENCE_S = 4.0
 THREADS = 48
 PORT = 6443
@@ -195,7 +198,7 @@ class ApiDoor:
         lost = {name: endpoint.no_way for name, endpoint in self._endpoints.items() if endpoint.no_way}
         if lost and len(lost) == len(self._endpoints) and not anyway:
             raise NoWay("; ".join(dict.fromkeys(lost.values())))
-        self._lock = threading.Lock()
+        self._lock, self._usual_s = threading.Lock(), 0.0
         self._threads = ThreadPoolExecutor(THREADS, thread_name_prefix="api-door")
 
     def close(self) -> None:
@@ -228,15 +231,18 @@ class ApiDoor:
         limit = monotonic() + (patience_s or self.patience_s)
         with self._lock:
             names = list(self._names)
+        hedge_s = max(HEDGE_S, min(USUALS * self._usual_s, (limit - monotonic()) / 2))
         asked: dict[Future[Reply], str] = {}
+        since: dict[str, float] = {}
         refused: Reply | None = None
         errors: list[str] = []
         silent = False
         while monotonic() < limit:
             if names:
                 name = names.pop(0)
+                since[name] = monotonic()
                 asked[self._threads.submit(self._one, name, method, path, body, kind, headers)] = name
-            step = min(HEDGE_S if names else limit - monotonic(), limit - monotonic())
+            step = min(hedge_s if names else limit - monotonic(), limit - monotonic())
             done, _ = wait(asked, timeout=max(0.0, step), return_when=FIRST_COMPLETED)
             for future in done:
                 name = asked.pop(future)
@@ -248,6 +254,7 @@ class ApiDoor:
                     continue
                 if reply.status < 500 or not reply.of_api:
                     self._prefer(name)
+                    self._usual_s += RECENT * (monotonic() - since[name] - self._usual_s)
                     return reply
                 refused = reply
             if not asked and not names:
