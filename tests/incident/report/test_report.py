@@ -323,7 +323,7 @@ def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
 
 def test_every_candidate_has_its_row_in_the_vocabulary(cluster):
     kinds = {kind_of(one.fault, cluster) for one in candidates(cluster) if one.fault}
-    assert kinds <= FAULTS.keys() and len(kinds) == 25
+    assert kinds <= FAULTS.keys() and len(kinds) == 26
 
 
 def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():

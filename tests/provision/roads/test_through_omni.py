@@ -97,8 +97,12 @@ def test_the_cluster_is_watched_and_used_through_omni(
         watching(moved, managed, context.strongbox, omni=management_call(managed)) as seen,
     ):
         answers = {(probe.kind, probe.component): probe.ask() for probe in seen.probes()}
-    assert len(answers) == 6 + 6 + 3 + 2 + 3 + 3 + 1, (
-        "machines, mesh, etcd, API and Nodes, Vault, chains, Omni"
+    assert len(answers) == 6 + 6 + 3 + 2 + 3 + 3 + 1 + 3 + 3, (
+        "machines, mesh, etcd, API and Nodes, Vault, chains, Omni, disks, large packets"
+    )
+    assert (answers["width", "worker-1"], "nvme0n1" in answers["disks", "worker-1"]["disks"]) == (
+        {"large": True},
+        True,
     )
     assert answers["kubernetes-api", "kubernetes-api"] == {"endpoint": "omni"}
     credentials(Path(moved.origin), str(managed.directory / "target.json"), tmp_path)
