@@ -190,8 +190,10 @@ def by_hand(server: Lab, seen: Seen) -> None:
         panel.locator(".meshlab-status", has_text="Held").wait_for()
         seen.reattached = panel.locator(".meshlab-status").text_content()
         panel.get_by_role("button", name="Resume").click()
-        panel.locator(".meshlab-status", has_text="Done and verified").wait_for(timeout=2_000 * PATIENCE_S)
-        seen.status = panel.locator(".meshlab-status").text_content()
+        says = panel.locator(".meshlab-status").text_content
+        until(lambda: "Done and verified" in says() or "Failed" in says(), 2 * PATIENCE_S, "the end", says)
+        seen.status = says()
+        assert "Failed" not in seen.status, panel.text_content()
         seen.steps = panel.locator(".meshlab-step-list").text_content()
         look(shown, ".meshlab-bringup-panel", seen.pictures / "done.png")
 
@@ -316,7 +318,7 @@ def smallest_text(shown: Any, selector: str) -> float:
 
 def row(text: str) -> str:
     """Gives what the table says was observed of master-1."""
-    found = re.search(r"master-1(\S+ \S+?)(?=[●◐▷△◇✚■✖▼–])", text)
+    found = re.search(r"master-1([●◐▷△◇✚■✖▼–] \S+?)(?=[●◐▷△◇✚■✖▼–])", text)
     return found.group(1) if found else "● up"
 
 
