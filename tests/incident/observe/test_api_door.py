@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from meshlab.incident.observe.api_door import ApiDoor, Reply
+from meshlab.incident.observe.api_door import ApiDoor, Reply, hedge_after
 from meshlab.incident.observe.live_probes import ChainProbe, PodLine, VaultProbe, WriteProbe
 from meshlab.incident.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
@@ -258,6 +258,10 @@ def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
 def test_the_proxys_errors_tell_pod_from_api(certificate, code, message, error):
     with serving(certificate, {GOOD: lambda *_: status(code, message)}) as door, pytest.raises(error):
         PodLine(door, "vault", "vault-0", 8200, "https").ask("GET", "/x")
+
+
+def test_where_all_answers_are_slow_the_next_server_is_asked_later_and_still_in_time():
+    assert [hedge_after(usual_s, 4.0) for usual_s in (0.01, 0.25, 3.0)] == [0.6, 1.0, 2.0]
 
 
 class Ways:

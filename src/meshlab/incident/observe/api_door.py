@@ -3,7 +3,7 @@
 An ordinary client waits long on a silent endpoint before it tries the next. An observer must not: it would
 take its own client's patience for an outage. So a question that one endpoint has not answered within
 `HEDGE_S` is put to the next as well, and the first answer counts; all questions are safe to ask twice. Where all
-answers are slow it waits longer: asking thrice would be the retry storm that keeps a busy API down.
+answers are slow it waits longer: asking thrice would make a busy API busier.
 """
 
 from __future__ import annotations
@@ -35,6 +35,11 @@ THREADS = 48
 PORT = 6443
 NOBODY_BEHIND = (502, b"proxy error")
 """How Omni says that no API server answers it (v1.10.4 ``internal/backend/k8sproxy/proxy.go``)."""
+
+
+def hedge_after(usual_s: float, patience_s: float) -> float:
+    """Gives the seconds after which the next endpoint is asked too: so soon that it has half the time to answer."""
+    return max(HEDGE_S, min(USUALS * usual_s, patience_s / 2))
 
 
 @dataclass(frozen=True)
@@ -231,7 +236,7 @@ class ApiDoor:
         limit = monotonic() + (patience_s or self.patience_s)
         with self._lock:
             names = list(self._names)
-        hedge_s = max(HEDGE_S, min(USUALS * self._usual_s, (limit - monotonic()) / 2))
+        hedge_s = hedge_after(self._usual_s, patience_s or self.patience_s)
         asked: dict[Future[Reply], str] = {}
         since: dict[str, float] = {}
         refused: Reply | None = None
