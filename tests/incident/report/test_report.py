@@ -25,6 +25,7 @@ from meshlab.incident.report.blocks import REPLAY, Page, Section, Statement, Tab
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.otherwise import CHANGES, IN_THE_SPEC, Otherwise
+from meshlab.incident.report.sections import _at_the_end
 from meshlab.incident.report.words import blur, outage_lines, percent, through_the_cluster
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
@@ -373,3 +374,13 @@ def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluste
     silent = [Interval(name, State.UNREACHABLE, 0.0, 9.0) for name in ("solana", "ethereum", "worker-2")]
     seen = Timeline("observed", 9.0, (*silent, Interval("worker-1", State.UP, 0.0, 9.0)))
     assert through_the_cluster(seen, cluster) == ["solana"]
+
+
+@pytest.mark.parametrize(
+    ("part", "state", "over"),
+    [("large packets to worker-1", State.DOWN, False), ("boot of worker-1", State.BOOTING, True)],
+)
+def test_it_is_not_over_while_a_single_part_is_not_well(part: str, state: State, over: bool) -> None:
+    well = (Interval("worker-1", State.UP, 0.0, 60.0),)
+    seen = Timeline("observed", 60.0, well, parts=(Interval(part, state, 20.0, 60.0),))
+    assert _at_the_end(seen).text.startswith("It is over") is over

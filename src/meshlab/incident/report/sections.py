@@ -128,6 +128,10 @@ def _at_the_end(observed: Timeline) -> Statement:
         if one.state is not State.UP
         and (one.length > BLIP_S or all(own.state is not State.UP for own in lane[-2:]))
     ]
+    # A way that loses large packets shows in no service. A boot id stays another for ever.
+    ends = {one.component: one for one in observed.parts}.values()
+    lasting = (one for one in ends if one.end >= observed.horizon and one.length > BLIP_S)
+    left = left or [one for one in lasting if one.state not in (State.UP, State.BOOTING)]
     if not left:
         return Statement(
             "It is over: all that was seen was well when the watch ended.", _first_lines(last)[:2]
