@@ -264,3 +264,18 @@ def test_omni_calls_a_machine_connected_for_a_while_after_its_last_sign_of_life(
             assert not here.omni.machines.connected(uuid)
 
     asyncio.run(story())
+
+
+def test_a_machine_without_its_tunnel_runs_on_and_omni_reaches_nothing_of_it(tmp_path: Path) -> None:
+    async def story() -> None:
+        async with joined(tmp_path, 55) as here:
+            await here.bring_up()
+            here.master.tunnel_cut = True
+            with through_omni(here.omni.url, here.account, "reference", "master-1", timeout_s=10.0) as client:
+                with pytest.raises(TalosError) as silent:
+                    await call(client.hostname)
+                assert silent.value.silent and here.master.ready
+                here.master.tunnel_cut = False
+                assert await call(client.hostname) == "master-1"
+
+    asyncio.run(story())

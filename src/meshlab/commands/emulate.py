@@ -269,6 +269,12 @@ def delete_node(machine: Annotated[str, typer.Argument(help="a machine")], as_js
 
 
 @app.command()
+def unlink(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+    """Cuts the tunnel between a machine and Omni, and nothing else. Example: `meshlab emulate unlink worker-1`"""
+    _fault({"fault": "unlink", "component": machine}, as_json)
+
+
+@app.command()
 def cordon(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
     """Closes a node, and deletes pods that can run only there. Example: `meshlab emulate cordon worker-3`"""
     _fault({"fault": "cordon", "component": machine}, as_json)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from meshlab.incident.evidence.collect import collect
 from meshlab.incident.evidence.collectors.interface import Sources
@@ -21,9 +21,6 @@ from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
-
-if TYPE_CHECKING:
-    from meshlab.live.aws.session import AwsSession
 
 BEFORE_S = 3600.0
 """So long before a watch its evidence begins: why it breaks is often what was changed before."""
@@ -61,8 +58,7 @@ def watch(
     CheckFailed
         The cluster was not brought up from here: there are no credentials of it.
     """
-    workspace = Workspace.of(target, topology.name)
-    strongbox = Strongbox.of(workspace)
+    strongbox = Strongbox.of(Workspace.of(target, topology.name))
     about = {"target": target.name, "profile": "live" if target.real else "embedded"}
     with (
         connect(topology, target, strongbox, omni=omni, anyway=anyway) as connections,
@@ -78,8 +74,7 @@ def watch(
             until=until,
             gather=gather,
             about=about,
-            journal=workspace.journal,
-            aws=others.aws,
+            others=others,
             progress=progress,
         )
 
@@ -95,8 +90,7 @@ def watch_through(
     until: Callable[[Timeline], bool] | None = None,
     gather: bool = True,
     about: Mapping[str, Any] | None = None,
-    journal: Path | None = None,
-    aws: Callable[[], AwsSession] | None = None,
+    others: Sources | None = None,
     progress: Progress | None = None,
 ) -> Incident:
     """Watches a live cluster, collects the logs of what still answers, and keeps all of it in a folder.
@@ -114,10 +108,8 @@ def watch_through(
         Whether to collect logs and events when the watch is over.
     about
         Kept with the incident as it is.
-    journal
-        Our own journal of the cluster, which is kept with the logs.
-    aws
-        Gives the account, which is asked who did what to the instances.
+    others
+        Of these AWS and Omni are asked who did what, and our own journal is kept with the logs.
     """
     begin(folder, connections.topology, name or folder.name, dict(about or {}))
     observer = Observer(
@@ -132,13 +124,15 @@ def watch_through(
         quiet = frozenset(
             m.name for m in connections.topology.machines if seen.state_at(m.name, end) is State.UNREACHABLE
         )
-        sources = _held(connections, (seen.epoch or 0.0) - BEFORE_S, quiet, journal)
-        missing = collect(replace(sources, aws=aws), folder / LOGS).missing
+        sources = _held(connections, (seen.epoch or 0.0) - BEFORE_S, quiet)
+        if others is not None:
+            sources = replace(sources, aws=others.aws, omni=others.omni, journal=others.journal)
+        missing = collect(sources, folder / LOGS).missing
     lacking = (*connections.notes, *missing)
     return of_watch(folder, connections.topology, name, notes=notes, not_collected=lacking, about=about)
 
 
-def _held(connections: Connections, since: float, quiet: frozenset[str], journal: Path | None) -> Sources:
+def _held(connections: Connections, since: float, quiet: frozenset[str]) -> Sources:
     """Gives what the connections of an observer lead to, as sources of evidence."""
     door = connections.door
     return Sources(
@@ -147,7 +141,6 @@ def _held(connections: Connections, since: float, quiet: frozenset[str], journal
         quiet=quiet,
         talos=connections.talos,
         door=None if door is None else lambda: door,
-        journal=journal,
     )
 
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from found_in import found
 
@@ -111,3 +113,31 @@ def test_a_name_server_that_asks_itself_is_no_name_that_is_gone(stamp: str) -> N
     lines = f"{stamp}[INFO] CoreDNS-1.5.0\n{stamp}[FATAL] plugin/loop: Loop (127.0.0.1:3 -> :53) detected\n"
     (finding,) = found([outside.loop, outside.unresolved], {"log.txt": lines})
     assert (finding.component, finding.fault) == ("coredns", "dns-loop")
+
+
+@pytest.mark.parametrize(
+    ("connected", "renewed", "named"),
+    [("false", "03:09", ["worker-1"]), ("false", "02:59", []), ("true", "03:09", [])],
+    ids=["it lives", "it may have lost power", "all is well"],
+)
+def test_a_machine_that_omni_calls_disconnected_has_lost_its_tunnel_only_if_it_is_heard_of_later(
+    connected: str, renewed: str, named: list[str]
+) -> None:
+    status = f"""metadata:
+    namespace: default
+    type: MachineStatuses.omni.sidero.dev
+    id: 0b0f3c1e-7d0c-4b53-9a55-0d2f5a6c1e21
+    updated: 2026-05-02T03:04:00Z
+    labels:
+        omni.sidero.dev/hostname: worker-1
+spec:
+    connected: {connected}
+"""
+    lease = {
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"name": "worker-1", "namespace": "kube-node-lease"},
+        "spec": {"holderIdentity": "worker-1", "renewTime": f"2026-05-02T{renewed}:30.000000Z"},
+    }
+    facts = found(outside.disconnected, {"machines.yaml": status, "leases.json": json.dumps(lease)})
+    assert [one.component for one in facts if one.fault == "omni-link"] == named

@@ -14,7 +14,10 @@ import pytest
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
+from meshlab.incident.causes.joined import explained
+from meshlab.incident.causes.watched import document
 from meshlab.incident.observe.connections import connect as watching
+from meshlab.incident.watch import watch
 from meshlab.live.kubernetes import connect
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.reach import management_call
@@ -22,6 +25,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology
 from meshlab.model.components import MachineGroup
+from meshlab.parameters import Parameters
 from meshlab.provision.bringup import destroy, drift, plan_bringup
 from meshlab.provision.cluster.connections import JOIN_TOKEN, TALOS_SECRETS
 from meshlab.provision.cluster.records import Kind, Outcome
@@ -108,6 +112,24 @@ def test_the_cluster_is_watched_and_used_through_omni(
     credentials(Path(moved.origin), str(managed.directory / "target.json"), tmp_path)
     with connect(Secret((tmp_path / "kubeconfig").read_text(), name="kubeconfig")) as api:
         assert len(api.list("v1", "Node")) == 6
+
+
+@pytest.mark.nightly
+def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
+    moved: Topology, managed: Target, tmp_path: Path
+) -> None:
+    control, struck = Control.of(managed.directory), []
+
+    def strike(seconds: float, *_: object) -> None:
+        if seconds > 5.0 and not struck:
+            struck.append(control.call("/fault", {"fault": "unlink", "component": "worker-1"}))
+
+    try:
+        incident = watch(moved, managed, tmp_path, seconds=60.0, interval_s=1.0, progress=strike)
+    finally:
+        control.call("/fault", {"fault": "heal"})
+    told = document(explained(incident, parameters=Parameters.embedded()), incident.timeline, moved)
+    assert (told["causes"][0]["kind"], told["causes"][0]["components"]) == ("omni-link", ["worker-1"])
 
 
 @pytest.mark.nightly

@@ -32,6 +32,7 @@ OTHERS: dict[str, Strike] = {
     "lose-disk": machines.loses_disk,
     "pull-disk": disks.pulled,
     "skew": machines.skewed,
+    "unlink": machines.loses_omni,
     "delete-node": machines.loses_node,
     "no-capacity": machines.no_capacity,
     "weather": machines.weather,

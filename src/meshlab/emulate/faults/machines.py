@@ -51,6 +51,20 @@ async def skewed(world: World, asked: Asked) -> Struck:
     return Struck((name,), f"{name} says that its clock is off, until it boots", partial(ahead, 0.0))
 
 
+async def loses_omni(world: World, asked: Asked) -> Struck:
+    """Loses the packets of a machine's tunnel to Omni (SideroLink); all else of it goes on."""
+    name = named(asked, "component")
+    machine = powered(world, name)
+    if machine.hardware.uuid not in world.omni.machines:
+        raise MeshlabError(f"{name} has not joined Omni; machines do after `meshlab emulate up --omni`")
+
+    async def cut(now: bool) -> None:
+        machine.tunnel_cut = now
+
+    await cut(True)
+    return Struck((name,), f"{name} has no tunnel to Omni", partial(cut, False))
+
+
 async def loses_node(world: World, asked: Asked) -> Struck:
     """Deletes the Node object of a machine that lives; its kubelet makes another when it starts."""
     name = named(asked, "component")

@@ -119,7 +119,7 @@ class Machines(Mapping[str, Host]):
             for kind in (types.MACHINE_STATUS, types.MACHINE, types.MACHINE_LABELS):
                 self._store.remove(kind, uuid)
             self._store.let_go(types.LINK, uuid, HOLDER)
-            if machine.powered and machine.config is not None and machine.busy is None:
+            if _answers(machine) and machine.config is not None and machine.busy is None:
                 machine.request(Request("reset", "omni", wipe=frozenset({"STATE", "EPHEMERAL"})))
 
     def log(self, uuid: str) -> list[bytes]:

@@ -90,7 +90,7 @@ class TalosDoor:
         if said.get("node"):
             return _answering(self._named(cluster, said["node"][0])), {}
         masters = [m for m in self._of(cluster) if m.config is not None and m.config.is_control_plane]
-        up = next((m for m in masters if m.powered and m.api.listening), None)
+        up = next((m for m in masters if m.powered and m.joined and m.api.listening), None)
         if up is None:
             raise Fault("UNAVAILABLE", f'no control plane of the cluster "{cluster}" is connected')
         return up, {"nodes": several} if several else {}

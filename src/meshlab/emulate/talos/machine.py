@@ -67,8 +67,8 @@ class Machine:
 
     Attributes
     ----------
-    joined
-        Its address in Omni's network since this boot; empty: it has not joined.
+    tunnel_cut
+        Whether the packets of its tunnel to Omni are lost. It is let in all the same: that goes by HTTPS.
     """
 
     def __init__(
@@ -90,7 +90,7 @@ class Machine:
         self.etcd: EtcdService | None = None
         self.ready = False
         self._node_ready = True
-        self.joined = ""
+        self._omni_address, self.tunnel_cut = "", False
         self.problem = ""
         self.events = EventLog()
         self.kernel = KernelLog()
@@ -308,7 +308,7 @@ class Machine:
         self.services = ServiceTable(self.events, self._status_changed)
         self.config = None
         self.config_text = None
-        self.joined = self.called = ""
+        self._omni_address = self.called = ""
         self.kernel.write(f"booting Talos {self.talos_version}", "kern")
         self._move("booting")
 
@@ -332,11 +332,16 @@ class Machine:
         if not kept:  # a machine that has it from its own disk alone does not persist it again
             self.save_config(text)
 
+    @property
+    def joined(self) -> str:
+        """Its address in Omni's network since this boot; empty where Omni does not reach it there."""
+        return "" if self.tunnel_cut else self._omni_address
+
     async def _join(self, link: SideroLink) -> None:
         """Ask Omni to be let in until it does; each boot has a new key, and so has to be let in anew."""
-        while self.site.join is not None and not self.joined:
+        while self.site.join is not None and not self._omni_address:
             try:
-                self.joined = await self.site.join(self, link.url, link.token)
+                self._omni_address = await self.site.join(self, link.url, link.token)
             except Exception as error:
                 self.kernel.write(f"siderolink: {error}", level="err")
                 await asyncio.sleep(self.site.timings.siderolink_retry_s)

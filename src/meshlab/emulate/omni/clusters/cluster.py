@@ -92,7 +92,7 @@ class OmniCluster:
             for uuid, role in roles.items()
             if role == "controlplane" and uuid in self._machines
         ]
-        up = [machine.hardware.address for machine in masters if machine.powered]
+        up = [machine.hardware.address for machine in masters if machine.powered and machine.joined]
         return Behind(up, self.bundle) if self.bundle is not None and up else None
 
     def nodes(self) -> dict[str, str]:

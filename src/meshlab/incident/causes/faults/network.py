@@ -97,7 +97,7 @@ FAULTS = {
         ),
     ),
     "omni-link": Fault(
-        "{0} and a machine have no tunnel between them",
+        "Omni has no tunnel to {0}",
         ("unhealthy", "provider-away"),
         LIKELY,
         "omnictl get machinestatuslinks",

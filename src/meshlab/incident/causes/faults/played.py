@@ -157,10 +157,7 @@ PLAYED: dict[str, Played] = {
     "provider-away": _as("fail: omni", injected="kill omni"),
     "slow-way": _as(injected="delay worker-1 us-east-1 200ms", but=_BY_METRICS),
     "outside-away": _as(injected="kill discovery", said="say outside-away worker-1"),
-    "omni-link": _as(
-        but="the embedded Omni has no WireGuard tunnels, and only Omni's own log tells of them, which its API"
-        " does not hand out"
-    ),
+    "omni-link": _as(injected="unlink worker-1"),
     "name-gone": _as(said="say name-gone master-2"),
     **_only_said("worker-1", "dns-loop", "no-way-out", "no-answer"),
     # Kubernetes
@@ -180,7 +177,10 @@ PLAYED: dict[str, Played] = {
     "ends-again": _POD_ENDS,
     "lease": _as(injected="partition worker-2 us-east-1", said="say lease worker-2"),
     "unhealthy": _as(injected="kill kubernetes-api --machine master-1", said="say unhealthy master-1"),
-    "observation-gap": _as(but="it is a fault of a Prometheus, and the embedded cluster has none"),
+    "observation-gap": _as(
+        but="it is no fault of the cluster: stop the Prometheus that `incident collect --prometheus` asks for a"
+        " while, as our test does with a real one"
+    ),
     **_only_said("master-1", "client-fault", "leads-no-more"),
     **_only_said("worker-3", "unknown-client", "network-plugin", "volume-held", "volume", "image"),
     **_only_said("worker-3", "runs-low", "probes-fail"),

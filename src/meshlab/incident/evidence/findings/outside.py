@@ -7,10 +7,12 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.evidence.findings.interface import (
+    UNNAMED,
     Evidence,
     Finding,
     distinct,
     machine_of,
+    moment,
     places,
     span,
     spells,
@@ -137,7 +139,27 @@ def omni_link(evidence: Evidence) -> Iterator[Finding]:
         text = f"Omni does not reach {first(peers, 2) or 'a machine'} through SideroLink ({times(len(rows))})"
         text += ": machines run without it"
         start, end = span(rows)
-        yield Finding("peer-lost", "omni", text, start, end, State.DEGRADED, places(rows), "omni-link")
+        yield Finding("peer-lost", UNNAMED, text, start, end, State.DEGRADED, places(rows), "omni-link")
+
+
+def disconnected(evidence: Evidence) -> Iterator[Finding]:
+    """Machines that Omni calls disconnected, and whose kubelet has renewed its lease since: they live.
+
+    Omni's own log is not to be had of the hosted service. It goes by the age of the tunnel's last handshake
+    (v1.10.4 ``internal/pkg/siderolink/manager.go``), so a machine without power is disconnected too.
+    """
+    states = [row for row in evidence.of("state") if row.dated]
+    last = {
+        row.component: row
+        for row in states
+        if row.actor == "omni" and row.keys.get("resource") == "MachineStatus" and "connected" in row.keys
+    }
+    for machine, said in sorted(last.items()):
+        lives = [row for row in states if row.keys.get("holder") == machine and row.t_lo > said.t_hi]
+        if lives and said.keys["connected"] is False:
+            text = f"Omni calls {machine} disconnected, and its kubelet renewed its lease after that: it runs"
+            proof = places([said, lives[-1]])
+            yield Finding("peer-lost", machine, text, moment(said), None, State.DEGRADED, proof, "omni-link")
 
 
 def loop(evidence: Evidence) -> Iterator[Finding]:

@@ -117,6 +117,7 @@ RULES: tuple[Rule, ...] = (
     # the network, and services outside of the cluster
     outside.away,
     outside.omni_link,
+    outside.disconnected,
     outside.unconnected,
     outside.unanswered,
     outside.unresolved,
