@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from meshlab.incident.condition import Condition, advised, watched
 from meshlab.incident.explain.explain import explain
 from meshlab.incident.observe.samples import Samples
@@ -18,14 +20,13 @@ def pod(*, sealed: bool = False, standby: bool = True) -> Answer:
 
 
 def night(pods: dict[str, Answer], silent: tuple[str, ...] = ()) -> Samples:
-    """All machines answer but the silent ones; each pod of Vault gives its answer from the tenth second on."""
-    machines = [
-        asked("machine", name, END, lambda _, name=name: SILENT if name in silent else UP) for name in pods
-    ]
-    said = [
-        asked("vault", name, END, lambda t, last=last: last if t >= END / 2 else pod())
-        for name, last in pods.items()
-    ]
+    """Each pod of Vault gives its answer from the tenth second on; some machines fall silent two seconds later."""
+
+    def says(name: str, first: Answer, then: Answer) -> Callable[[float], Answer]:
+        return lambda t: first if t < END / 2 else SILENT if name in silent and t > END / 2 + 2 else then
+
+    machines = [asked("machine", name, END, says(name, UP, UP)) for name in pods]
+    said = [asked("vault", name, END, says(name, pod(), last)) for name, last in pods.items()]
     return written(*machines, *said, end=END)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from meshlab.incident.evidence.findings.interface import Finding, Moment
+from meshlab.incident.explain.window import UNHEARD_S
 from meshlab.incident.observe.observed import LAG
 from meshlab.model import Event, Interval, State, Timeline, Topology
 from meshlab.model.timeline import Span
@@ -31,6 +32,7 @@ _SAID = {
     "seal": _Said("unseal", "sealed", "sealed", State.SEALED),
     "etcd-away": _Said("etcd-back", "crash", "ended"),
     "kubelet-away": _Said("kubelet-back", "unhealthy", "kubelet-away"),
+    "talos-away": _Said("talos-back", "timeout", "talos-away", lasted=UNHEARD_S),
     "learner": _Said("voter", "learner-stuck", "learner-stuck", lasted=STUCK_S),
     "removed": _Said("member", "membership", "removed-alive"),
     "alarm": _Said("disarm", "nospace", "nospace"),

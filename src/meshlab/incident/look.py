@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from meshlab.incident.condition import ETCD, Condition, found, watched
-from meshlab.incident.observe.observed import about_the_observer, observed
+from meshlab.incident.observe.observed import about_the_observer, observed, so_at_the_end
 from meshlab.incident.observe.samples import Samples, read_samples
 from meshlab.incident.record import SAMPLES
 from meshlab.model import State, Timeline, Topology
@@ -87,6 +87,8 @@ def _doubts(seen: Timeline, topology: Topology) -> Iterator[str]:
     end = seen.horizon - 1e-6
     if all(seen.state_at(one.name, end) in (None, State.UNREACHABLE) for one in topology.machines):
         yield "no machine answered: what follows holds only if the way from here to them works"
+    for name in so_at_the_end(seen, "talos-away", "talos-back"):
+        yield f"the Talos API of {name} is silent, and its pods answer: it counts as there, its etcd was not asked"
     for group in topology.raft_groups:
         if seen.state_at(group.name, end) is None:
             yield f"{group.name} could not be asked: what follows of it goes by its machines alone"

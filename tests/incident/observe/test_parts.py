@@ -100,3 +100,10 @@ def test_a_healthy_node_without_five_new_blocks_stands(
         lambda t: ("answered", {"height": min(t, BEGINS_S), "block_s": block_s}, 0.01),
     )
     assert [one.state for one in observed(written(said, end=60.0), cluster).of("solana")] == states
+
+
+def test_first_answers_that_had_to_make_their_connections_tell_of_no_slow_way(cluster: Topology) -> None:
+    chain = asked(
+        "chain", "solana", 60.0, lambda t: ("answered", {"waited_s": 0.4 if t < 3.5 else 0.02}, 0.4)
+    )
+    assert amiss(observed(written(chain, end=60.0), cluster)) == {}

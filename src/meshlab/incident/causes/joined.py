@@ -8,7 +8,7 @@ them. Lines are strong and not infallible; their weights are estimates.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -82,6 +82,8 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         if facts.falls_behind(one.finding) or (_key(one.finding) not in played and one.fault.told > SIGN)
     ]
     unseen = [one for one in causes if one.fault.told >= CAUSE or _key(one.finding) in UNNOTICED]
+    following = [sign for one in unseen for sign in one.explains]
+    unseen = [one for one in unseen if one.finding not in following] or unseen
     of_unknown = [
         one.probability * share if (share := facts.share_told(one)) >= 0.5 else 0.0 for one in causes
     ]
@@ -210,8 +212,11 @@ class _Facts:
         )
         return told / (told + left) if told else 0.0
 
-    def named(self, one: Finding, probability: float, explains: Iterable[Finding] = ()) -> Named:
+    def named(self, one: Finding, probability: float, explains: Sequence[Finding] = ()) -> Named:
+        """Gives a fact as a cause; where the watch saw what came of it begin within its own time, that dates it."""
+        seen = (sign for sign in explains if self._is_watched(sign) and sign.start[1] <= one.start[1])
+        at = self._at(min(seen, key=lambda sign: sign.start, default=one))
         ends: Sequence[str] = one.component.split("--")
         name = FAULTS[_key(one)].name.format(" and ".join(ends))
         follows = tuple(dict.fromkeys((sign.kind, sign.component) for sign in explains))
-        return Named(_key(one), name, tuple(ends), one.text, one.proof, self._at(one), probability, follows)
+        return Named(_key(one), name, tuple(ends), one.text, one.proof, at, probability, follows)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from meshlab.incident.observe import readings
+from meshlab.incident.observe.alive import LIVES
 from meshlab.incident.observe.parts import disks_of, widths
 from meshlab.incident.observe.samples import Sample, Samples
 from meshlab.model import Event, State, Topology
@@ -58,6 +59,7 @@ class Changes:
         yield from self._activations()
         yield from self._seals()
         yield from self._services()
+        yield from self._unheard()
         yield from self._members()
         yield from self._alarms()
         yield from self._tunnels()
@@ -120,6 +122,14 @@ class Changes:
                 told = zip(heard, (service in one for one in away), strict=True)
                 for event in self._turns(name, told, (begins, ends)):
                     yield self._first_heard(event, asked, heard)
+
+    def _unheard(self) -> Iterator[Event]:
+        for name, asked in self._samples.of("machine").items():
+            words = (
+                ("talos-away", f"the Talos API of {name} is silent, and its pods answer"),
+                ("talos-back", f"the Talos API of {name} answers, or its pods no longer do"),
+            )
+            yield from self._turns(name, ((one, LIVES in one.answer) for one in asked), words)
 
     def _first_heard(self, event: Event, asked: Sequence[Sample], heard: Sequence[Sample]) -> Event:
         """What is told in the first answer after a silence at the beginning may have come about in it."""

@@ -34,7 +34,7 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
     term = max(answer.term for answer in talking.values())
     followers = [a for a in talking.values() if a.term == term and a.leader]
     leaders = sorted({a.leader for a in followers})
-    missing = sorted(set(group.voters) - set(talking))
+    missing = sorted(name for name in group.voters if answers.get(name) == SILENT)
     if not leaders:
         if len(talking) >= group.quorum:
             return (
@@ -44,6 +44,8 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
         return State.NO_QUORUM, f"only {', '.join(sorted(talking))} answers, and knows no leader"
     leader = names.get(leaders[0], leaders[0])
     confirmed = leader in talking or any(answer.moving for answer in followers)
+    if not confirmed and leader in seen and leader not in answers:
+        return None, ""  # it could not be asked
     if not confirmed:
         if len(talking) >= group.quorum:
             return State.NO_LEADER, f"{leader} is held for the leader but is silent, and nothing is committed"

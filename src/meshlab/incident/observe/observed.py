@@ -9,6 +9,7 @@ from itertools import pairwise, zip_longest
 from typing import Any, TypeVar
 
 from meshlab.incident.observe import readings
+from meshlab.incident.observe.alive import alive_by_pods
 from meshlab.incident.observe.changes import Changes, listed, strangers
 from meshlab.incident.observe.groups import (
     EtcdSeen,
@@ -35,7 +36,7 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
     of the gap between them. Where nothing could be seen there is no interval: a machine that is silent is
     `unreachable`, but a Vault pod that is asked through an API that is away is simply not known.
     """
-    samples, end = _once_connected(samples), samples.horizon
+    samples, end = alive_by_pods(_once_connected(samples), topology), samples.horizon
     stale = 4 * samples.interval + 2.5  # a question may wait its own time-out before the next is asked
     view = _View(samples, topology, end, stale)
     intervals = [*view.singles(), *view.groups()]

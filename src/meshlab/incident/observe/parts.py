@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
-from itertools import groupby
+from itertools import dropwhile, groupby
 from statistics import median
 
 from meshlab.incident.observe import readings
@@ -166,7 +166,8 @@ def _ways(samples: Samples, topology: Topology) -> Told:
             if wait < usual + 2 * SLOW_S or wait > usual + busy:
                 state = _unless(wait >= usual + 2 * SLOW_S, State.DEGRADED)
                 told.append((run[-1], state, "answers are late"))
-        yield Part.of("way", chain.machines[0]), _said(told)
+        connected = dropwhile(lambda one: one[1] is not State.UP, told)  # the first had to make connections
+        yield Part.of("way", chain.machines[0]), _said(connected)
 
 
 def widths(samples: Samples) -> Told:

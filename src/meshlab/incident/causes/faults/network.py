@@ -96,10 +96,21 @@ FAULTS = {
             "a time-out tells of the way, a refusal of the other end",
         ),
     ),
+    "talos-away": Fault(
+        "{0} runs, and its Talos API is not reached",
+        (),
+        CAUSE,
+        "omnictl get machinestatuslinks; without Omni: nc -vz ADDRESS 50000",
+        Advice(
+            "look at the way to Talos on {0}: its tunnel to Omni, or what stands before its port 50000",
+            "its pods answer through Kubernetes; of its etcd and its disks nothing is seen meanwhile",
+            "do not replace or reset {0}, nor remove its member",
+        ),
+    ),
     "omni-link": Fault(
         "Omni has no tunnel to {0}",
-        ("unhealthy", "provider-away"),
-        LIKELY,
+        ("unhealthy", "provider-away", "timeout"),
+        CAUSE,
         "omnictl get machinestatuslinks",
         Advice(
             "see whether the machine reaches Omni's address for machines (UDP 50180, or 443 by gRPC), then restart it",

@@ -157,6 +157,7 @@ PLAYED: dict[str, Played] = {
     "provider-away": _as("fail: omni", injected="kill omni"),
     "slow-way": _as(injected="delay worker-1 us-east-1 200ms", but=_BY_METRICS),
     "outside-away": _as(injected="kill discovery", said="say outside-away worker-1"),
+    "talos-away": _as(injected="unlink worker-1"),
     "omni-link": _as(injected="unlink worker-1"),
     "name-gone": _as(said="say name-gone master-2"),
     **_only_said("worker-1", "dns-loop", "no-way-out", "no-answer"),

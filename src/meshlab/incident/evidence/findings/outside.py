@@ -12,7 +12,6 @@ from meshlab.incident.evidence.findings.interface import (
     Finding,
     distinct,
     machine_of,
-    moment,
     places,
     span,
     spells,
@@ -66,6 +65,8 @@ _FAILED = (
 _NO_WAY = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
 BOOTS_S = 60.0
 """Seconds after which a machine that boots has its addresses, or will not get any by itself."""
+NOTICED_S = 275.0
+"""Omni calls a machine disconnected so long after its last handshake."""
 MOST_TOLD = 6
 _WAITS = ("warning", "error", "critical")
 
@@ -159,7 +160,8 @@ def disconnected(evidence: Evidence) -> Iterator[Finding]:
         if lives and said.keys["connected"] is False:
             text = f"Omni calls {machine} disconnected, and its kubelet renewed its lease after that: it runs"
             proof = places([said, lives[-1]])
-            yield Finding("peer-lost", machine, text, moment(said), None, State.DEGRADED, proof, "omni-link")
+            start = said.t_lo - NOTICED_S, said.t_hi
+            yield Finding("peer-lost", machine, text, start, None, State.DEGRADED, proof, "omni-link")
 
 
 def loop(evidence: Evidence) -> Iterator[Finding]:

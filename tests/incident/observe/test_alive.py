@@ -1,0 +1,54 @@
+"""A silent Talos API is not a lost machine where the machine's pods answer."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshlab.incident.causes.joined import explained
+from meshlab.incident.causes.watched import document
+from meshlab.incident.condition import Condition
+from meshlab.incident.look import looked
+from meshlab.incident.observe.observed import observed
+from meshlab.incident.record import from_samples
+from meshlab.model import State, Topology
+from watching import BEGINS_S, END_S, SILENT, Changes, situation
+
+
+def without_talos(machine: str) -> Changes:
+    return {(probe, machine): SILENT for probe in ("machine", "etcd", "mesh")}
+
+
+@pytest.mark.parametrize(
+    "machine", ["master-1", "master-2", "worker-1"], ids=["leader", "follower", "worker"]
+)
+def test_a_machine_whose_pods_answer_is_not_called_lost(cluster: Topology, machine: str) -> None:
+    incident = from_samples(situation(without_talos(machine)), cluster, "night")
+    first = document(explained(incident), incident.timeline, cluster)["causes"][0]
+    assert (first["kind"], first["components"]) == ("talos-away", [machine])
+    assert {one.state for one in incident.timeline.intervals} == {State.UP}
+
+
+def test_the_advisor_counts_it_as_there_and_says_what_it_could_not_ask(cluster: Topology) -> None:
+    told, (doubt,) = looked(situation(without_talos("master-2")), cluster)
+    assert told == Condition() and "master-2" in doubt
+
+
+def test_it_is_lost_from_when_its_pods_fall_silent_too(cluster: Topology) -> None:
+    later = (BEGINS_S + END_S) / 2
+    changes = {
+        **without_talos("master-2"),
+        ("vault", "master-2"): lambda time: SILENT if time > later else {},
+    }
+    gone = observed(situation(changes), cluster).of("master-2")[-1]
+    assert gone.state is State.UNREACHABLE and gone.start == pytest.approx(later, abs=4.0)
+
+
+def test_a_machine_whose_pods_come_back_first_was_away_until_then(cluster: Topology) -> None:
+    later = (BEGINS_S + END_S) / 2
+    changes = {
+        **without_talos("master-2"),
+        ("vault", "master-2"): lambda time: SILENT if time < later else {},
+    }
+    assert observed(situation(changes), cluster).downtime("master-2") == pytest.approx(
+        later - BEGINS_S, abs=5.0
+    )
