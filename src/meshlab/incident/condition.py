@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
+from meshlab.incident.causes.faults.interface import Advice as Remedy
 from meshlab.incident.causes.faults.interface import Fault
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.evidence.findings.interface import Finding
+from meshlab.incident.explain.window import BLIP_S
 from meshlab.incident.observe.observed import away_at_the_end, sealed_at_the_end, so_at_the_end
 from meshlab.model import RaftGroup, State, Timeline, Topology
 from meshlab.planning.advise import Action, Advice, Wake, advise, whom_to_wake
+from meshlab.simulate.run.parts import Part, Sort
 
 
 class Costs(NamedTuple):
@@ -26,6 +29,16 @@ class Costs(NamedTuple):
 
 
 ETCD, VAULT = "etcd", "hashicorp"
+_NO_PART = Remedy(
+    "see why etcd on {0} takes no part: its status and its log",
+    "its machine answers, and the member is silent, stands still or knows no leader",
+    "do not restart another member before it follows again",
+)
+_NO_POD = Remedy(
+    "see why the pod of Vault on {0} does not answer, and unseal it when it runs again",
+    "its machine answers",
+    "do not restart another server before it votes again",
+)
 STATES = {
     "removed": Costs(FAULTS["removed-alive"], (ETCD,)),
     "sealed": Costs(FAULTS["sealed"], (VAULT,)),
@@ -36,13 +49,15 @@ STATES = {
     "diskless": Costs(FAULTS["diskless"], (ETCD, VAULT)),
     "stalled": Costs(FAULTS["slow-disk"], (ETCD, VAULT), alone=False),
     "no-etcd": Costs(FAULTS["ended"], (ETCD,), alone=False),
+    "idle-etcd": Costs(replace(FAULTS["peer-lost"], advice=_NO_PART), (ETCD,), alone=False),
+    "no-vault": Costs(replace(FAULTS["vault-ended"], advice=_NO_POD), (VAULT,), alone=False),
     "no-kubelet": Costs(FAULTS["kubelet-away"], ()),
 }
 """What a part may be that runs and is not well."""
 DEAD = "dead-voter"
 """What a voter without a machine is called in advice."""
 _NO_VOTERS = ("removed", "learner")
-_OF_ETCD = (*_NO_VOTERS, "no-etcd")
+_OF_ETCD = (*_NO_VOTERS, "no-etcd", "idle-etcd")
 """States of which one member of etcd has one at most."""
 _NEED_A_QUORUM = (*_NO_VOTERS, DEAD, "diskless", "nospace")
 """States whose remedy is a change that etcd has to commit."""
@@ -131,7 +146,11 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
     """
     end = observed.horizon - 1e-6
     machines = tuple(one.name for one in topology.machines if observed.state_at(one.name, end) in _AWAY)
-    of_etcd = dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
+    led = (now := observed.state_at("etcd", end)) is not None and now.serving
+    idle = (State.DOWN, State.UNREACHABLE, State.DEGRADED, *[State.NO_LEADER] * led)
+    of_etcd = dict.fromkeys(_left(observed, topology, "etcd", idle), "idle-etcd")
+    of_etcd |= dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
+    without_pod = _left(observed, topology, "vault", (State.DOWN, State.UNREACHABLE))
     for state, ends in (("learner", "voter"), ("removed", "member")):
         of_etcd |= dict.fromkeys(so_at_the_end(observed, state, ends), state)
     kinds = [event.kind for event in observed.events]
@@ -139,7 +158,8 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
         *((name, "nospace") for name in so_at_the_end(observed, "alarm", "disarm")),
         *[("etcd", DEAD)] * (kinds.count("dead-voter") - kinds.count("live-voters")),
         *of_etcd.items(),
-        *((name, "sealed") for name in sealed_at_the_end(observed)),
+        *((name, "sealed") for name in sealed_at_the_end(observed) if name not in without_pod),
+        *((name, "no-vault") for name in without_pod),
         *((name, "no-kubelet") for name in away_at_the_end(observed, "kubelet")),
     )
     # Who is no voter stays none while its machine is away.
@@ -153,6 +173,17 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
         and one.name not in known.states
     )
     return replace(known, down=(*machines, *groups))
+
+
+def _left(observed: Timeline, topology: Topology, sort: Sort, states: Collection[State]) -> list[str]:
+    """Gives the machines whose part of a sort was in one of some states at the end, for more than a missed question."""
+    last = {one.component: one for one in observed.parts}
+    own = ((one.name, last.get(Part.of(sort, one.name).name)) for one in topology.machines)
+    return [
+        name
+        for name, one in own
+        if one and one.state in states and one.end >= observed.horizon - BLIP_S and one.length > BLIP_S
+    ]
 
 
 def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, str], ...], tuple[Advice, ...]]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from itertools import combinations, combinations_with_replacement
+from dataclasses import replace
+from functools import partial
+from itertools import combinations, combinations_with_replacement, product
 
 import pytest
 from test_brute_force import decides, only_etcd, taking
@@ -18,7 +20,7 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members
 from watching import REFUSES, SILENT, UP, Answer, asked, written
 
-STATES = ("serves", "dark", "no-etcd", "learner", "removed")
+STATES = ("serves", "dark", "no-etcd", "idle-etcd", "learner", "removed")
 BEGINS, END = 2.0, 10.0
 
 
@@ -28,7 +30,7 @@ class Case:
     def __init__(self, states: dict[str, str], dead: int) -> None:
         self.states, self.dead = states, frozenset(f"gone-{number}" for number in range(dead))
         self.up = self.that("serves")
-        self.voters = self.that("serves", "dark", "no-etcd") | self.dead
+        self.voters = self.that("serves", "dark", "no-etcd", "idle-etcd") | self.dead
 
     def that(self, *states: str) -> frozenset[str]:
         return frozenset(name for name, state in self.states.items() if state in states)
@@ -45,11 +47,11 @@ class Case:
         )
 
     def told(self) -> Condition:
-        unwell = [(name, self.states[name]) for name in sorted(self.that("no-etcd", "learner", "removed"))]
+        unwell = [one for one in self.states.items() if one[1] not in ("serves", "dark")]
         return Condition.of(sorted(self.that("dark")), [*unwell, *[("etcd", DEAD)] * len(self.dead)])
 
     def guard(self, cluster: Topology) -> Guard:
-        members = Members(self.voters - self.dead, self.that("no-etcd"), self.dead)
+        members = Members(self.voters - self.dead, self.that("no-etcd", "idle-etcd"), self.dead)
         return Guard(cluster, lambda: self.that("dark"), lambda _: members)
 
     def seen(self, cluster: Topology) -> Timeline:
@@ -68,7 +70,7 @@ class Case:
     def _member(self, name: str, time: float) -> Answer:
         state = self.states[name] if time > BEGINS else "serves"
         if state not in ("serves", "learner"):
-            return SILENT if state == "dark" else REFUSES
+            return SILENT if state in ("dark", "idle-etcd") else REFUSES
         said = {
             "member_id": f"id-{name}",
             "leader": f"id-{min(self.up)}",
@@ -89,7 +91,7 @@ def cases(cluster: Topology) -> Iterator[Case]:
             yield Case({first: "serves", **dict(zip(others, states, strict=True))}, dead)
 
 
-@pytest.mark.parametrize("masters", [3, pytest.param(5, marks=pytest.mark.long)])
+@pytest.mark.parametrize("masters", [3, pytest.param(5, marks=[pytest.mark.long, pytest.mark.nightly])])
 def test_guard_advisor_and_margin_count_alike(cluster: Topology, world: World, masters: int) -> None:
     design = five_masters(only_etcd(cluster)) if masters == 5 else only_etcd(cluster)
     for case in cases(design):
@@ -106,3 +108,38 @@ def test_guard_advisor_and_margin_count_alike(cluster: Topology, world: World, m
         needed = 2 if len(case.voters) >= 5 else 1
         refused = case.guard(design).judge(taking(world, frozenset({min(case.up)}), wipes=False))
         assert (refused is None) == (spare >= needed), (which, refused)
+
+
+PODS: dict[str, Answer] = {
+    "serves": ("answered", {"sealed": False, "standby": True}, 0.01),
+    "sealed": ("answered", {"sealed": True}, 0.01),
+    "ended": REFUSES,
+    "hangs": SILENT,
+    "dark": SILENT,
+}
+
+
+@pytest.mark.parametrize("others", list(product(PODS, repeat=2)), ids="-".join)
+def test_guard_advisor_and_margin_count_the_voters_of_vault_alike(
+    cluster: Topology, world: World, others: tuple[str, str]
+) -> None:
+    etcd = cluster.raft_group("etcd")
+    design = replace(cluster, components=tuple(one for one in cluster.components if one != etcd))
+    states = dict(zip(etcd.voters, ("serves", *others), strict=True))
+    case = Case({name: one if one in ("serves", "dark") else "no-etcd" for name, one in states.items()}, 0)
+
+    def pod(name: str, time: float) -> Answer:
+        active = "answered", {"sealed": False, "standby": False}, 0.01
+        return active if name == etcd.voters[0] else PODS[states[name] if time > BEGINS else "serves"]
+
+    def machine(name: str, time: float) -> Answer:
+        return SILENT if states[name] == "dark" and time > BEGINS else UP
+
+    probes = (("machine", machine), ("vault", pod))
+    runs = (asked(probe, name, END, partial(says, name)) for probe, says in probes for name in states)
+    seen = observed(written(*runs, end=END), design)
+    _, (advice,) = advised(watched(seen, design), design)
+    last = max(margins(design, seen), key=lambda one: one.stretches[-1])
+    assert advice.now.margin == last.spare == case.spare()
+    refused = case.guard(design).judge(taking(world, frozenset(etcd.voters[:1]), wipes=False))
+    assert (refused is None) == (case.spare() >= 1)

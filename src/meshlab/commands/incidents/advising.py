@@ -32,7 +32,8 @@ def advise(
         typer.Option(
             "--state",
             help="what runs and is not well: master-2=sealed, =removed, =learner, =nospace, =diskless, =stalled (its"
-            " disks), =no-etcd or =no-kubelet; etcd=dead-voter, or =dead-voter:2 for two",
+            " disks), =no-etcd, =idle-etcd (it runs, and takes no part), =no-vault or =no-kubelet;"
+            " etcd=dead-voter, or =dead-voter:2 for two",
         ),
     ] = "",
     incident: Annotated[
