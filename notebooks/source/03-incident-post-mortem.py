@@ -171,7 +171,7 @@ tables.proposals(found.report)
 
 # %% tags=["varies"]
 from meshlab.incident.gathered import gather
-from meshlab.incident.report.known import cause_lines, clock_lines, missing, read
+from meshlab.incident.report.files.known import cause_lines, clock_lines, missing, read
 
 saved = Path("../out/incident-files")
 known = gather([incident_folder / "logs"], saved, topology=cluster).to_dict()

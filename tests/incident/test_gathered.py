@@ -12,7 +12,7 @@ from meshlab.incident.evidence.kept.events import events
 from meshlab.incident.gathered import GATHERED, gather, gathered_in, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES, Incident, begin
-from meshlab.incident.report.facts import facts_page
+from meshlab.incident.report.files.facts import facts_page
 from meshlab.incident.report.markdown import markdown
 from meshlab.model import InputError
 from meshlab.model.spec import reference

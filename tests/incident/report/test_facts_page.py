@@ -12,7 +12,7 @@ import pytest
 import needs
 from meshlab.incident.gathered import gather, gathered_in
 from meshlab.incident.record import Incident
-from meshlab.incident.report.facts import Facts, facts_page
+from meshlab.incident.report.files.facts import Facts, facts_page
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MOST_LINES, lines
 from meshlab.incident.report.markdown import markdown

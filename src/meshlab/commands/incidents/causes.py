@@ -11,7 +11,7 @@ from meshlab.commands.incidents.told import Counting, found
 from meshlab.commands.output import Json, answer, ready, say, topology_of, working, write
 
 if TYPE_CHECKING:
-    from meshlab.incident.report.known import Known
+    from meshlab.incident.report.files.known import Known
 
 
 def explain(

@@ -126,7 +126,7 @@ def line(change: Known) -> str:
 
 def cause(ranking: Known | None) -> Iterator[str]:
     """Gives what is known of the cause; while the ranking moves that it is not known, and what is first so far."""
-    from meshlab.incident.report.known import WORTH, left_over
+    from meshlab.incident.report.files.known import WORTH, left_over
     from meshlab.incident.report.words import percent
 
     if ranking is None:

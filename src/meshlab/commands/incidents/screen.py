@@ -7,7 +7,7 @@ from textwrap import wrap
 from typing import Any
 
 from meshlab.commands.output import table
-from meshlab.incident.report.known import (
+from meshlab.incident.report.files.known import (
     CHANGES,
     Known,
     Times,

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshlab.incident.record import Incident
-from meshlab.incident.report.facts import facts_page
+from meshlab.incident.report.files.facts import facts_page
+from meshlab.incident.report.files.known import Known
 from meshlab.incident.report.html import html
-from meshlab.incident.report.known import Known
 from meshlab.incident.report.lines import lines
 from meshlab.incident.report.markdown import markdown
 from meshlab.views.lines.closer import closer, script

@@ -12,7 +12,7 @@ from meshlab.incident.evidence.rows import Row
 from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import Block, Fact, Figure, Page, Section, Statement, Table, blameless
-from meshlab.incident.report.known import (
+from meshlab.incident.report.files.known import (
     WORTH,
     Known,
     Times,
@@ -28,7 +28,7 @@ from meshlab.incident.report.known import (
     read,
     seal_line,
 )
-from meshlab.incident.report.lanes import Lane, lanes
+from meshlab.incident.report.files.lanes import Lane, lanes
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.quotes import quoted

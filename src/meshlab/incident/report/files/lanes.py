@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any, NamedTuple
 
 from meshlab.incident.evidence.findings.changes import LANE
-from meshlab.incident.report.known import CHANGES
+from meshlab.incident.report.files.known import CHANGES
 from meshlab.model.states import State
 
 MOST_LANES = 24
