@@ -136,3 +136,9 @@ def test_a_look_goes_on_while_a_machine_has_not_answered(cluster: Topology) -> N
         return enough(cluster, 6.0, observed(written(*runs, end=after), cluster))
 
     assert [ends(3.0, 0.0), ends(7.0, 0.0), ends(7.0, 9.0), ends(14.0, 9.0)] == [False, True, False, True]
+
+
+def test_who_is_woken_is_told_for_which_parts(cluster: Topology) -> None:
+    told = Condition(("worker-1",), {"master-2": "sealed"})
+    woken = to_wake(told, cluster, advised(told, cluster)[1])
+    assert [one.components for one in woken] == [("worker-1",), ("master-2",)]

@@ -334,9 +334,14 @@ def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
         for name, unseen in (("vault", 40.2), ("tron", 0.5))
     ]
     assert outage_lines(outages) == [
-        "vault: could not be seen for 40 s; not away otherwise",
-        "not away: tron",
+        ("vault: could not be seen for 40 s; not away otherwise", ("vault",), False),
+        ("not away: tron", ("tron",), False),
     ]
+
+
+def test_a_line_cites_the_simulation_where_it_compares_whatever_its_service_is_called():
+    outages = [Outage("expected", Estimate.of([9.0, 9.0], method="by hand"), 9.0, 9.0, 0.0, 0.0, True)]
+    assert [outage_lines(outages, foreseen=known)[0].compared for known in (True, False)] == [True, False]
 
 
 def test_the_summary_has_the_error_budget_and_says_whether_it_is_over(judged):

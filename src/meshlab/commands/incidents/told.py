@@ -90,7 +90,7 @@ def found(result: PostMortem, every: bool) -> str:
         rows.append([UNKNOWN_CAUSE, none, "", ""])
     lines = [
         answer_line(result.explanation),
-        *outage_lines(result.replay.outages, foreseen=result.explanation.known),
+        *(one.text for one in outage_lines(result.replay.outages, foreseen=result.explanation.known)),
         *(f"{action.kind}: {action.text} ({action.why})" for action in urgent(result.report.actions)),
         "",
         table(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
@@ -133,8 +132,8 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
         found.append(Action("now", text, "still silent when the watch ended", last_troubles(observed, away)))
     if not explanation.all_silent:
         for one in to_wake(told, topology, groups):
-            named = [word for word in re.split("[,;]? ", one.why) if word in topology]
-            lines = last_troubles(observed, [*named, *(group.group for group in groups if group.now.lost)])
+            short = (group.group for group in groups if group.now.lost)
+            lines = last_troubles(observed, [*one.components, *short])
             found += [Action("wake", one.who, one.why, lines[:1])] if one.at_once else []
     return found
 

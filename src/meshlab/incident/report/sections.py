@@ -100,15 +100,14 @@ def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> 
     indirect = through_the_cluster(observed, incident.topology)
     found = []
     for line in outage_lines(sorted(table, key=lambda one: -(one.observed or 0.0)), foreseen=foreseen):
-        service, _, rest = line.partition(": ")
+        text, service = line.text, line.services[0]
         if gone := seconds.get(service):
-            line += f"; {_budget(gone)} of a month's error budget"
+            text += f"; {_budget(gone)} of a month's error budget"
         if gone and service in indirect:
-            line += "; through the cluster only"
-        lane = [one for one in observed.of(service) if one.state is not State.UP]
-        lanes = (observed.of(name) for name in ([service] if service in seconds else rest.split(", ")))
-        lines = _first_lines(lane or (one for own in lanes for one in own[:1]))[:1]
-        found.append(Statement(f"{line}.", (*lines, *[REPLAY] * ("expected" in line))))
+            text += "; through the cluster only"
+        seen = [one for name in line.services for one in observed.of(name)]
+        lines = _first_lines([one for one in seen if one.state is not State.UP] or seen)[:1]
+        found.append(Statement(f"{text}.", (*lines, *[REPLAY] * line.compared)))
     if unseen := [name for name, gone in seconds.items() if gone is None]:
         found.append(Statement(f"Nothing was seen of: {', '.join(unseen)}."))
     return found

@@ -5,6 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Sequence
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 from meshlab.incident.explain.explain import Cause, Explanation, Named
 from meshlab.incident.explain.replay import Outage
@@ -100,7 +101,15 @@ def cited(named: Named) -> str:
     return f"{named.text} [{named.proof[0]}]" if named.proof else named.text
 
 
-def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[str]:
+class OutageLine(NamedTuple):
+    """What is said of some services; `compared` where it holds them against the simulation."""
+
+    text: str
+    services: tuple[str, ...]
+    compared: bool = False
+
+
+def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[OutageLine]:
     """Gives a line for each service that was away or late, observed against expected; the others in one.
 
     Where the cause is none that was simulated, nothing was `foreseen`.
@@ -109,22 +118,23 @@ def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[st
     for outage in outages:
         if outage.observed is None:
             continue
+        own = (outage.service,)
         if outage.observed or outage.late >= 0.05:
             verdict = "" if outage.inside is None else "as expected" if outage.inside else "not as expected"
             word = "away " if outage.observed else ""
             beside = f"; expected {expected(outage)} ({verdict})" if foreseen else ""
             more = ", and still when the watch ended" * outage.goes_on
             more += f", not seen for {duration(round(outage.unseen))}" * (outage.unseen > UNSEEN_S)
-            lines.append(f"{outage.service}: {word}{away(outage)}{more}{beside}")
+            lines.append(OutageLine(f"{outage.service}: {word}{away(outage)}{more}{beside}", own, foreseen))
         elif outage.unseen > UNSEEN_S:
-            lines.append(
-                f"{outage.service}: could not be seen for {duration(round(outage.unseen))}; not away otherwise"
-            )
+            unseen = f"could not be seen for {duration(round(outage.unseen))}"
+            lines.append(OutageLine(f"{outage.service}: {unseen}; not away otherwise", own))
         elif foreseen and outage.inside is False:
-            lines.append(f"{outage.service}: not away; expected {expected(outage)} (not as expected)")
+            text = f"{outage.service}: not away; expected {expected(outage)} (not as expected)"
+            lines.append(OutageLine(text, own, compared=True))
         else:
             well.append(outage.service)
-    return [*lines, *([f"not away: {', '.join(well)}"] if well else [])]
+    return [*lines, *([OutageLine(f"not away: {', '.join(well)}", tuple(well))] if well else [])]
 
 
 def through_the_cluster(observed: Timeline, topology: Topology) -> list[str]:

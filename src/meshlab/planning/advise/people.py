@@ -16,11 +16,15 @@ DATA_OWNER = "whoever may decide that committed data are given up"
 
 @dataclass(frozen=True)
 class Wake:
-    """Somebody who is needed, and for what. `at_once` is false where every raft group serves with a voter to spare."""
+    """Somebody who is needed, for what, and for which parts.
+
+    `at_once` is false where every raft group serves with a voter to spare.
+    """
 
     who: str
     why: str
     at_once: bool
+    components: tuple[str, ...]
 
 
 def whom_to_wake(
@@ -39,15 +43,17 @@ def whom_to_wake(
         The machines whose pod of Vault is sealed, and the parts that run and have something else.
     """
     groups = tuple(groups)
-    needed = [(_looks_after(topology, name), f"{name} is down") for name in down]
-    needed += [(OPERATOR, f"{name} is not well") for name in unwell]
+    needed = [(_looks_after(topology, name), f"{name} is down", [name]) for name in down]
+    needed += [(OPERATOR, f"{name} is not well", [name]) for name in unwell]
     for advice in groups:
         needed += _for_group(topology, advice, sealed)
     why: dict[str, dict[str, None]] = {}
-    for who, reason in needed:
+    parts: dict[str, dict[str, None]] = {}
+    for who, reason, names in needed:
         why.setdefault(who, {})[reason] = None
+        parts.setdefault(who, {}).update(dict.fromkeys(names))
     at_once = any(one.full or one.now.margin <= 0 for one in groups)
-    return tuple(Wake(who, "; ".join(reasons), at_once) for who, reasons in why.items())
+    return tuple(Wake(who, "; ".join(reasons), at_once, tuple(parts[who])) for who, reasons in why.items())
 
 
 def _looks_after(topology: Topology, name: str) -> str:
@@ -62,18 +68,24 @@ def _looks_after(topology: Topology, name: str) -> str:
     return f"whoever runs {name}" if part.kind == "workload" else OPERATOR
 
 
-def _for_group(topology: Topology, advice: Advice, sealed: Collection[str]) -> Iterator[tuple[str, str]]:
+def _for_group(
+    topology: Topology, advice: Advice, sealed: Collection[str]
+) -> Iterator[tuple[str, str, list[str]]]:
     now, name = advice.now, advice.group
     seals = {one.seal for one in topology.workloads if one.group == name and one.role == "vault"}
     closed = [voter for voter in now.group.voters if voter in sealed] if seals else []
     if "shamir" in seals:
         if closed:
-            yield KEY_HOLDERS, f"only they can unseal {joined(closed)}"
+            yield KEY_HOLDERS, f"only they can unseal {joined(closed)}", closed
         if away := [voter for voter in now.lost if voter not in closed]:
-            yield KEY_HOLDERS, f"a pod that starts anew on {joined(away)} is sealed"
+            yield KEY_HOLDERS, f"a pod that starts anew on {joined(away)} is sealed", away
         if name in now.down:
-            yield KEY_HOLDERS, f"the pods of {name} are most likely sealed"
+            yield KEY_HOLDERS, f"the pods of {name} are most likely sealed", [name]
     elif closed:
-        yield "whoever has the key service that unseals Vault", f"it has not unsealed {joined(closed)}"
+        yield (
+            "whoever has the key service that unseals Vault",
+            f"it has not unsealed {joined(closed)}",
+            closed,
+        )
     if advice.actions and not any(action.keeps_data for action in advice.actions):
-        yield DATA_OWNER, f"{name} gets a quorum only by a rebuild"
+        yield DATA_OWNER, f"{name} gets a quorum only by a rebuild", [name]
