@@ -82,6 +82,7 @@ def test_the_cause_is_what_lines_name_and_silence_is_no_evidence(
         done["nothing_failed"],
     ]
     assert sum(every) == pytest.approx(1.0)
+    assert done["impact"] == {} and "--spec" in done["simulation"]["why_not"]
     said = " ".join(meshlab("incident", str(folder)).stdout.split())
     assert "the disk of cp-2 is slow" in said and "none of what I know" in said
     assert "nothing failed" not in said

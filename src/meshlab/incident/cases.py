@@ -13,6 +13,7 @@ from typing import Any
 
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.causes.joined import explained
+from meshlab.incident.causes.scenario import NotPlayedError, fact_of, staged
 from meshlab.incident.causes.watched import document, word_of
 from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.explain.candidates import Candidate, candidates
@@ -159,12 +160,23 @@ def _judged(
     first = entries[0]["name"], entries[0]["probability"]
     if place is None:
         return Judged(None, 0.0, *first), None
+    if incident.watched is None:
+        return Judged(place + 1, entries[place]["probability"], *first), _of_lines(incident, entries[place])
     scenario = scenarios.get(entries[place]["name"])
     for one in _played(truths[0], incident.topology) if scenario and len(scenario.faults) == 1 else ():
         if scenario and one.name in entries[place]["alike"]:  # the entry goes by the name of another
             (fault,) = scenario.faults
             scenario = one.scenario(fault.at, fault.lasts or math.inf, scenario.horizon, scenario.initial)
     return Judged(place + 1, entries[place]["probability"], *first), scenario
+
+
+def _of_lines(incident: Incident, entry: Mapping[str, Any]) -> Scenario | None:
+    """Gives the scenario of a cause that lines name, where they and a design say enough for one."""
+    fact = fact_of(incident, entry) if "chain" in entry else None
+    try:
+        return staged(incident, fact).scenario if fact else None
+    except NotPlayedError:
+        return None
 
 
 def _played(truth: Truth, topology: Topology) -> list[Candidate]:

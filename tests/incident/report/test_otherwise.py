@@ -5,18 +5,14 @@ from __future__ import annotations
 import pytest
 
 from meshlab.incident.explain.candidates import NOTHING, candidates
-from meshlab.incident.explain.explain import Cause
-from meshlab.incident.explain.reasons import Reasons
 from meshlab.incident.report.otherwise import otherwise, section
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.simulate import Fault, Scenario
 
 
 def caused(*faults, watched=120.0):
-    """A cause as `explain` would have found it."""
-    scenario = Scenario("found", watched, faults, {"etcd": "master-1", "vault": "master-3"})
-    first = faults[0] if faults else None
-    return Cause("found", first, scenario, 1.0, 0.0, 1.0, "", Reasons((), (), ()))
+    """The scenario of a cause as `explain` would have found it."""
+    return Scenario("found", watched, faults, {"etcd": "master-1", "vault": "master-3"})
 
 
 def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):

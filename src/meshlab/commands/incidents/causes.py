@@ -11,6 +11,7 @@ from meshlab.commands.incidents.told import Counting, found
 from meshlab.commands.output import Json, answer, ready, say, topology_of, working, write
 
 if TYPE_CHECKING:
+    from meshlab.incident.record import Incident
     from meshlab.incident.report.files.known import Known
 
 
@@ -31,7 +32,7 @@ def explain(
 ) -> None:
     """Finds the most likely cause and writes the report. Example: `meshlab incident incident --report report.html`
 
-    For one that was read from files causes are ranked by what its lines say, without a simulation.
+    For one that was read from files causes are ranked by what its lines say; the report simulates the first.
     """
     from meshlab.incident.gathered import gathered_in, read_incident
     from meshlab.incident.post_mortem import post_mortem
@@ -46,7 +47,7 @@ def explain(
             say("--spec is taken when files are read: meshlab incident ingest PATH… --spec SPEC")
         known = gathered_in(folder)
         assert known is not None
-        _say_what_is_known(folder, known, report, as_json)
+        _say_what_is_known(incident, known, report, seed, as_json)
         return
     with Counting("candidates") as count:
         result = post_mortem(incident, seed=seed, progress=count)
@@ -60,15 +61,27 @@ def explain(
     answer(result.to_dict(), as_json, "" if as_json else found(result, every))
 
 
-def _say_what_is_known(folder: Path, known: Known, report: Path | None, as_json: bool) -> None:
+def _say_what_is_known(
+    incident: Incident, known: Known, report: Path | None, seed: int, as_json: bool
+) -> None:
     """Says the facts of an incident that was read from files, and which causes they name."""
     from meshlab.commands.incidents.screen import document, screen
+    from meshlab.incident.report.files.impact import impacts
+    from meshlab.incident.report.files.simulated import simulated
 
+    told = document(known)
+    if report or as_json:
+        played = simulated(incident, known, seed)
+        told |= {
+            "impact": {one.service: one.to_dict() for one in impacts(incident)},
+            "simulation": played.to_dict(),
+        }
     if report:
         from meshlab.views.plots.facts_page import facts_written
 
-        _write(report, *facts_written(folder, known, report.parent))
-    answer(document(known), as_json, "" if as_json else screen(known))
+        assert incident.folder is not None
+        _write(report, *facts_written(incident.folder, known, report.parent, played))
+    answer(told, as_json, "" if as_json else screen(known))
 
 
 def _write(file: Path, html: str, markdown: str) -> None:

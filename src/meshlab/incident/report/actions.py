@@ -59,7 +59,7 @@ def actions(
         *_of_the_named(explanation),
         *_now(incident, explanation),
         *_tell_apart(incident.topology, explanation),
-        *_changes(otherwise),
+        *changes(otherwise),
         *_prevent(incident, worthwhile(otherwise)),
     ]
     if explanation.known:  # else what was simulated is not what happened
@@ -173,7 +173,7 @@ def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
     ]
 
 
-def _changes(otherwise: Sequence[Otherwise]) -> list[Action]:
+def changes(otherwise: Sequence[Otherwise]) -> list[Action]:
     """What to change in the spec or in conduct, each with what it saved in the simulation."""
     return [
         Action(

@@ -139,7 +139,7 @@ def _otherwise(
     if not explanation.known or explanation.best.fault is None:
         return None
     responded = sections.responded(incident, explanation)
-    return otherwise.otherwise(incident.topology, explanation.best, parameters, responded=responded)
+    return otherwise.otherwise(incident.topology, explanation.best.scenario, parameters, responded=responded)
 
 
 def _title(incident: Incident, explanation: Explanation) -> str:

@@ -8,7 +8,6 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from meshlab.incident.explain.explain import Cause
 from meshlab.incident.report.blocks import OTHERWISE, Section, Statement, Table
 from meshlab.model import InputError, State, Topology
 from meshlab.model.units import duration
@@ -20,6 +19,7 @@ from meshlab.simulate.scenario.kinds.table import KINDS
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
 
+TITLE = "What would have made it shorter"
 REPLICATES = 40
 WORTH_S = 1.0
 """What changes an outage by less is not worth a row."""
@@ -94,13 +94,13 @@ IN_THE_SPEC = {
 
 def otherwise(
     topology: Topology,
-    cause: Cause,
+    was: Scenario,
     parameters: Parameters | None = None,
     replicates: int = REPLICATES,
     seed: int = 0,
     responded: float | None = None,
 ) -> tuple[Otherwise, ...]:
-    """Gives what each change would have saved each service, or cost it, within the time that was watched.
+    """Gives what each change would have saved each service, or cost it, within the time of a scenario.
 
     The same faults come at the same times, with the same random draws where both designs have the same part.
     Where the second of two faults waits for the first, both are followed until they are over.
@@ -108,7 +108,7 @@ def otherwise(
     Parameters
     ----------
     responded
-        When something was first changed after the first sign, in the seconds of the cause.
+        When something was first changed after the first sign, in the seconds of the scenario.
     """
     from meshlab.simulate import simulate
 
@@ -118,9 +118,8 @@ def otherwise(
         scenario = replace(scenario, initial=leaders)
         return simulate(design, scenario, replicates=replicates, seed=seed, parameters=parameters)
 
-    if cause.fault is None:
+    if not was.faults:
         return ()
-    was = cause.scenario
     today = play(topology, was)
     hit = [name for name, outlook in today.services.items() if outlook.p95 >= WORTH_S]
     if not hit:
@@ -191,12 +190,11 @@ def _compared(words: str, services: list[str], today: Prediction, changed: Predi
             )
 
 
-def section(found: tuple[Otherwise, ...]) -> Section:
+def section(found: tuple[Otherwise, ...], within: str = "as long as was watched", seed: int = 0) -> Section:
     """Gives the section of a report; the greatest saving first."""
-    title = "What would have made it shorter"
     if not found:
         return Section(
-            title,
+            TITLE,
             (
                 Statement(
                     "None of the changes that were tried would have made an outage shorter.", (OTHERWISE,)
@@ -208,9 +206,9 @@ def section(found: tuple[Otherwise, ...]) -> Section:
         for one in sorted(found, key=lambda one: -one.saved[1])
     )
     headings = ("with", "service", "away as it is", "away then", "saves (nine of ten between)")
-    caption = "The same faults, as long as was watched; where one waits, until all is over."
-    caption += f" {REPLICATES} simulations of each, seed 0."
-    return Section(title, (Table(headings, rows, caption, source=(OTHERWISE,)),))
+    caption = f"The same faults, {within}; where one waits, until all is over."
+    caption += f" {REPLICATES} simulations of each, seed {seed}."
+    return Section(TITLE, (Table(headings, rows, caption, source=(OTHERWISE,)),))
 
 
 def worthwhile(found: Sequence[Otherwise]) -> dict[str, str]:

@@ -29,9 +29,11 @@ from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.words import (
     ALL_SILENT,
+    BUDGET,
     UNKNOWN_CAUSE,
     away,
     blur,
+    budget,
     expected,
     lasted,
     moment,
@@ -47,8 +49,6 @@ AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-tran
 """Kinds of events that the cluster does by itself."""
 MOST_ROWS = 200
 MOST_STEPS = 40
-BUDGET_S = 30 * 86400 * 0.001
-"""What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
 
 
 def summary(
@@ -75,10 +75,7 @@ def summary(
     if explanation.known and (reason := explanation.best.behind):
         blocks.append(Statement(f"It came about because {reason.name}: {reason.text}.", reason.proof))
     blocks.append(_at_the_end(observed))
-    blocks += [
-        Statement(f"What would have helped most: {change}, which {saves}.", (OTHERWISE,))
-        for change, saves in list(savings.items())[:1]
-    ]
+    blocks += helped_most(savings)
     blocks += _outages(incident, table, foreseen=explanation.known)
     blocks.append(
         Statement(
@@ -102,7 +99,7 @@ def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> 
     for line in outage_lines(sorted(table, key=lambda one: -(one.observed or 0.0)), foreseen=foreseen):
         text, service = line.text, line.services[0]
         if gone := seconds.get(service):
-            text += f"; {_budget(gone)} of a month's error budget"
+            text += f"; {budget(gone)} of a month's error budget"
         if gone and service in indirect:
             text += "; through the cluster only"
         seen = [one for name in line.services for one in observed.of(name)]
@@ -113,9 +110,12 @@ def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> 
     return found
 
 
-def _budget(seconds: float) -> str:
-    share = 100 * seconds / BUDGET_S
-    return f"{share:.2g} %" if share < 10 else f"{share:,.0f} %"
+def helped_most(savings: Mapping[str, str]) -> list[Statement]:
+    """The first of what `otherwise.worthwhile` gives, where there is any."""
+    return [
+        Statement(f"What would have helped most: {change}, which {saves}.", (OTHERWISE,))
+        for change, saves in list(savings.items())[:1]
+    ]
 
 
 def _at_the_end(observed: Timeline) -> Statement:
@@ -191,7 +191,7 @@ def impact(table: Sequence[Outage], how: str) -> Section:
             duration(o.predicted.mid),
             away(o),
             "" if o.inside is None else "yes" if o.inside else "no",
-            _budget(o.observed) if o.observed else "",
+            budget(o.observed) if o.observed else "",
             o.note,
         )
         for o in table
@@ -213,8 +213,7 @@ def impact(table: Sequence[Outage], how: str) -> Section:
             Table(
                 headings,
                 rows,
-                f"Outage per service: predicted for the most likely cause ({how}), and observed. The error budget"
-                f" is that of 30 days at 99.9 %: {duration(BUDGET_S)}.",
+                f"Outage per service: predicted for the most likely cause ({how}), and observed. {BUDGET}",
                 source=(REPLAY,),
             ),
             Statement(

@@ -27,6 +27,15 @@ UNSEEN_S = 5.0
 NOTABLE = 0.01
 """What is less likely is shown only when all is asked for, or when nothing is likelier."""
 NOT_QUIET = "that does not mean that nothing happened"
+BUDGET_S = 30 * 86400 * 0.001
+"""What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
+BUDGET = f"The error budget is that of 30 days at 99.9 %: {duration(BUDGET_S)}."
+
+
+def budget(seconds: float) -> str:
+    """Gives an outage as a share of the error budget."""
+    share = 100 * seconds / BUDGET_S
+    return f"{share:.2g} %" if share < 10 else f"{share:,.0f} %"
 
 
 def percent(share: float) -> str:
@@ -69,7 +78,11 @@ def away(outage: Outage) -> str:
 
 def expected(outage: Outage) -> str:
     """Gives the interval in which nine of ten such incidents have a service away."""
-    low, high = outage.predicted.low, outage.predicted.high
+    return spread(outage.predicted.low, outage.predicted.high)
+
+
+def spread(low: float, high: float) -> str:
+    """Gives an interval of seconds."""
     return duration(high) if low == high else f"{duration(low)} to {duration(high)}"
 
 

@@ -12,6 +12,9 @@ from meshlab.incident.evidence.rows import Row
 from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import Block, Fact, Figure, Page, Section, Statement, Table, blameless
+from meshlab.incident.report.files import costs
+from meshlab.incident.report.files.course import course
+from meshlab.incident.report.files.impact import impacts
 from meshlab.incident.report.files.known import (
     WORTH,
     Known,
@@ -29,6 +32,7 @@ from meshlab.incident.report.files.known import (
     seal_line,
 )
 from meshlab.incident.report.files.lanes import Lane, lanes
+from meshlab.incident.report.files.simulated import NotSimulated, Simulated, simulated
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.quotes import quoted
@@ -44,9 +48,13 @@ class Facts(Page):
     lanes: tuple[Lane, ...]
 
 
-def facts_page(incident: Incident, known: Known) -> Facts:
-    """Gives the page of an incident in a folder; `known` is what `gathered_in` gives of it."""
+def facts_page(incident: Incident, known: Known, played: Simulated | NotSimulated | None = None) -> Facts:
+    """Gives the page of an incident in a folder; `known` is what `gathered_in` gives of it.
+
+    `played` is what `simulated` gives, for who has that already.
+    """
     assert incident.folder is not None
+    hit, played = impacts(incident), played or simulated(incident, known)
     times = Times(known)
     found, changed = parted(known["findings"])
     numbered = list(enumerate([*found, *changed], 1))
@@ -55,8 +63,11 @@ def facts_page(incident: Incident, known: Known) -> Facts:
         f"What is known of {known['name']}",
         f"{covered(known)} · {read(known)}",
         (
-            _summary(known, times, len(found), len(changed)),
+            Section("In short", (*costs.in_short(hit, played), *_summary(known, times))),
             _causes(known["ranking"]),
+            course(incident, known, hit),
+            costs.impact(incident, hit, played),
+            *costs.shorter(played),
             _picture(drawn),
             _facts("What was found", numbered[: len(found)], times, "No fact that the rules know."),
             _unexplained(known["unexplained"], times),
@@ -70,11 +81,17 @@ def facts_page(incident: Incident, known: Known) -> Facts:
         drawn,
     )
     page, sources = replace(page, sections=blameless(page.sections, incident.rows)), incident.folder / SOURCES
-    return replace(page, quotes=quoted(incident.folder, sources, page.places()), evidence=sources)
+    cited = set(page.places())
+    described = played.described if isinstance(played, Simulated) else {}
+    quotes = quoted(incident.folder, sources, cited) | {
+        name: text for name, text in described.items() if name in cited
+    }
+    return replace(page, quotes=quotes, evidence=sources)
 
 
-def _summary(known: Known, times: Times, found: int, changed: int) -> Section:
+def _summary(known: Known, times: Times) -> list[Statement]:
     first = first_sign(known)
+    found, changed = map(len, parted(known["findings"]))
     blocks = [
         Statement(
             f"The first sign: {times.since(first)} UTC, {brief(first['text'])}.", tuple(first["proof"][:1])
@@ -88,9 +105,6 @@ def _summary(known: Known, times: Times, found: int, changed: int) -> Section:
         still = first_few(list(dict.fromkeys(f"{one['component']} {one['state']}" for one in left)))
         lines = tuple(dict.fromkeys(place for one in left for place in one["proof"][:1]))[:3]
         blocks.append(Statement(f"No line shows that this is over: {still}.", lines))
-    blocks.append(
-        Statement("Nobody watched: how long each service was away is not known from these files alone.")
-    )
     clocks = list(clock_lines(known["clocks"]))
     if clocks:
         blocks.append(
@@ -100,7 +114,7 @@ def _summary(known: Known, times: Times, found: int, changed: int) -> Section:
         )
     if known["silent"]:
         blocks.append(Statement(f"No line that has a time tells of {joined(known['silent'])}."))
-    return Section("In short", tuple(blocks))
+    return blocks
 
 
 def _causes(ranking: Known) -> Section:

@@ -1,0 +1,220 @@
+"""What saved files prove of each service, and what their first cause does on a design: never more than is known."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from meshlab.incident.cases import Truth, keep
+from meshlab.incident.causes.faults.played import PLAYED
+from meshlab.incident.causes.scenario import NotPlayedError, staged
+from meshlab.incident.evidence.findings.interface import Finding
+from meshlab.incident.evidence.rows import Row
+from meshlab.incident.gathered import Gathered, gather
+from meshlab.incident.record import Incident
+from meshlab.incident.report.blocks import OTHERWISE, REPLAY, Statement
+from meshlab.incident.report.files.facts import facts_page
+from meshlab.incident.report.files.impact import Impact, impacts
+from meshlab.incident.report.html import html
+from meshlab.incident.report.markdown import markdown
+from meshlab.model import State, Timeline, Topology
+from meshlab.model.spec import reference
+from meshlab.simulate import load_scenario
+
+Read = Callable[..., Gathered]
+
+
+def etcd(time: str, msg: str, **more: str) -> str:
+    return json.dumps({"level": "warn", "ts": f"2026-05-02T{time}.000Z", "msg": msg, **more}) + "\n"
+
+
+def alarm(time: str, what: str = "raised") -> str:
+    return etcd(time, f"alarm {what}", alarm="NOSPACE")
+
+
+FULL = alarm("03:00:00") + alarm("03:20:00", "disarmed")
+
+
+@pytest.fixture
+def read(tmp_path: Path) -> Read:
+    def of(log: str, topology: Topology | None = None) -> Gathered:
+        (tmp_path / "etcd-master-1.log").write_text(log, encoding="utf-8")
+        return gather([tmp_path / "etcd-master-1.log"], tmp_path / "night", topology=topology)
+
+    return of
+
+
+def made(*findings: Finding, rows: tuple[Row, ...] = (), topology: Topology | None = None) -> Incident:
+    """An hour of files with these facts, read with a design."""
+    hour, about = Timeline("observed", 3600.0, epoch=0.0), {"asked": {"designed": True}}
+    return Incident("night", topology or reference(), hour, rows, about=about, findings=findings)
+
+
+def fact(kind: str, of: str, start: float, end: float | None, state: State | None = State.DOWN) -> Finding:
+    """A fact whose ends are known to a second."""
+    until = None if end is None else (end - 1, end + 1)
+    return Finding(kind, of, f"{kind} of {of}", (start - 1, start + 1), until, state, ("a.log:1",))
+
+
+def hit(incident: Incident) -> dict[str, Impact]:
+    return {one.service: one for one in impacts(incident)}
+
+
+def said(read: Gathered) -> dict[str, tuple[str, ...]]:
+    blocks = (block for one in facts_page(read.incident, read.known).sections for block in one.blocks)
+    return {one.text: one.evidence for one in blocks if isinstance(one, Statement)}
+
+
+def test_a_full_etcd_is_proven_from_alarm_to_disarming_and_silence_proves_nothing(
+    read: Read, cluster
+) -> None:
+    found = hit(read(FULL, cluster).incident)
+    assert (found["etcd"].told, found["etcd"].share) == (
+        "took no writes for at least 20 min",
+        "at least 46 %",
+    )
+    assert found["etcd"].proof == ("etcd-master-1.log:1", "etcd-master-1.log:2")
+    assert found["kubernetes-api"].told == "took no writes for at least 20 min (it needs etcd)"
+    assert (found["vault"].told, found["vault"].least, found["vault"].to_dict()["away"]) == (
+        "not known",
+        None,
+        None,
+    )
+
+
+def test_the_time_between_two_alarms_is_no_outage(read: Read) -> None:
+    log = (
+        alarm("03:00:00") + alarm("03:01:00", "disarmed") + alarm("04:00:00") + alarm("04:01:00", "disarmed")
+    )
+    assert 60.0 <= hit(read(log).incident)["etcd"].least <= 120.0
+
+
+def test_what_has_no_end_is_proven_until_its_last_line_and_not_until_the_files_end(read: Read) -> None:
+    log = alarm("03:00:00") + alarm("03:05:00") + etcd("09:00:00", "something else")
+    assert hit(read(log).incident)["etcd"].told == "took no writes for at least 5 min, no end seen"
+
+
+def test_outages_at_one_time_count_once_and_what_clocks_leave_open_not_at_all() -> None:
+    spans = ((100, 200), (110, 190), (500, 510))
+    assert (
+        hit(made(*(fact("election", "vault", *one, State.NO_LEADER) for one in spans)))["vault"].least == 106
+    )
+    brief = hit(made(fact("election", "vault", 100, 101, State.NO_LEADER)))["vault"]
+    assert (brief.least, brief.told) == (None, "away, for how long is not known")
+
+
+def test_a_lower_bound_is_not_rounded_up() -> None:
+    tron = hit(made(fact("bad-block", "tron", 0, 39_230)))["tron"]
+    assert (tron.told, tron.share) == ("away for at least 10.8 h", "at least 1,500 %")
+
+
+def test_one_master_that_is_off_proves_no_outage_and_two_do_while_both_are() -> None:
+    one, other = fact("instance", "master-1", 100, 400), fact("instance", "master-2", 300, None)
+    assert not hit(made(one))["etcd"].spells
+    assert hit(made(one, other))["etcd"].least == 98
+    assert not hit(made(one, fact("instance", "master-2", 500, None)))["etcd"].spells
+
+
+def test_one_sealed_server_and_one_node_of_two_are_not_their_service(cluster) -> None:
+    sealed = [fact("sealed", name, 100, None, State.SEALED) for name in ("master-1", "master-2")]
+    assert not hit(made(sealed[0]))["vault"].spells and hit(made(*sealed))["vault"].goes_on
+    two = cluster.with_component(replace(cluster["tron"], replicas=2, machines=("worker-2", "worker-3")))
+    assert not hit(made(fact("bad-block", "tron", 0, 99), topology=two))["tron"].spells
+
+
+def test_a_scenario_has_the_part_and_the_length_of_its_fact() -> None:
+    slow = fact("slow-disk", "master-3", 100, 145)
+    (fault,) = staged(made(slow), slow).scenario.faults
+    assert (fault.kind, fault.targets, fault.lasts) == ("stall-disk", ("master-3",), 45.0)
+
+
+def test_the_program_that_ends_is_the_one_that_lines_name_and_not_that_of_the_example() -> None:
+    killed = fact("oom-kill", "master-3", 100, 100)
+    line = Row(99, 101, "", "master-3", "oom-kill", "", "a.log", 1, keys={"process": "kube-apiserver"})
+    (fault,) = staged(made(killed, rows=(line,)), killed).scenario.faults
+    assert (fault.targets, fault.machine) == (("kubernetes-api",), "master-3")
+    with pytest.raises(NotPlayedError, match="do not name one of"):
+        staged(made(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed)
+
+
+def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> None:
+    ended, off = (
+        fact("terminated-by-person", "master-1", 100, 160, None),
+        fact("instance", "master-1", 160, 460),
+    )
+    played = staged(made(ended, off), ended)
+    assert (played.zero + played.scenario.faults[0].at, played.scenario.faults[0].lasts) == (160, 300)
+
+
+@pytest.mark.parametrize(
+    ("finding", "why"),
+    [
+        (fact("misjoined", "master-1", 100, 200), "has no scenario"),
+        (fact("slow-disk", "cp-9", 100, 200), "cp-9 is none of the design"),
+        (fact("slow-disk", "master-1", 100, 100), "how long it lasted is not known"),
+        (fact("slow-disk", "master-1", 3598, None), "the files end 2 s after"),
+        (fact("slow-path", "us-east-1--dc-1", 100, 200), "needs a delay"),
+        (fact("peer-lost", "worker-1", 100, 200), "etcd does not run on worker-1"),
+        (Finding("nospace", "etcd", "full"), "when it began"),
+    ],
+)
+def test_what_is_not_known_is_said_and_not_guessed(finding: Finding, why: str) -> None:
+    with pytest.raises(NotPlayedError, match=why):
+        staged(made(finding), finding)
+
+
+@pytest.mark.parametrize("component", ["master-3", "tron", "etcd", "master-3--worker-2", "nobody"])
+def test_every_fault_is_played_or_refused_and_never_on_a_machine_of_the_example(component: str) -> None:
+    for word in PLAYED:
+        one = fact(word, component, 100, 200)
+        try:
+            faults = staged(made(one), one).scenario.faults
+        except NotPlayedError:
+            continue
+        struck = {
+            name for fault in faults for name in (*fault.targets, fault.machine, *(fault.groups or [()])[0])
+        }
+        assert struck.isdisjoint({"master-1", "master-2", "worker-1"}), word
+
+
+def test_without_a_design_nothing_is_simulated_and_the_page_says_how_to_give_one(read: Read) -> None:
+    told = said(read(FULL))
+    assert any(text.startswith("Nothing was simulated") and "--spec SPEC" in text for text in told)
+    assert not {REPLAY, OTHERWISE} & {line for lines in told.values() for line in lines}
+    assert not any("tron" in text for text in told)
+
+
+def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_simulation(
+    read, cluster
+) -> None:
+    night = read(FULL, cluster)
+    page = facts_page(night.incident, night.known)
+    of = {one.title: one.blocks for one in page.sections}
+    assert of["Impact"][1].rows[0] == ("etcd", "20 min", "20 min", "took no writes for at least 20 min")
+    (later,) = of["What to do later"]
+    assert "alarm at 80 %" in later.rows[0][1] and "saves 20 min" in later.rows[0][2]
+    assert later.evidence[0] == (OTHERWISE,)
+    assert f"### {REPLAY}" in markdown(page)
+    drawn = html(page, {})
+    assert set(re.findall(r'href="#([^"]+)"', drawn)) <= set(re.findall(r'id="([^"]+)"', drawn))
+    assert set(page.places()) <= page.quotes.keys()
+
+
+def test_how_it_went_cites_what_lines_tell_and_says_what_they_do_not(read: Read) -> None:
+    told = said(read(FULL))
+    assert told["Recovery: the last outage of etcd ended at 03:20:00."] == ("etcd-master-1.log:2",)
+    assert any(text.startswith("Trigger: most likely") and lines for text, lines in told.items())
+    assert "Detection: no line tells when an alert fired or somebody noticed." in told
+
+
+def test_files_are_kept_as_a_scenario_where_a_design_was_given(read: Read, cluster, tmp_path: Path) -> None:
+    read(FULL)
+    assert keep(tmp_path / "night", [Truth("nospace")])[1] is None
+    read(FULL, cluster)
+    (fault,) = load_scenario(keep(tmp_path / "night", [Truth("nospace")])[1], cluster).faults
+    assert (fault.kind, fault.targets, fault.lasts) == ("fill", ("etcd",), 1200.0)
