@@ -18,8 +18,10 @@ from meshlab.incident.evidence.rows import Row
 from meshlab.incident.gathered import Gathered, gather
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY, Statement
+from meshlab.incident.report.files.costs import shorter
 from meshlab.incident.report.files.facts import facts_page
 from meshlab.incident.report.files.impact import Impact, impacts
+from meshlab.incident.report.files.simulated import simulated
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
 from meshlab.model import State, Timeline, Topology
@@ -97,6 +99,11 @@ def test_the_time_between_two_alarms_is_no_outage(read: Read) -> None:
 def test_what_has_no_end_is_proven_until_its_last_line_and_not_until_the_files_end(read: Read) -> None:
     log = alarm("03:00:00") + alarm("03:05:00") + etcd("09:00:00", "something else")
     assert hit(read(log).incident)["etcd"].told == "took no writes for at least 5 min, no end seen"
+
+
+def test_two_lines_of_one_moment_give_no_length(read: Read) -> None:
+    log = alarm("03:00:00") + alarm("03:00:00").replace(".000Z", ".004Z")
+    assert hit(read(log).incident)["etcd"].told == "took no writes, for how long is not known, no end seen"
 
 
 def test_outages_at_one_time_count_once_and_what_clocks_leave_open_not_at_all() -> None:
@@ -195,7 +202,7 @@ def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_s
     night = read(FULL, cluster)
     page = facts_page(night.incident, night.known)
     of = {one.title: one.blocks for one in page.sections}
-    assert of["Impact"][1].rows[0] == ("etcd", "20 min", "20 min", "took no writes for at least 20 min")
+    assert of["Impact"][2].rows[0] == ("etcd", "20 min", "20 min", "took no writes for at least 20 min")
     (later,) = of["What to do later"]
     assert "alarm at 80 %" in later.rows[0][1] and "saves 20 min" in later.rows[0][2]
     assert later.evidence[0] == (OTHERWISE,)
@@ -205,10 +212,18 @@ def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_s
     assert set(page.places()) <= page.quotes.keys()
 
 
+def test_an_action_names_the_change_of_the_spec_and_what_it_saves() -> None:
+    killed = fact("oom-kill", "tron", 100, 700)
+    cause = {"kind": killed.kind, "text": killed.text, "at": None, "probability": 0.9}
+    known = {"ranking": {"causes": [cause | {"chain": [{"components": ["tron"]}]}]}}
+    (action,) = shorter(simulated(made(killed), known))[1].blocks[0].rows
+    assert "'replicas: 2'" in action[1] and re.search(r"saves .* \(.* to .*\) of tron", action[2])
+
+
 def test_how_it_went_cites_what_lines_tell_and_says_what_they_do_not(read: Read) -> None:
     told = said(read(FULL))
     assert told["Recovery: the last outage of etcd ended at 03:20:00."] == ("etcd-master-1.log:2",)
-    assert any(text.startswith("Trigger: most likely") and lines for text, lines in told.items())
+    assert any(text.startswith("Trigger, most likely") and lines for text, lines in told.items())
     assert "Detection: no line tells when an alert fired or somebody noticed." in told
 
 

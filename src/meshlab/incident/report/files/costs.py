@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from meshlab.incident.evidence.findings.words import joined
 from meshlab.incident.record import Incident
@@ -28,17 +29,19 @@ def in_short(hit: Sequence[Impact], played: Simulated | NotSimulated) -> Iterato
         yield Statement(
             "No line proves an outage: how long each service was away is not known, nor the error budget."
         )
-    elif rest := [one.service for one in hit if not (one.spells or one.troubles)]:
-        yield Statement(f"Not known, neither up nor away: {joined(rest)}.")
+    else:
+        yield from _not_known(hit)
     if isinstance(played, NotSimulated):
         yield Statement(f"Nothing was simulated: {played.why}.")
         return
     scenario, outlooks = played.staged.scenario, played.prediction.services
     away = [
-        f"{name} {spread(one.p05, one.p95)}" for name, one in outlooks.items() if one.p95 >= otherwise.WORTH_S
+        f"{name} away for {spread(one.p05, one.p95)}"
+        for name, one in outlooks.items()
+        if one.p95 >= otherwise.WORTH_S
     ]
     within = duration(round(scenario.horizon - scenario.faults[0].at))
-    said = f"away would be {joined(away)}" if away else "no service would be away for a second"
+    said = joined(away) if away else "no service away for a second"
     endless = ", had it lasted (no end is seen)" * played.staged.endless
     yield Statement(
         f"Simulated, not proven, for the {within} from the first cause on{endless}: {said}.", (REPLAY,)
@@ -46,16 +49,23 @@ def in_short(hit: Sequence[Impact], played: Simulated | NotSimulated) -> Iterato
     yield from helped_most(otherwise.worthwhile(played.tried))
 
 
+def _not_known(hit: Sequence[Impact]) -> list[Statement]:
+    rest = [one.service for one in hit if not (one.spells or one.troubles)]
+    return [Statement(f"Whether they were up or away is not known of: {joined(rest)}.")] if rest else []
+
+
 def impact(incident: Incident, hit: Sequence[Impact], played: Simulated | NotSimulated) -> Section:
     """Each service's outage as lines prove it; and, from the cause on, beside what its simulation predicts."""
     caption = (
         f"What lines prove, in all the time of the files. Where no line tells, nothing is known. {BUDGET}"
     )
-    rows = tuple((one.service, one.told, one.share) for one in hit)
+    told = [one for one in hit if one.spells or one.troubles]
+    rows = tuple((one.service, one.told, one.share) for one in told)
     table = Table(
-        ("service", "proven outage", "error budget"), rows, caption, tuple(one.proof for one in hit)
+        ("service", "proven outage", "error budget"), rows, caption, tuple(one.proof for one in told)
     )
     blocks: list[Block] = [table if rows else Statement("No fact tells of a service as a whole.")]
+    blocks += _not_known(hit)
     if isinstance(played, Simulated):
         blocks += _predicted(incident, played)
     return Section("Impact", tuple(blocks))
@@ -80,7 +90,8 @@ def _predicted(incident: Incident, played: Simulated) -> Iterator[Block]:
     )
     yield Statement(
         f"It was played as: {played.faults}. That is what the vocabulary takes this fault for, once and without a"
-        " break; other faults and what people did are not played.",
+        " break; other faults and what people did are not played. Its times are"
+        " taken from the lines, so that it agrees with them does not confirm it.",
         (*made.finding.proof[:1], REPLAY),
     )
     if made.endless:
@@ -101,6 +112,10 @@ def shorter(played: Simulated | NotSimulated) -> tuple[Section, ...]:
             Section(otherwise.TITLE, (Statement(f"Not known, as nothing was simulated: {played.why}."),)),
         )
     section = otherwise.section(played.tried, "as long as was simulated", played.prediction.seed)
+    drawn = Statement(
+        "Who led is drawn by lot: a saving in less than half of the draws is not shown.", (OTHERWISE,)
+    )
+    section = replace(section, blocks=(*section.blocks, drawn))
     if found := changes(played.tried):
         return section, to_do("What to do later", found, "")
     none = Statement("No change that was tried surely saves more than it costs.", (OTHERWISE,))

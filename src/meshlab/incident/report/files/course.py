@@ -38,7 +38,7 @@ def course(incident: Incident, known: Known, hit: Sequence[Impact]) -> Section:
         later, when = _followed(incident, first, cause), times.since(first.to_dict()) or "time not known"
         told = [
             Statement(
-                f"Trigger: most likely {cause['name']} ({percent(cause['probability'])}), {when}: {first.text}.",
+                f"Trigger, most likely ({percent(cause['probability'])}), {when}: {first.text}.",
                 first.proof[:2],
             ),
             *_changed_before(incident, first),
@@ -123,7 +123,7 @@ def _well(later: Sequence[Finding]) -> Statement:
     elected = next((one for one in later if one.kind == "election" and one.end), None)
     if elected is None:
         return Statement("What went well: the lines do not tell.")
-    return Statement(f"What went well: {elected.component} elected a leader after it.", elected.proof[:2])
+    return Statement(f"What went well: {elected.component} found a leader again.", elected.proof[:2])
 
 
 def _badly(hit: Sequence[Impact]) -> Statement:

@@ -19,6 +19,8 @@ from meshlab.model.units import duration
 
 SAME_S = 0.001
 """Facts are kept to the microsecond; a row that is nearer to one of their ends is that end."""
+BURST_S = 1.0
+"""Lines within so long are one message, and say nothing of the length of what has no end."""
 MOST_CITED = 2
 RELIEF = {"nospace": "alarm", "audit-blocked": "audit"}
 """By the kind of a fact, the key of the lines that say that it is over."""
@@ -168,6 +170,8 @@ def _spell(one: Finding, rows: Mapping[str, Row]) -> Spell:
         least = max(measured)
     else:
         least = gap(first, sure)[0] if first and sure else (sure.t_lo if sure else end[0]) - one.start[1]
+    if one.end is None and least < BURST_S:
+        least = 0.0
     proof = tuple(dict.fromkeys(row.evidence for row in (first, sure, last) if row)) or one.proof[:MOST_CITED]
     return Spell(one.start, end, max(least, 0.0), one.end is not None, proof)
 
