@@ -170,3 +170,22 @@ def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Ca
     assert any("unseal keys" in one["who"] and one["at_once"] for one in told["wake"])
     refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=dead-voter")
     assert refused.returncode == 2 and "etcd=dead-voter" in refused.stderr
+
+
+@pytest.mark.parametrize(
+    ("option", "kinds"), [("--since", {"sealed"}), ("--until", {"slow-disk"})], ids=["since", "until"]
+)
+def test_only_lines_of_the_time_that_is_asked_for_are_judged(
+    meshlab: Callable[..., Done], night: Path, option: str, kinds: set[str]
+) -> None:
+    asked = ("triage", str(night), option, "2026-05-01T12:00:30+02:00")
+    told = meshlab(*asked, "--json").document
+    assert {one["kind"] for one in told["causes"]} & {"sealed", "slow-disk"} == kinds
+    assert "lines of other times were not judged" in " ".join(meshlab(*asked).stdout.split())
+
+
+def test_a_time_of_which_no_line_tells_is_refused_and_not_called_quiet(
+    meshlab: Callable[..., Done], night: Path
+) -> None:
+    done = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
+    assert done.returncode == 2 and "the lines are of 2026-05-01T10:00" in done.stderr

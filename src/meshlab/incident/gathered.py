@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -14,7 +15,7 @@ from meshlab.incident.evidence.findings.table import findings, in_order
 from meshlab.incident.evidence.ingest import Ingested, Progress, ingest, told
 from meshlab.incident.evidence.kept.events import rows
 from meshlab.incident.evidence.kept.unexplained import grave, unexplained
-from meshlab.incident.evidence.rows import Row, ordered
+from meshlab.incident.evidence.rows import ALWAYS, Row, ordered
 from meshlab.incident.evidence.seen import seen
 from meshlab.incident.evidence.sources.store import LIST, LOGS
 from meshlab.incident.evidence.standing import heard, members, seals, silent
@@ -65,10 +66,17 @@ def gather(
     given: Mapping[str, str] | None = None,
     zone: str = "",
     year: int | None = None,
+    within: tuple[float, float] = ALWAYS,
     name: str = "",
     progress: Progress | None = None,
 ) -> Gathered:
     """Makes an incident of files, folders, archives and standard input; parameters as those of `ingest`.
+
+    Parameters
+    ----------
+    within
+        From when to when lines are judged (Unix seconds): logs tell of the faults before, too. Names and clocks are
+        learned from all, and a line without a time always counts.
 
     Raises
     ------
@@ -90,6 +98,8 @@ def gather(
         why = [Problem(one.name, 0, 0, one.why) for one in read.not_read[:MOST_LINES]]
         raise InputError(why or [Problem(str(path), 0, 0, "holds nothing to read") for path in paths])
     asked = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
+    if within != ALWAYS:
+        asked["within"] = [end if math.isfinite(end) else None for end in within]
     known = Incident(
         name or folder.name,
         topology or seen(read.names, name or folder.name),
@@ -98,6 +108,12 @@ def gather(
         about={"asked": asked, **({"profile": profile} if profile else {})},
     )
     return _gathered(read, known, designed=topology is not None)
+
+
+def asked_within(incident: Incident) -> tuple[float, float]:
+    """Gives from when to when the lines of an incident were to be judged."""
+    since, until = incident.about.get("asked", {}).get("within") or (None, None)
+    return -math.inf if since is None else since, math.inf if until is None else until
 
 
 def of_watch(
@@ -206,13 +222,16 @@ def _gathered(
 ) -> Gathered:
     """Finds the facts of what was read, and keeps all; `known` has what was known of the incident before."""
     folder, cluster = read.folder, known.topology
-    noted = ordered(rows(folder, bursts=True))
+    since, until = within = asked_within(known)
+    noted = ordered(
+        row for row in rows(folder, bursts=True) if row.t_hi + row.took >= since and row.t_lo <= until
+    )
     samples, unwatched = (samples, []) if samples else _watch(read, cluster, designed)
     watch = observed(_on_one_clock(samples, noted), cluster) if samples else None
     evidence = Evidence(noted, cluster, read.names)
     of_lines = findings(evidence)
     found = in_order((*of_lines, *(facts(watch, cluster) if watch else ())))
-    left = unexplained(folder, (line for one in found for line in one.proof))
+    left = unexplained(folder, (line for one in found for line in one.proof), within)
     left = [one for one in left if not samples or one["proof"][0].rpartition(":")[0] != samples.source]
     # What samples say is on the timeline by the watch. Rules go by ids, people by names.
     lines = (row for row in noted if not samples or row.source != samples.source)
@@ -237,7 +256,7 @@ def _gathered(
     said = {
         "format": FORMAT,
         "name": incident.name,
-        **told(read),
+        **told(read, within),
         **({"watched": samples.source} if samples else {}),
         "not_understood": {
             path: [line for line, _ in tally.listed[:MOST_LINES]]

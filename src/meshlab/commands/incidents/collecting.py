@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.commands.incidents.times import moment
 from meshlab.commands.output import (
     Json,
     Spec,
@@ -54,7 +55,7 @@ def collect(
     from meshlab.incident.evidence.collect import collect as gather
     from meshlab.incident.evidence.reached import reached
 
-    begin = _moment(since)
+    begin = moment("--since", since)
     topology = topology_of(spec)
     where = target_of(target, topology)
     if output.is_dir() and any(output.iterdir()):
@@ -72,31 +73,6 @@ def collect(
     if not collected.files:
         raise LiveError(f"nothing could be had; {output / MANIFEST} says of each piece why")
     answer(json.loads((output / MANIFEST).read_text()), as_json, "" if as_json else _said(collected, spec))
-
-
-def _moment(text: str) -> float:
-    """Gives the Unix time of so long ago, or of a stamp."""
-    import time
-
-    from meshlab.incident.evidence.stamps import rfc3339
-    from meshlab.model.units import UnitError, parse
-
-    hint = "for example 2h, 90m, or 2026-11-28T03:00:00Z"
-    now = time.time()
-    try:
-        ago = parse(text, "duration")
-        if ago <= 0:
-            raise InputError.single("--since", f"{text} ago is not over", hint)
-        return now - ago
-    except UnitError:
-        stamp = rfc3339(text)
-    if stamp is None:
-        raise InputError.single("--since", f"{text!r} is no time", hint)
-    if stamp.lacks:
-        raise InputError.single("--since", f"{text!r} has no zone", hint)
-    if stamp.seconds > now:
-        raise InputError.single("--since", f"{text} is still to come", hint)
-    return stamp.seconds
 
 
 def _said(collected: Collected, spec: Path) -> str:

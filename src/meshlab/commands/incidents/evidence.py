@@ -11,6 +11,7 @@ from typing import Annotated
 
 import typer
 
+from meshlab.commands.incidents.times import window
 from meshlab.commands.output import Json, answer, ready, say, topology_of
 from meshlab.model import InputError
 from meshlab.model.plain_text import plain
@@ -27,6 +28,8 @@ Given = Annotated[
 ]
 Zone = Annotated[str, typer.Option("--zone", help="of stamps that have none: +02:00, Europe/Berlin")]
 Year = Annotated[int | None, typer.Option("--year", min=1970, max=9998, help="of stamps that have none")]
+Since = Annotated[str, typer.Option("--since", help="judge no older line: 2h, or 2026-11-28T03:00:00Z")]
+Until = Annotated[str, typer.Option("--until", help="judge no later line")]
 
 
 def triage(
@@ -35,6 +38,8 @@ def triage(
     given: Given = None,
     zone: Zone = "",
     year: Year = None,
+    since: Since = "",
+    until: Until = "",
     as_json: Json = False,
 ) -> None:
     """Says at once what files tell of an incident, and leaves nothing behind. Example: `meshlab triage saved`
@@ -46,7 +51,7 @@ def triage(
 
     folder = Path(paths[0])
     alone = len(paths) == 1 and folder.is_dir()
-    known = gathered_in(folder) if alone and not (spec or given or zone or year) else None
+    known = gathered_in(folder) if alone and not (spec or given or zone or year or since or until) else None
     if known is None:
         names, topology = _named(given or ()), topology_of(spec) if spec else None
         with _passing_folder() as made:
@@ -57,6 +62,7 @@ def triage(
                 given=names,
                 zone=zone,
                 year=year,
+                within=window(since, until),
                 name=folder.name,
                 progress=say,
             ).to_dict()
@@ -89,6 +95,8 @@ def ingest(
     given: Given = None,
     zone: Zone = "",
     year: Year = None,
+    since: Since = "",
+    until: Until = "",
     as_json: Json = False,
 ) -> None:
     """Reads logs, tables, bundles and exports onto one timeline. Example: `meshlab incident ingest saved.zip`"""
@@ -99,7 +107,14 @@ def ingest(
     topology = topology_of(spec) if spec else None
     ready(output, folder=True)
     known = gather(
-        paths, output, topology=topology, given=names, zone=zone, year=year, progress=say
+        paths,
+        output,
+        topology=topology,
+        given=names,
+        zone=zone,
+        year=year,
+        within=window(since, until),
+        progress=say,
     ).to_dict()
     more = f"the incident is in {output}: meshlab incident {output}"
     answer(document(known), as_json, "" if as_json else f"{screen(known)}\n\n{more}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
@@ -15,7 +16,9 @@ from meshlab.incident.evidence.kept.events import rfc3339
 from meshlab.incident.evidence.kept.store import FILE, Entry, Writer, entries, entry
 from meshlab.incident.evidence.names import Names
 from meshlab.incident.evidence.pieces import Piece, Run, Tally
+from meshlab.incident.evidence.rows import ALWAYS
 from meshlab.incident.evidence.sources import NotRead, Source, opened
+from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -99,9 +102,21 @@ def _machine(piece: Piece) -> str:
     return next((layer.of for layer in piece.outer if layer.of), "")
 
 
-def told(ingested: Ingested) -> dict[str, Any]:
-    """Gives what `meshlab incident ingest --json` says."""
+def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:
+    """Gives what `meshlab incident ingest --json` says.
+
+    Raises
+    ------
+    InputError
+        All lines with a time are from before or after the time that is to be judged.
+    """
     components, earliest, latest = span(ingested.folder)
+    cut = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
+    if cut and (latest < within[0] or within[1] < earliest):
+        there = f"the lines are of {rfc3339(earliest)} to {rfc3339(latest)}"
+        raise InputError.single("--since, --until", "no line is of that time", there)
+    if cut:
+        earliest, latest = max(earliest, within[0]), min(latest, within[1])
     return {
         "files": [
             {
@@ -120,4 +135,5 @@ def told(ingested: Ingested) -> dict[str, Any]:
         "components": components,
         "from": rfc3339(earliest),
         "to": rfc3339(latest),
+        **({"cut": True} if cut else {}),
     }

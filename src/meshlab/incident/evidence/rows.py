@@ -12,6 +12,9 @@ from typing import Any
 from meshlab.model import Event, InputError
 from meshlab.model.reading import json_lines
 
+ALWAYS = (-math.inf, math.inf)
+"""From when to when, where nobody says."""
+
 
 @dataclass(frozen=True)
 class Row:

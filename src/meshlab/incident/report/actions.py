@@ -119,9 +119,8 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
             )
     for (name, what), part in zip(dict.fromkeys(told.every), parts, strict=True):
         if what != "sealed":
-            found.append(
-                _of_advice(part, last_troubles(observed, [name, *["etcd"] * bool(STATES[what].engines)]))
-            )
+            hit = (one.name for one in topology.raft_groups if one.engine in STATES[what].engines)
+            found.append(_of_advice(part, last_troubles(observed, [name, *hit])))
     if sealed := sorted(told.that_are("sealed")):
         why = "a Shamir-sealed pod neither votes nor serves until people come"
         found.append(

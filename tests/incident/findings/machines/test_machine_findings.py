@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import permutations
+
 from found_in import found
 
 from meshlab.incident.evidence.findings import mesh
 from meshlab.incident.evidence.findings.machines import ends, hardware, kills, talos
+from meshlab.model import Topology
 
 KILLED = (
     "user: warning: [2026-05-02T03:04:05.25Z]: [talos] Sending SIGKILL to cgroup "
@@ -111,6 +114,23 @@ def test_a_machine_without_any_tunnel_is_no_matter_of_pairs() -> None:
     )
     (finding,) = found(mesh.pair_down, {"peers.yaml": "---\n".join(statuses)})
     assert (finding.component, finding.kind) == ("c", "mesh-down")
+
+
+def test_two_sites_without_a_tunnel_between_them_are_one_fact_and_one_tunnel_refutes_it(
+    cluster: Topology,
+) -> None:
+    def told(*still_up: str) -> set[tuple[str, str]]:
+        statuses = (
+            peer(a.name, b.name, "up", f"{b.address}:51820", SHAKEN)
+            if a.site == b.site or {a.name, b.name} == set(still_up)
+            else peer(a.name, b.name, "down", f"{b.address}:51820")
+            for a, b in permutations(cluster.machines, 2)
+        )
+        facts = found(mesh.pair_down, {"peers.yaml": "---\n".join(statuses)}, cluster)
+        return {(one.component, one.fault) for one in facts}
+
+    assert told() == {("dc-1--us-east-1", "cut-apart")}
+    assert len(told("master-1", "worker-1")) == 8
 
 
 def test_a_tunnel_that_one_end_finds_up_is_up() -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from meshlab.incident.evidence.findings.interface import (
     UNKNOWN,
@@ -19,6 +19,7 @@ from meshlab.incident.evidence.findings.interface import (
 )
 from meshlab.incident.evidence.findings.words import first, joined, times
 from meshlab.incident.evidence.rows import Row
+from meshlab.incident.evidence.seen import ORIGIN, STANDS_IN
 from meshlab.model.states import State
 from meshlab.model.units import duration
 
@@ -42,6 +43,19 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
     seen = _seen(evidence)
     up = {pair for pair, rows in seen.items() if any(row.keys["state"] == "up" for row in rows)}
     down = {pair: rows for pair, rows in seen.items() if pair not in up and _is_down(rows)}
+    for (one, other), pairs in _sites_apart(evidence, down, up):
+        rows = [row for pair in pairs for row in down.pop(pair)]
+        text = f"{len(pairs)} tunnels of the mesh between {one} and {other} are down, and none is seen up"
+        yield Finding(
+            "mesh-pair-down",
+            f"{one}--{other}",
+            text,
+            _since(rows),
+            None,
+            State.DOWN,
+            places(rows),
+            "cut-apart",
+        )
     alone: dict[str, list[Pair]] = defaultdict(list)
     for pair in down:
         for machine in pair:
@@ -72,6 +86,29 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
         nat = _translated(seen, up, pair)
         text += f"; {nat}" * bool(nat)
         yield Finding("mesh-pair-down", "--".join(pair), text, _since(rows), None, State.DOWN, places(rows))
+
+
+def _sites_apart(
+    evidence: Evidence, down: Iterable[Pair], up: Iterable[Pair]
+) -> list[tuple[Pair, list[Pair]]]:
+    """Gives sites with no tunnel between them, in each of which several machines lack one and have one to others."""
+    assumed = evidence.topology.origin in (ORIGIN, STANDS_IN)
+    site = {} if assumed else {one.name: one.site for one in evidence.topology.machines}
+
+    def by_sites(pairs: Iterable[Pair]) -> dict[Pair, list[Pair]]:
+        found: dict[Pair, list[Pair]] = defaultdict(list)
+        for pair in (pair for pair in sorted(pairs) if site.keys() >= set(pair)):
+            one, other = sorted(site[name] for name in pair)
+            found[one, other].append(pair)
+        return found
+
+    joined_up = by_sites(up)
+    return [
+        (sites, pairs)
+        for sites, pairs in by_sites(down).items()
+        if sites[0] != sites[1] and sites not in joined_up and all((one, one) in joined_up for one in sites)
+        if all(len({name for pair in pairs for name in pair if site[name] == one}) > 1 for one in sites)
+    ]
 
 
 def handshakes(evidence: Evidence) -> Iterator[Finding]:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.evidence.kept.events import rfc3339, words
 from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, columns
+from meshlab.incident.evidence.rows import ALWAYS
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -21,7 +22,9 @@ _TELLING = 160
 """Characters by which lines are held against each other; what stands behind them is mostly who was concerned."""
 
 
-def unexplained(folder: Path, known: Iterable[str]) -> list[dict[str, Any]]:
+def unexplained(
+    folder: Path, known: Iterable[str], within: tuple[float, float] = ALWAYS
+) -> list[dict[str, Any]]:
     """Gives the warnings and errors on which no finding rests, the gravest first, and then what was said most often.
 
     Parameters
@@ -29,6 +32,8 @@ def unexplained(folder: Path, known: Iterable[str]) -> list[dict[str, Any]]:
     known
         The lines on which findings rest: ``etcd.log:3``. They explain all lines that say the same, which are those
         that differ in their numbers only.
+    within
+        From when to when, in Unix seconds.
     """
     import pyarrow as pa
     import pyarrow.compute as compute
@@ -36,6 +41,11 @@ def unexplained(folder: Path, known: Iterable[str]) -> list[dict[str, Any]]:
     said = _complaints(folder)
     if said is None:
         return []
+    since, until = (
+        compute.greater_equal(said["latest"], within[0]),
+        compute.less_equal(said["earliest"], within[1]),
+    )
+    said = said.filter(compute.and_(since, until))
     # Of a line that was only glanced at no words are kept: those of one length say the same as a rule.
     text = compute.if_else(
         compute.equal(said["reader"], ""), said["text"], compute.cast(said["length"], pa.string())

@@ -76,6 +76,7 @@ def covered(known: Known) -> str:
         return "nothing in them has a time"
     times = Times(known)
     length = duration(_seconds(known["from"], known["to"]))
+    length += ", as asked; lines of other times were not judged" * bool(known.get("cut"))
     return f"{known['from'][:10]} {known['from'][11:19]} to {times(known['to'])} UTC ({length})"
 
 

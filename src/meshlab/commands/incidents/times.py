@@ -1,0 +1,42 @@
+"""Instants as people type them."""
+
+from __future__ import annotations
+
+import math
+import time
+
+from meshlab.model import InputError
+
+
+def moment(option: str, text: str) -> float:
+    """Gives the Unix time of so long ago, or of a stamp."""
+    from meshlab.incident.evidence.stamps import rfc3339
+    from meshlab.model.units import UnitError, parse
+
+    hint = "for example 2h, 90m, or 2026-11-28T03:00:00Z"
+    now = time.time()
+    try:
+        ago = parse(text, "duration")
+        if ago <= 0:
+            raise InputError.single(option, f"{text} ago is not over", hint)
+        return now - ago
+    except UnitError:
+        stamp = rfc3339(text)
+    if stamp is None:
+        raise InputError.single(option, f"{text!r} is no time", hint)
+    if stamp.lacks:
+        raise InputError.single(option, f"{text!r} has no zone", hint)
+    if stamp.seconds > now:
+        raise InputError.single(option, f"{text} is still to come", hint)
+    return stamp.seconds
+
+
+def window(since: str, until: str) -> tuple[float, float]:
+    """Gives from when to when, in Unix time; an end that is not given is infinite."""
+    begin, end = (
+        moment("--since", since) if since else -math.inf,
+        moment("--until", until) if until else math.inf,
+    )
+    if end <= begin:
+        raise InputError.single("--until", f"{until} is not after {since}", "--since is the earlier one")
+    return begin, end
