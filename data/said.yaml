@@ -50,9 +50,9 @@ audit-blocked:
 removed-by-autopilot:
   by: vault
   by-peer: true
-  source: "hashicorp/raft-autopilot, reconcile.go [S]"
+  source: "hashicorp/vault 1.20.4, physical/raft/raft_autopilot.go [S]"
   lines: |
-    $iso [INFO]  storage.raft.autopilot: Attempting removal of failed server node: id=$pod name=$pod address=$pod.vault-internal:8201
+    $iso [INFO]  storage.raft: removing dead server from raft configuration: id=$pod
 keeper-away:
   by: vault
   source: "Vault, command/server.go and go-kms-wrapping, wrappers/awskms [R]"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from found_in import found
 
 from meshlab.incident.evidence.findings.vault import audit, peers, seals, servers, terms
@@ -83,9 +85,7 @@ def added(second: float) -> str:
 def test_autopilot_removes_a_server_that_still_receives_its_snapshot() -> None:
     joiner = line(50, "storage.raft: copied to local snapshot: bytes=2147483648")
     joiner += line(51, "storage.raft: not part of stable configuration, aborting election", "WARN")
-    (finding,) = found(
-        servers.removed_by_autopilot, {"vault-0.log": added(5) + REMOVED, "vault-2.log": joiner}
-    )
+    (finding,) = found(servers.removed, {"vault-0.log": added(5) + REMOVED, "vault-2.log": joiner})
     assert finding.component == "vault-2"
     assert "removed from Vault's servers by autopilot 15 s after it was added" in finding.text
     assert (
@@ -94,8 +94,47 @@ def test_autopilot_removes_a_server_that_still_receives_its_snapshot() -> None:
 
 
 def test_autopilot_removes_a_server_that_is_long_dead_without_a_word_on_joining() -> None:
-    (finding,) = found(servers.removed_by_autopilot, {"vault-0.log": REMOVED})
+    (finding,) = found(servers.removed, {"vault-0.log": REMOVED})
     assert finding.text == "vault-2 was removed from Vault's servers by autopilot"
+
+
+TAKEN_OUT = (
+    line(
+        20,
+        'storage.raft: updating configuration: command=RemoveServer server-id=vault-2 server-addr= servers="[]"',
+    )
+    + line(20.01, "storage.raft: removed peer, stopping replication: peer=vault-2 last-index=63")
+    + line(20.04, "storage.raft.autopilot: removed server: id=vault-2")
+)
+
+
+def remove_peer(second: int) -> str:
+    request = {"id": "d68e", "operation": "update", "path": "sys/storage/raft/remove-peer"}
+    time, auth = f"2026-05-02T03:00:{second}.05Z", {"display_name": "ada"}
+    return json.dumps({"time": time, "type": "response", "auth": auth, "request": request}) + "\n"
+
+
+def test_that_autopilot_says_it_removed_a_server_does_not_say_who_wanted_it() -> None:
+    (finding,) = found(servers.removed, {"vault-0.log": TAKEN_OUT + remove_peer(50)})
+    assert (finding.fault, finding.end) == ("vault-removed", None)
+    assert finding.text == "vault-2 was removed from Vault's servers; by whom is not known"
+
+
+def test_the_audit_log_tells_a_removal_that_somebody_asked_for() -> None:
+    (finding,) = found(servers.removed, {"vault-0.log": TAKEN_OUT, "audit.log": remove_peer(20)})
+    assert finding.fault == "vault-removed" and "audit.log:1" in finding.proof
+    assert finding.text.endswith("at somebody's request (raft remove-peer)")
+
+
+def test_autopilot_is_known_by_what_vault_says_for_it_in_the_module_of_raft() -> None:
+    dead = line(19.99, "storage.raft: removing dead server from raft configuration: id=vault-2")
+    (finding,) = found(servers.removed, {"vault-0.log": dead + TAKEN_OUT})
+    assert (finding.component, finding.fault) == ("vault-2", "removed-by-autopilot")
+
+
+def test_a_removal_is_over_when_the_server_is_added_again() -> None:
+    (finding,) = found(servers.removed, {"vault-0.log": added(5) + REMOVED + added(50)})
+    assert finding.end is not None
 
 
 def failed(error: str, second: float = 5) -> str:

@@ -77,11 +77,8 @@ PLAYED: dict[str, Played] = {
     ),
     "vault-peer": _as(injected="partition master-2 us-east-1"),
     "peers-unreached": _as(injected="partition master-2 us-east-1"),
-    "removed-by-autopilot": _as(
-        "remove: vault, machine: master-2",
-        injected="remove-peer master-2",
-        said="say removed-by-autopilot master-2",
-    ),
+    "vault-removed": _as("remove: vault, machine: master-2", injected="remove-peer master-2"),
+    "removed-by-autopilot": _as("remove: vault, machine: master-2", said="say removed-by-autopilot master-2"),
     "uninitialized": _as(
         said="say uninitialized master-2",
         but="beside a server that is open it is taken for one that joins, as it should be",

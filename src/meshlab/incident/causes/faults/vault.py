@@ -26,6 +26,18 @@ FAULTS = {
             "a server that installs a snapshot sends no heartbeats, and is taken for dead",
         ),
     ),
+    "vault-removed": Fault(
+        "{0} was removed from Vault's servers",
+        ("sealed", "unhealthy"),
+        LIKELY,
+        "vault operator raft list-peers",
+        Advice(
+            "find out whether it was meant (the audit log: sys/storage/raft/remove-peer); if not, wipe the raft data of"
+            " {0}, let it join again and unseal it",
+            "a server that was removed has no vote, and does not come back by itself",
+            "do not restart another server before it votes again",
+        ),
+    ),
     "audit-blocked": Fault(
         "{0} cannot write its audit log",
         ("unhealthy", "timeout"),

@@ -50,7 +50,7 @@ RULES: tuple[Rule, ...] = (
     # Vault
     terms.changes,
     terms.disruptive_rejoin,
-    servers.removed_by_autopilot,
+    servers.removed,
     servers.one_way,
     seals.sealed,
     seals.keeper_away,

@@ -54,8 +54,9 @@ _WORDS = Words(
         (r"^starting leadership transfer|^Transferring leadership", "leader-transfer", "notice"),
         # raft: who is a member
         (r"^updating configuration", "membership", "notice"),
-        (r"^Attempting removal of failed|^removing dead server|^removed server", "membership", "warning"),
-        (r"^removed peer, stopping replication|^removed ourself", "membership", "warning"),
+        (r"^Attempting removal of (?P<dead>failed)", "membership", "warning"),
+        (r"^removing (?P<dead>dead) server", "membership", "warning"),
+        (r"^removed server|^removed peer, stopping replication|^removed ourself", "membership", "warning"),
         (r"^added peer, starting replication|^initial configuration|^updating peer", "membership", ""),
         (r"^Promoting server|^Demoting server|^promoting non-voter|^demoting voter", "membership", "notice"),
         (r"(?P<outside>not part of) (?:a )?stable configuration", "membership", "warning"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator
+from itertools import groupby
 
 from meshlab.incident.evidence.findings.interface import (
     Evidence,
@@ -21,61 +22,82 @@ from meshlab.model.units import duration, size
 
 JOINS_S = 3600.0
 """A server that is removed within this time after it was added was still joining."""
+ANSWERED_S = 2.0
+"""A request that removes a server is answered as soon as raft has committed that."""
 
 
-def removed_by_autopilot(evidence: Evidence) -> Iterator[Finding]:
-    """A server that autopilot removed: it had not been heard of for longer than ``dead_server_last_contact_threshold``.
+def removed(evidence: Evidence) -> Iterator[Finding]:
+    """A server that was removed from the raft group, and by whom where a line says it.
 
-    A server that joins with an empty disk gets a snapshot first, and sends nothing meanwhile (hashicorp/vault#16919).
-    Where its transfer takes longer than the threshold, the server is removed before it is ready, and stays out.
+    Autopilot alone has ``removing dead server`` said (Vault 1.20.4, physical/raft/raft_autopilot.go), and ``Attempting
+    removal of failed server node`` (raft-autopilot 0.1.6, reconcile.go; gone in 0.2.0): the server had not been heard
+    of for longer than ``dead_server_last_contact_threshold``. Its ``removed server`` does not say who wanted it:
+    ``raft remove-peer`` goes through autopilot too (physical/raft/raft.go), and shows in the audit log.
     """
-    removals: dict[str, Row] = {}
-    for row in said(evidence, "membership"):
-        if row.keys.get("change") == "removed" and str(row.keys.get("module", "")).endswith("autopilot"):
-            removals.setdefault(peer(evidence, row), row)
-    for server, removed in removals.items():
-        mine = [
-            one
-            for one in said(evidence, "membership")
-            if one.keys.get("server") == removed.keys.get("server")
-        ]
-        added = next(
-            (one for one in reversed(mine) if one.keys.get("change") == "added" and one.time <= removed.time),
-            None,
-        )
-        machine = _who(evidence, server, removed)
-        start = added or removed
-        text = f"{called(evidence, machine)} was removed from Vault's servers by autopilot"
-        rows = [removed, *filter(None, (added,))]
-        if added and removed.time - added.time < JOINS_S:
-            waited = removed.time - added.time
-            text += f" {duration(round(waited, 1))} after it was added"
-            copied = [
-                row
-                for row in said(evidence, "snapshot")
-                if row.component == machine and row.time > added.time
-            ]
-            if copied:
-                took = copied[-1].time - added.time
-                sent = max(
-                    (int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in copied),
-                    default=0,
-                )
-                text += f", while it received a snapshot{f' of {size(sent)}' * bool(sent)}"
-                if took > waited:
-                    text += (
-                        f": that took {duration(round(took))}, longer than autopilot lets a server be silent"
-                    )
-                rows.append(copied[-1])
+    for rows, added, back in _removals(evidence):
+        dead = [row for row in rows if row.keys.get("dead")]
+        gone = (dead or rows)[0]
+        machine = _who(evidence, peer(evidence, gone), gone)
+        text = f"{called(evidence, machine)} was removed from Vault's servers"
+        if dead:
+            joining, more = _joining(evidence, machine, added, gone)
+            text += f" by autopilot{joining}"
+        else:
+            more = _asked(evidence, gone)
+            text += " at somebody's request (raft remove-peer)" if more else "; by whom is not known"
         out = [
             row
             for row in said(evidence, "membership")
-            if row.component == machine and row.keys.get("outside")
+            if row.component == machine and row.keys.get("outside") and not back
         ]
-        if out:
-            text += "; it knows that it is no member, and does not come back by itself"
-        proof, fault = places([*rows, *out]), "removed-by-autopilot"
-        yield Finding("membership", machine, text, moment(start), None, State.DEGRADED, proof, fault)
+        text += "; it knows that it is no member, and does not come back by itself" * bool(out)
+        text += "; it was added again" * bool(back)
+        start = moment(added if dead and added and gone.time - added.time < JOINS_S else gone)
+        end = moment(back) if back else None
+        proof = places([gone, *more, *out, *filter(None, (back,))])
+        fault = "removed-by-autopilot" if dead else "vault-removed"
+        yield Finding("membership", machine, text, start, end, State.DEGRADED, proof, fault)
+
+
+def _removals(evidence: Evidence) -> Iterator[tuple[list[Row], Row | None, Row | None]]:
+    """Gives the lines of each server's last removal, with those that added it before and again after."""
+    of: dict[str, list[Row]] = defaultdict(list)
+    for row in said(evidence, "membership"):
+        if row.keys.get("server") and row.keys.get("change") in ("added", "removed"):
+            of[peer(evidence, row)].append(row)
+    for rows in of.values():
+        runs = [list(run) for _, run in groupby(rows, key=lambda row: row.keys["change"])]
+        back = runs.pop()[0] if runs[-1][0].keys["change"] == "added" else None
+        if runs:
+            yield runs[-1], runs[-2][-1] if len(runs) > 1 else None, back
+
+
+def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> tuple[str, list[Row]]:
+    """Says that a server was still joining when it was taken for dead, and gives the lines.
+
+    One that joins with an empty disk gets a snapshot first, and sends nothing meanwhile (hashicorp/vault#16919).
+    Where its transfer takes longer than the threshold, the server is removed before it is ready, and stays out.
+    """
+    if added is None:
+        return "", []
+    waited = gone.time - added.time
+    if waited >= JOINS_S:
+        return "", [added]
+    text = f" {duration(round(waited, 1))} after it was added"
+    copied = [row for row in said(evidence, "snapshot") if row.component == machine and row.time > added.time]
+    if copied:
+        took = copied[-1].time - added.time
+        sent = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in copied)
+        text += f", while it received a snapshot{f' of {size(sent)}' * bool(sent)}"
+        if took > waited:
+            text += f": that took {duration(round(took))}, longer than autopilot lets a server be silent"
+    return text, [added, *copied[-1:]]
+
+
+def _asked(evidence: Evidence, gone: Row) -> list[Row]:
+    """Gives the audit log's answer to a request that removed a server then; whom it meant, that log has hashed."""
+    near = evidence.near(gone.time, ANSWERED_S, ANSWERED_S, "change")
+    return [row for row in near if row.keys.get("path") == "sys/storage/raft/remove-peer"]
 
 
 def _who(evidence: Evidence, server: str, removed: Row) -> str:
