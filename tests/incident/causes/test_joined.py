@@ -113,6 +113,26 @@ def test_a_line_of_another_time_or_machine_is_no_reason(
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
 
 
+@pytest.mark.parametrize(
+    ("pod", "kinds"), [("ethereum-0", ["no-place", "process-lost"]), ("tron-0", ["process-lost"])]
+)
+def test_what_is_said_of_a_pod_stands_behind_the_loss_of_its_workload(
+    tmp_path: Path, cluster: Topology, pod: str, kinds: list[str]
+) -> None:
+    event = {
+        "kind": "Event",
+        "apiVersion": "v1",
+        "metadata": {"name": f"{pod}.1"},
+        "involvedObject": {"kind": "Pod", "name": pod},
+        "reason": "FailedScheduling",
+        "message": "0/6 nodes are available: 1 node(s) were unschedulable",
+        "lastTimestamp": stamp(BEGINS_S + 1),
+    }
+    lost = situation({("chain", "ethereum"): REFUSES})
+    told = ranked(of_watch(kept(lost, tmp_path, {"events.json": json.dumps(event) + "\n"}), cluster))
+    assert told["causes"][0]["kinds"] == kinds
+
+
 def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology) -> None:
     away = situation({("kubernetes-api", "kubernetes-api"): REFUSES})
     error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {stamp(BEGINS_S)}"

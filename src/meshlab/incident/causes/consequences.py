@@ -9,6 +9,8 @@ from meshlab.incident.causes.faults.interface import Fault
 from meshlab.incident.causes.faults.table import FAULTS
 from meshlab.incident.evidence.findings.changes import LANE
 from meshlab.incident.evidence.findings.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.evidence.findings.kubernetes.pods import workload_of
+from meshlab.model import Topology
 
 SLACK_S = 10.0
 """What shows a fault may be written this much later than what it led to."""
@@ -35,6 +37,12 @@ EVERYWHERE = frozenset(
 def fault_of(finding: Finding) -> Fault | None:
     """Gives what the vocabulary says of a finding; None where it tells of no fault."""
     return None if finding.component == LANE else FAULTS.get(finding.fault or finding.kind)
+
+
+def parts_of(finding: Finding, topology: Topology) -> frozenset[str]:
+    """Gives what a finding is about: both ends of a pair, a pod and its workload."""
+    ends = finding.component.split("--")
+    return frozenset({*ends, *(workload_of(name, topology) for name in ends)} - {""})
 
 
 def followed(found: Sequence[Finding], evidence: Evidence) -> Mapping[int, frozenset[int]]:
@@ -86,7 +94,7 @@ def _places(finding: Finding, evidence: Evidence) -> frozenset[str]:
 
     A member of etcd that nothing names may be any of them.
     """
-    names = set(finding.component.split("--"))
+    names = set(parts_of(finding, evidence.topology))
     for name in tuple(names):
         names |= {name, *evidence.names.machines.get(name, ())}
         names |= {machine for machine, also in evidence.names.machines.items() if name in also}

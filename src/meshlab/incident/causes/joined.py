@@ -13,7 +13,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.incident.causes import ranking
-from meshlab.incident.causes.consequences import fault_of
+from meshlab.incident.causes.consequences import fault_of, parts_of
 from meshlab.incident.causes.faults.interface import CAUSE, SIGN
 from meshlab.incident.causes.faults.played import BEHIND
 from meshlab.incident.causes.faults.table import FAULTS
@@ -178,7 +178,7 @@ class _Facts:
         machines = machines_of(fault, topology)
 
         def is_on(one: Finding) -> bool:
-            ends = set(one.component.split("--"))
+            ends = parts_of(one, topology)
             if fault.kind == "partition":
                 return ends == {
                     machine.name for name in fault.names for machine in topology.machines_in(name)
@@ -195,13 +195,16 @@ class _Facts:
         ]
 
     def behind(self, cause: Cause) -> Named | None:
-        """Gives the reason that a fact names for a single fault: of several, the most telling, and the first."""
+        """Gives the reason that a fact names for a single fault: of several, the most telling, and the first.
+
+        A mere sign makes no fault likelier, and is the reason of one that it stands behind all the same.
+        """
         if cause.fault is None or cause.parts:
             return None
         (own,) = kinds_of(cause, self._incident.topology)
         reasons = [one for one in self.naming(cause.fault, own, (cause.fault.at,) * 2) if _key(one) != own]
         best = max(reasons, key=self.weight, default=None)
-        return self.named(best, cause.probability) if best and FAULTS[_key(best)].told > SIGN else None
+        return self.named(best, cause.probability) if best else None
 
     def share_told(self, cause: ranking.Cause) -> float:
         """Gives how much of what the observer found a cause explains."""

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 from found_in import found
 
 from meshlab.incident.evidence.findings.kubernetes import api, nodes, pods
+from meshlab.model import Topology
 
 
 def event(reason: str, pod: str, message: str) -> str:
@@ -43,6 +46,47 @@ SANDBOX = "Failed to create pod sandbox: rpc error: failed to setup network for 
 def test_what_a_pod_waits_for_is_told(reason: str, message: str, fault: str) -> None:
     (finding,) = found(pods.waiting, {"events.txt": event(reason, "geth-0", message)})
     assert (finding.component, finding.fault) == ("geth-0", fault)
+
+
+def told(second: int, reason: str, name: str, uid: str = "a") -> str:
+    message = {"FailedScheduling": "0/3 nodes are available: 3 node(s) had untolerated taint(s)"}
+    said = {
+        "kind": "Event",
+        "apiVersion": "v1",
+        "metadata": {"name": f"{name}.{second}"},
+        "involvedObject": {"kind": "Node" if reason.startswith("Node") else "Pod", "name": name, "uid": uid},
+        "reason": reason,
+        "message": message.get(reason, reason),
+        "lastTimestamp": f"2026-05-02T03:{second // 60:02}:{second % 60:02}Z",
+    }
+    return json.dumps(said) + "\n"
+
+
+@pytest.mark.parametrize(
+    ("others", "fault"),
+    [
+        ([(70, "Scheduled", "geth-0")], ""),
+        ([(290, "NodeReady", "w-1"), (300, "Scheduled", "geth-0")], ""),
+        ([(300, "Scheduled", "geth-0")], "no-place"),
+        ([(5, "NodeNotReady", "w-1"), (290, "NodeReady", "w-1"), (300, "Scheduled", "geth-0")], "no-place"),
+        ([(70, "NodeReady", "w-1")], "no-place"),
+        ([(50, "Scheduled", "geth-0")], "no-place"),
+        ([(70, "Scheduled", "geth-0", "its successor")], "no-place"),
+    ],
+)
+def test_a_pod_that_is_placed_at_once_or_when_a_node_joins_met_no_fault(
+    others: list[tuple[int, str, str]], fault: str
+) -> None:
+    events = told(60, "FailedScheduling", "geth-0") + "".join(told(*one) for one in others)
+    (finding,) = found(pods.waiting, {"events.json": events})
+    assert (finding.kind, finding.fault) == ("pending" if fault else "false-alarm", fault)
+
+
+def test_the_pods_of_a_workload_are_not_lost_among_others_that_wait(cluster: Topology) -> None:
+    names = ("ethereum-0", "tron-0", "tron-1", "web-0", "web-1")
+    events = "".join(told(60, "FailedScheduling", name) for name in names)
+    waiting = found(pods.waiting, {"events.json": events}, cluster)
+    assert [one.component for one in waiting] == ["pods", "ethereum-0", "tron"]
 
 
 def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:

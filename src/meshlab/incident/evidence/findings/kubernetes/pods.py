@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
@@ -17,6 +18,7 @@ from meshlab.incident.evidence.findings.interface import (
 )
 from meshlab.incident.evidence.findings.words import counted, first, times
 from meshlab.incident.evidence.rows import Row
+from meshlab.model import Topology
 from meshlab.model.states import State
 
 _WAITS = {
@@ -45,27 +47,94 @@ Words of kubelet, the attach-detach controller and the scheduler (Kubernetes 1.1
 host-local, flannel, Cilium, Calico and amazon-vpc-cni-k8s.
 """
 _WORDS = {fault: re.compile(words) for fault, (_, words) in _WAITS.items()}
+AT_ONCE_S, JOINS_S = 30.0, 900.0
+"""How long a pod may wait for a place without any fault: at any time, and while nodes join (estimates)."""
 
 
 def waiting(evidence: Evidence) -> Iterator[Finding]:
     """Pods that are placed or made, and do not start: what they wait for, in the words of who could not give it."""
-    of: dict[str, list[tuple[Row, str]]] = defaultdict(list)
+    of: dict[tuple[str, str], list[tuple[Row, str]]] = defaultdict(list)
     attached = _attached(evidence)
-    for row in distinct(evidence.of("pending")):
-        if found := _first(row.text):
+    pending = distinct(evidence.of("pending"))
+    early = _placed_in_time(evidence, pending)
+    if early:
+        yield _early(early)
+    excused = set(map(id, early))
+    for row in pending:
+        if id(row) not in excused and (found := _first(row.text)):
             if found[0].startswith("volume") and _attached_since(row, attached):
                 yield _moved(row, found[1])
             else:
-                of[found[0]].append((row, found[1]))
-    for fault, told in sorted(of.items()):
+                of[found[0], workload_of(_pods([row])[0], evidence.topology)].append((row, found[1]))
+    for (fault, _), told in sorted(of.items()):
         rows = [row for row, _ in told]
         names = _pods(rows)
         text = (
             f"{first(names, 2)} {'waits' if len(names) == 1 else 'wait'} for {_WAITS[fault][0]}: {told[0][1]}"
         )
         start, end = span(rows)
-        component = "pods" if len(names) > 1 or names == [NOBODY] else names[0]
-        yield Finding("pending", component, text, start, end, State.DEGRADED, places(rows), fault)
+        yield Finding(
+            "pending", _about(evidence, names), text, start, end, State.DEGRADED, places(rows), fault
+        )
+
+
+def _placed_in_time(evidence: Evidence, pending: Sequence[Row]) -> list[Row]:
+    """Gives the scheduler's complaints of pods that it placed at once after all, or as soon as a new node was ready."""
+    of: dict[tuple[object, ...], list[Row]] = defaultdict(list)
+    for row in pending:
+        if row.keys.get("reason") == "FailedScheduling" and row.keys.get("name") and row.dated:
+            of[_which(row)].append(row)
+    well = [row for row in evidence.of("healthy") if row.dated]
+    placed: dict[tuple[object, ...], list[float]] = defaultdict(list)
+    for row in well:
+        if row.keys.get("reason") == "Scheduled":
+            placed[_which(row)].append(row.time)
+    were_away = {
+        row.component for row in evidence.of("unhealthy") if row.keys.get("reason") == "NodeNotReady"
+    }
+    joined = [
+        row.time for row in well if row.keys.get("reason") == "NodeReady" and row.component not in were_away
+    ]
+    found = []
+    for pod, rows in of.items():
+        since = rows[0].time
+        until = next((time for time in placed[pod] if time >= rows[-1].time - 1.0), math.inf)  # whole seconds
+        joins = any(since <= time <= until for time in joined)
+        if until - since <= (JOINS_S if joins else AT_ONCE_S):
+            found += rows
+    return found
+
+
+def _which(row: Row) -> tuple[object, ...]:
+    """Gives which pod an event is of: a StatefulSet makes one after another with the same name."""
+    return row.keys.get("namespace"), row.keys.get("name"), row.keys.get("uid")
+
+
+def _early(rows: Sequence[Row]) -> Finding:
+    """Gives that pods were made before there was a place for them: so it is whenever a cluster is brought up."""
+    text = f"{first(_pods(rows), 2)} waited for a place, and got one soon or when a node joined: that is no fault"
+    return Finding("false-alarm", "pods", text, *span(rows), None, places(rows, len(rows)))
+
+
+def _by_workload(evidence: Evidence, rows: Sequence[Row]) -> list[list[Row]]:
+    """Gives lines apart by the workload of the design whose pods they are about; those of all other pods together."""
+    of: dict[str, list[Row]] = defaultdict(list)
+    for row in rows:
+        of[workload_of(_pods([row])[0], evidence.topology)].append(row)
+    return [some for _, some in sorted(of.items())]
+
+
+def workload_of(pod: str, topology: Topology) -> str:
+    """Gives the workload that a pod is of, as StatefulSets number theirs; nothing where it is none of the design."""
+    name, _, number = pod.rpartition("-")
+    return name if number.isdecimal() and any(one.name == name for one in topology.workloads) else ""
+
+
+def _about(evidence: Evidence, names: Sequence[str]) -> str:
+    """Gives the component of a fact about pods that are of one workload, or of none."""
+    if len(names) > 1:
+        return workload_of(names[0], evidence.topology) or "pods"
+    return "pods" if names == [NOBODY] else names[0]
 
 
 def _attached(evidence: Evidence) -> dict[str, Row]:
@@ -104,8 +173,11 @@ def _first(text: str) -> tuple[str, str] | None:
 def evicted(evidence: Evidence) -> Iterator[Finding]:
     """Pods that were sent away because their node ran low on something: the kubelet frees what it can, pods first."""
     rows = [row for row in distinct(evidence.of("evicted")) if _EVICTS in row.text or _LOW.search(row.text)]
-    if not rows:
-        return
+    for some in _by_workload(evidence, rows):
+        yield _sent_away(evidence, some)
+
+
+def _sent_away(evidence: Evidence, rows: Sequence[Row]) -> Finding:
     what = sorted({low[1] for row in rows if (low := _LOW.search(row.text))})
     sent = [row for row in rows if not row.keys.get("refused")]
     names = _pods(sent or rows)
@@ -113,8 +185,7 @@ def evicted(evidence: Evidence) -> Iterator[Finding]:
     text += f" {'sent away from' if sent else 'refused by'} a node that was low on"
     text += f" {first(what) or 'something'}: {first(names)}"
     start, end = span(rows)
-    component = "pods" if len(names) > 1 or names == [NOBODY] else names[0]
-    yield Finding("evicted", component, text, start, end, State.DEGRADED, places(rows))
+    return Finding("evicted", _about(evidence, names), text, start, end, State.DEGRADED, places(rows))
 
 
 def pressed(evidence: Evidence) -> Iterator[Finding]:

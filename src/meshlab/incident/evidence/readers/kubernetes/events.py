@@ -49,7 +49,7 @@ _REASONS = {
     ("deleted", "warning"): "DeletingNode RemovingNode",
     ("change", ""): """RegisteredNode NodeNotSchedulable NodeSchedulable ScalingReplicaSet SuccessfulCreate
         SuccessfulDelete SuccessfulRescale""",
-    ("healthy", ""): "SuccessfulAttachVolume",
+    ("healthy", ""): "SuccessfulAttachVolume Scheduled",
     ("lease", "notice"): "LeaderElection",
     ("stalled", "error"): "TaskHung KernelDeadlock DockerHung",
     ("hardware", "critical"): "FilesystemIsReadOnly Ext4Error IOError ReadonlyFilesystem",
