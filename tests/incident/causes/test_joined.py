@@ -133,6 +133,25 @@ def test_what_is_said_of_a_pod_stands_behind_the_loss_of_its_workload(
     assert told["causes"][0]["kinds"] == kinds
 
 
+def test_an_empty_disk_stands_behind_the_restart_of_its_machine(tmp_path: Path, cluster: Topology) -> None:
+    old, urls, back = IDS["master-2"], ["https://10.20.2.11:2380"], BEGINS_S + 40
+    lines = (
+        (BEGINS_S, "peer became inactive", {"peer-id": old}),
+        (back, "removed member", {"removed-remote-peer-id": old, "removed-remote-peer-urls": urls}),
+        (back, "added member", {"added-peer-id": "554918031e067ecc", "added-peer-peer-urls": urls}),
+    )
+    log = "".join(
+        json.dumps({"level": "info", "ts": stamp(time), "msg": text, **more}) + "\n"
+        for time, text, more in lines
+    )
+    anew = {"machine": {"boot_id": "5d1c2ae3-11f5-43e0-b85d-e269ef75497e"}, "vault": {"sealed": True}}
+    changes: Changes = {
+        key: lambda time, then=anew.get(key[0], {}): SILENT if time < back else then for key in LOST
+    }
+    told = ranked(of_watch(kept(situation(changes), tmp_path, {"etcd-master-1.log": log}), cluster))
+    assert told["causes"][0]["kinds"] == ["diskless", "machine-restarted"]
+
+
 def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology) -> None:
     away = situation({("kubernetes-api", "kubernetes-api"): REFUSES})
     error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {stamp(BEGINS_S)}"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+import pytest
 from found_in import found
 
 from meshlab.incident.evidence.findings.etcd import clients, disk, leaders, learners, members, peers, storage
@@ -150,6 +151,36 @@ def test_what_a_member_replays_at_its_start_was_not_before() -> None:
     )
     (finding,) = found(members.returned, {"etcd-master-1.log": log})
     assert "known before" not in finding.text
+
+
+def replaced(removed: float, added: float) -> str:
+    urls = ["https://192.0.2.2:2380"]
+    gone = line(removed, "removed member", removed_remote_peer_id=TWO, removed_remote_peer_urls=urls)
+    return gone + line(added, "added member", added_peer_id="4d61fe69d02b48a6", added_peer_peer_urls=urls)
+
+
+AWAY = line(10, "peer became inactive (message send to peer failed)", peer_id=TWO)
+
+
+def test_a_member_that_is_away_and_replaced_at_once_came_back_empty() -> None:
+    files = {"etcd-master-1.log": AWAY + replaced(70, 70.1), "before.txt": listed(ONE, TWO, THREE)}
+    (finding,) = found(members.came_back_empty, files)
+    assert (finding.kind, finding.component) == ("diskless", "m-2")
+    assert finding.end is not None and round(finding.end[0] - finding.start[0]) == 60
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        replaced(70, 70.1),
+        AWAY + line(20, "peer became active", peer_id=TWO) + replaced(70, 70.1),
+        AWAY + replaced(70, 200),
+        line(5, "starting etcd server") + AWAY + replaced(12, 12.1),
+    ],
+    ids=["it ran", "it was back", "people took their time", "replayed"],
+)
+def test_other_members_that_are_replaced_say_nothing_of_a_disk(log: str) -> None:
+    assert not found(members.came_back_empty, {"etcd-master-1.log": log})
 
 
 def test_members_that_only_stand_in_the_store_are_no_voters() -> None:

@@ -15,6 +15,7 @@ KINDS: dict[str, str] = {
     "leader-transfer": "leadership is handed over",
     "disruptive-rejoin": "a follower that came back deposed a leader that was well",
     "membership": "a member was added, removed, promoted or found",
+    "diskless": "a member came back without its data",
     "learner-stuck": "a learner cannot be promoted",
     "peer-lost": "a peer is no longer reached",
     "peer-back": "a peer is reached again",

@@ -52,7 +52,7 @@ FAULTS = {
     ),
     "corrupt": Fault(
         "the data of {0} are damaged",
-        (*NO_LEADER, *API, "crash", "peer-lost"),
+        (*NO_LEADER, *API, "crash", "peer-lost", "diskless"),
         CAUSE,
         "talosctl -n {0} logs etcd",
         Advice(
@@ -63,7 +63,7 @@ FAULTS = {
     ),
     "lost-log": Fault(
         "{0} lost its data and came back as the member that it was",
-        (*NO_LEADER, *API, "crash", "peer-lost"),
+        (*NO_LEADER, *API, "crash", "peer-lost", "diskless"),
         CAUSE,
         "talosctl -n {0} logs etcd",
         Advice(
@@ -74,7 +74,7 @@ FAULTS = {
     ),
     "misjoined": Fault(
         "{0} is configured for another membership than etcd has",
-        (*NO_LEADER, *API, "crash", "peer-lost", "membership"),
+        (*NO_LEADER, *API, "crash", "peer-lost", "membership", "diskless"),
         CAUSE,
         "talosctl etcd members",
         Advice(
@@ -152,7 +152,7 @@ FAULTS = {
     ),
     "diskless": Fault(
         "{0} has an empty disk",
-        ("peer-lost", "membership"),
+        ("peer-lost", "membership", "sealed", *NO_LEADER, *API),
         LIKELY,
         "talosctl -n {0} etcd status",
         Advice(

@@ -8,6 +8,7 @@ _GONE = (
     "peer-lost",
     "sealed",
     "instance",
+    "diskless",
     "disruptive-rejoin",
     "unclean-shutdown",
     "mesh-down",
@@ -87,7 +88,7 @@ FAULTS = {
     ),
     "filesystem": Fault(
         "a file system of {0} is damaged",
-        ("crash", "corrupt", "unhealthy", "peer-lost", "chain-stands", *NO_LEADER),
+        ("crash", "corrupt", "diskless", "unhealthy", "peer-lost", "chain-stands", *NO_LEADER),
         LIKELY,
         "talosctl -n {0} dmesg",
         Advice(

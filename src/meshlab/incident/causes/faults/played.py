@@ -222,7 +222,7 @@ BEHIND: dict[str, tuple[str, ...]] = {
         *("terminated-by-asg", "terminated-by-aws", "terminated-by-person", "instance", "instance-impaired"),
         *("kernel-failed", "hardware"),
     ),
-    "machine-restarted": ("kernel-failed",),
+    "machine-restarted": ("kernel-failed", "diskless"),
     "machine-hangs": ("stalled", "instance-impaired", "kernel-failed"),
     "disk-lost": ("hardware", "filesystem"),
     "slow-disk": ("hardware",),

@@ -37,6 +37,7 @@ RULES: tuple[Rule, ...] = (
     members.compared,
     members.other_cluster,
     members.misjoined,
+    members.came_back_empty,
     members.too_few,
     learners.stuck,
     peers.unreached,

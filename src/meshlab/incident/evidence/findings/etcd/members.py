@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
 from meshlab.incident.evidence.findings.etcd.configuration import configurations, is_early, margin
-from meshlab.incident.evidence.findings.interface import Evidence, Finding, places, span
+from meshlab.incident.evidence.findings.interface import Evidence, Finding, moment, places, span
 from meshlab.incident.evidence.findings.words import first, joined, times
 from meshlab.incident.evidence.rows import Row
 from meshlab.model.states import State
@@ -14,6 +15,8 @@ from meshlab.model.states import State
 _VERSION = ("local-server-version", "version")
 _REPLAYED_S = 60.0
 """A member that starts applies old entries again, and says so as if it were now."""
+_AT_ONCE_S, _AWAY_S, _BOOTS_S = 5.0, 1.0, 600.0
+"""Estimates: from one call of a program to its next; what is no closing of streams for the removal itself; a boot."""
 
 
 def removed_alive(evidence: Evidence) -> Iterator[Finding]:
@@ -190,6 +193,48 @@ def misjoined(evidence: Evidence) -> Iterator[Finding]:
         text = f"etcd{where} does not start: {rows[0].keys['refused']}"
         start, _ = span(rows)
         yield Finding("membership", machine, text, start, None, State.DOWN, places(rows), "misjoined")
+
+
+def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
+    """A machine that went away as one member, and came back as another: its data directory was empty.
+
+    Only then Talos removes the member of its own name, and adds itself in the next call (Talos 1.12, services/etcd.go,
+    ``addMember``). One that leaves in order, or is removed while it runs, was not away before it was removed.
+    """
+    of: dict[str, list[tuple[Row, Row, Row]]] = defaultdict(list)
+    for removed in _changes(evidence, "removed"):
+        if removed.dated and not _replayed(evidence, removed):
+            added, away = _successor(evidence, removed), _away_since(evidence, removed)
+            if added and away:
+                of[str(removed.keys["member"])].append((away, removed, added))
+    for member, told in of.items():
+        away, removed, added = told[0]
+        machine = evidence.name(member)
+        text = f"{machine} came back with an empty data directory: it had not left etcd"
+        text += f", and its old member {member} was replaced by a new one"
+        # After a long time away, the empty disk is how it was mended.
+        start = moment(away if removed.time - away.time <= _BOOTS_S else removed)
+        proof = places([removed, added, away])
+        yield Finding("diskless", machine, text, start, moment(added), State.DEGRADED, proof)
+
+
+def _successor(evidence: Evidence, removed: Row) -> Row | None:
+    """Gives the line of the same log that adds a member for the same machine, right after one was removed."""
+    machine = evidence.name(removed.keys["member"])
+    for row in evidence.near(removed.time, 0.0, _AT_ONCE_S, "membership"):
+        added = row.source == removed.source and row.keys.get("change") == "added"
+        if added and row.line > removed.line and evidence.name(row.keys.get("member")) == machine:
+            return row
+    return None
+
+
+def _away_since(evidence: Evidence, removed: Row) -> Row | None:
+    """Gives the line from which on a log had missed a member that it then removed; None where it had not."""
+    since = None
+    for row in evidence.near(removed.time, math.inf, 0.0, "peer-lost", "peer-back"):
+        if row.source == removed.source and row.keys.get("peer") == removed.keys["member"]:
+            since = (since or row) if row.kind == "peer-lost" else None
+    return since if since and removed.time - since.time >= _AWAY_S else None
 
 
 def _changes(evidence: Evidence, change: str = "") -> list[Row]:
