@@ -261,7 +261,7 @@ FAULTS = {
     ),
     "killed": Fault(
         "{0} was killed",
-        ("unclean-shutdown", "chain-stands", "unhealthy"),
+        ("unclean-shutdown", "chain-stands", "unhealthy", "peer-lost", "sealed", *NO_LEADER),
         LIKELY,
         "kubectl get events -A",
         Advice("find out who killed it", "a process does not get SIGKILL by itself"),

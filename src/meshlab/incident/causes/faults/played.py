@@ -132,7 +132,8 @@ PLAYED: dict[str, Played] = {
         injected="member disown master-2", but="it is named only where the logs of the others are missing"
     ),
     "killed": _as(
-        injected="restart tron --machine worker-3", but="no line that is collected here names it so"
+        injected="restart tron --machine worker-3",
+        but="the pods here do not say when a container ended, so it is not named",
     ),
     "filesystem": _as(said="say filesystem worker-2"),
     "limit": _as(said="say limit worker-1"),

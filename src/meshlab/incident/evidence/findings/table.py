@@ -128,6 +128,7 @@ RULES: tuple[Rule, ...] = (
     # chain nodes
     kills.by_kernel,
     kills.without_memory,
+    kills.by_others,
     rewinds.unclean,
     refusals.too_old,
     refusals.same_block,
@@ -142,7 +143,7 @@ RULES: tuple[Rule, ...] = (
     partners.missing,
 )
 
-_QUOTES = ("ended", "certificate-shown", "no-answer")
+_QUOTES = ("ended", "certificate-shown", "no-answer", "killed")
 """Faults of findings that quote what others may explain."""
 
 

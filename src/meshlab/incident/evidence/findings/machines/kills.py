@@ -1,4 +1,4 @@
-"""Processes that the kernel killed because memory had run out: how often, after how long, and what went on."""
+"""Processes that were killed, by the kernel for memory or by others: how often, after how long, and what went on."""
 
 from __future__ import annotations
 
@@ -33,6 +33,7 @@ APART_S = 10.0
 SOON_S = 600.0
 """A boot this soon after a kill has to do with it."""
 MOST_LIVES = 4
+SIGKILL = 9
 
 Kill = list[Row]
 """Lines that tell of one kill, the most exact first."""
@@ -83,6 +84,41 @@ def without_memory(evidence: Evidence) -> Iterator[Finding]:
         text += ": the kernel looked for whom to kill, and these lines do not say whom"
         start, end = span(rows)
         yield Finding("oom-kill", where or process, text, start, end, State.DEGRADED, places(rows))
+
+
+def by_others(evidence: Evidence) -> Iterator[Finding]:
+    """Processes that ended by SIGKILL, where no line says that the kernel, Talos or the end of their machine did it.
+
+    systemd says ``code=killed, status=9/KILL``; Kubernetes and Docker add 128 to the signal, and call that a code. A
+    pod keeps its last end for as long as it lives: without a time, that is nothing of this incident.
+    """
+    others = evidence.of("oom-kill", "booted") + [
+        row for row in evidence.of("killed") if row.actor == "talos" or "resource" in row.keys
+    ]
+    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
+    for row in distinct(evidence.of("killed")):
+        by_signal = row.keys.get("signal") in (SIGKILL, "KILL") or row.keys.get("code") == 128 + SIGKILL
+        if not by_signal or (row.actor == "kubelet" and not row.dated):
+            continue
+        where = str(row.keys.get("node") or machine(evidence, row))
+        if not any(
+            _explains(one, row) and (not where or one.component in (where, one.actor)) for one in others
+        ):
+            process = next((str(row.keys[key]) for key in ("process", "unit") if row.keys.get(key)), "")
+            of[where, process.removesuffix(".service") or row.component].append(row)
+    for (where, process), rows in sorted(of.items()):
+        text = f"{process}{f' on {where}' * (where not in ('', process))} was killed with SIGKILL {times(len(rows))}"
+        text += "; no line says that the kernel did it"
+        name = chain_of(evidence, process, where)
+        about = component(evidence, Node(name, where)) if name else where or process
+        yield Finding("killed", about, text, *span(rows), None, places(rows), "killed")
+
+
+def _explains(one: Row, killed: Row) -> bool:
+    """Tells whether another kill, or a boot, is near enough to be why a process ended."""
+    if one.kind == "booted" and one.dated and killed.dated:
+        return abs(one.time - killed.time) <= SOON_S
+    return _near(one, killed)
 
 
 def _kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:

@@ -1,0 +1,52 @@
+"""Processes that somebody killed; and those of which the kernel or a boot says more."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from found_in import evidence
+
+from meshlab.incident.evidence.findings.table import findings
+
+KILLED = (
+    "2026-05-02T03:00:10+0000 m-1 systemd[1]: etcd.service: Main process exited, code=killed, status=9/KILL\n"
+)
+
+
+def killed(files: dict[str, str]) -> list[tuple[str, str]]:
+    return [(one.component, one.text) for one in findings(evidence(files)) if one.fault == "killed"]
+
+
+def pod(**ended: str) -> dict[str, str]:
+    status = {"name": "geth", "lastState": {"terminated": {"exitCode": 137, "reason": "Error", **ended}}}
+    said = {
+        "metadata": {"name": "geth-0"},
+        "spec": {"nodeName": "w-1"},
+        "status": {"containerStatuses": [status]},
+    }
+    return {"pod.json": json.dumps({"apiVersion": "v1", "kind": "Pod", **said})}
+
+
+def test_a_service_that_got_sigkill_was_killed() -> None:
+    text = "etcd on m-1 was killed with SIGKILL once; no line says that the kernel did it"
+    assert killed({"journal.log": KILLED}) == [("m-1", text)]
+
+
+def test_a_container_with_code_137_was_killed_where_it_is_known_when() -> None:
+    assert [name for name, _ in killed(pod(finishedAt="2026-05-02T03:00:10Z"))] == ["ethereum"]
+    assert not killed(pod())
+
+
+@pytest.mark.parametrize(
+    ("other", "count"),
+    [
+        ("03:00:09+0000 m-1 kernel: Out of memory: Killed process 4211 (etcd) total-vm:7kB, anon-rss:6kB", 0),
+        ("03:00:09+0000 m-2 kernel: Out of memory: Killed process 4211 (etcd) total-vm:7kB, anon-rss:6kB", 1),
+        ("03:02:00+0000 m-1 systemd[1]: systemd 255 running in system mode", 0),
+    ],
+)
+def test_what_the_kernel_or_a_boot_of_the_same_machine_explains_is_not_told_again(
+    other: str, count: int
+) -> None:
+    assert len(killed({"journal.log": KILLED, "other.log": f"2026-05-02T{other}\n"})) == count
