@@ -4,7 +4,7 @@
 
 A case is a folder with ``case.json`` beside the files that people saved. What must be said counts as said where all
 its numbers, names and words stand in the facts that were found, or in one line that has a kind; what must not be said
-must not stand in any fact.
+must not stand in any fact, nor in the name of a cause. Advice is judged like what must be said.
 """
 
 from __future__ import annotations
@@ -13,8 +13,8 @@ import json
 import re
 import sys
 import tempfile
-from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -22,8 +22,8 @@ from typing import Any
 CASES = Path(__file__).parents[2].parent / "shared" / "data" / "field" / "post"
 PRECISION_S = 1.5
 """How far from the published instant a fact may begin."""
-KNOWN = {"04": "unsaid", "06": "in_time", "16": "in_time"}
-"""What is not as the case has it, and why: docs/post-mortem.md."""
+KNOWN = ("06", "16")
+"""Cases whose files do not support the published beginning; why: docs/post-mortem.md."""
 _WORD = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
 _NUMBERS = {"two": "2", "three": "3", "twice": "2"}
 _OWN_WORDS = {
@@ -33,7 +33,13 @@ _OWN_WORDS = {
     ("14", 2): "waits for it",
 }
 """What the facts say in place of a phrase, by the case's number and the phrase's."""
+_OWN_ADVICE = {
+    "14": {"master-2": "10.20.2.11", "master-3": "anybody else", " as member": ""},
+    "24": {"dead member": "master-2"},
+}
+"""What advice says in place of some words, by the case's number: it calls a machine as the files do."""
 _MEANS_NOTHING = {
+    "never",
     "then",
     "times",
     "that",
@@ -62,18 +68,17 @@ class Verdict:
     in_time: bool
     cause: int
     """The place of the published cause among those that are ranked, from 1; 0 where it is none of them."""
+    unadvised: tuple[str, ...]
 
     @property
     def holds(self) -> bool:
-        told = not self.unsaid and not self.false and self.in_time
+        told = not self.unsaid and not self.false and not self.unadvised and self.in_time
         return self.understood >= 0.99 and told and self.cause == 1
 
     @property
     def as_known(self) -> bool:
         """Whether it comes out as it did before: it holds, but for what `KNOWN` has."""
-        known = KNOWN.get(self.name[:2])
-        points = (not self.unsaid, self.in_time) == (known != "unsaid", known != "in_time")
-        return self.understood >= 0.99 and not self.false and points and self.cause == 1
+        return self.in_time == (self.name[:2] not in KNOWN) and replace(self, in_time=True).holds
 
 
 def judge(case: Path, folder: Path) -> Verdict:
@@ -85,6 +90,7 @@ def judge(case: Path, folder: Path) -> Verdict:
     lines = sum(file["lines"] - file["blank"] for file in found["files"])
     texts = [one["text"] for one in found["findings"]]
     events = found["findings"] + _events(folder)
+    claims = [*texts, *(one["name"] for one in found["ranking"]["causes"])]
     return Verdict(
         case.name,
         sum(file["rows"] for file in found["files"]) / max(lines, 1),
@@ -95,11 +101,21 @@ def judge(case: Path, folder: Path) -> Verdict:
             and _OWN_WORDS.get((case.name[:2], number), phrase) not in " ".join(texts)
         ),
         tuple(
-            one for one in told.get("must_not_say", ()) if any(one.lower() in text.lower() for text in texts)
+            one for one in told.get("must_not_say", ()) if any(one.lower() in text.lower() for text in claims)
         ),
         _in_time(told["window_utc"], found["findings"]),
         next((n for n, one in enumerate(found["ranking"]["causes"], 1) if one["kind"] == told["kind"]), 0),
+        _unadvised(told.get("advice") or "", found["ranking"]["advice"], _OWN_ADVICE.get(case.name[:2], {})),
     )
+
+
+def _unadvised(wanted: str, advice: Sequence[Mapping[str, str]], own: Mapping[str, str]) -> tuple[str, ...]:
+    """Gives the steps of the published advice that ours has not; what is never to be done must stand with ours."""
+    for theirs, ours in own.items():
+        wanted = wanted.replace(theirs, ours)
+    do, never = ([one[key] for one in advice] for key in ("do", "never"))
+    steps = filter(None, wanted.split("; "))
+    return tuple(one for one in steps if not _said(one, never if one.startswith(("never", "do not")) else do))
 
 
 def _events(folder: Path) -> list[dict[str, Any]]:
@@ -135,7 +151,9 @@ def main() -> int:
     """Prints one row per case, and ends with 1 where one comes out otherwise than is known."""
     verdicts = []
     print(
-        "| case | cause | lines understood | in time | not said | said, and false |\n|---|---|---|---|---|---|"
+        "| case | cause | lines understood | in time | not said | said, and false | not advised |\n"
+        + "|---" * 7
+        + "|"
     )
     for case in sorted(path for path in CASES.iterdir() if path.is_dir()):
         with tempfile.TemporaryDirectory() as folder:
@@ -143,7 +161,7 @@ def main() -> int:
         verdicts.append(one)
         in_time = "yes" if one.in_time else "no"
         said = f"{one.understood:.0%} | {in_time} | {'; '.join(one.unsaid)} | {'; '.join(one.false)}"
-        print(f"| {one.name} | {one.cause or 'not ranked'} | {said} |")
+        print(f"| {one.name} | {one.cause or 'not ranked'} | {said} | {'; '.join(one.unadvised)} |")
     print(f"\n{sum(one.holds for one in verdicts)} of {len(verdicts)} hold")
     return 0 if all(one.as_known for one in verdicts) else 1
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from field import CASES, KNOWN, judge
+from field import CASES, judge
 
 from needs import skip
 
@@ -19,6 +19,4 @@ def test_a_public_incident_is_read_as_it_was(case: Path | None, tmp_path: Path) 
     if case is None:
         skip("shared data")
     verdict = judge(case, tmp_path / "incident")
-    assert (verdict.understood >= 0.99, verdict.false) == (True, ())
-    known = KNOWN.get(case.name[:2])
-    assert (not verdict.unsaid, verdict.in_time) == (known != "unsaid", known != "in_time")
+    assert verdict.as_known, verdict

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
 import pytest
 from found_in import found
 
 from meshlab.incident.evidence.findings.etcd import clients, disk, leaders, learners, members, peers, storage
+from meshlab.incident.gathered import gather
 from meshlab.model.states import State
 
 ONE, TWO, THREE = "1ad0c5b7a2d4c311", "2bf21d07e5a84c22", "3c710e9b35f26c33"
@@ -142,6 +144,19 @@ def test_members_that_come_back_with_a_new_version_count_for_the_quorum() -> Non
     assert "started etcd 3.6.2, m-3 (192.0.2.3) count as voters again" in finding.text
     assert "voters known before: 2, after: 3" in finding.text
     assert not found(members.compared, files)  # the log says why the lists differ
+
+
+def test_that_etcd_lists_a_member_does_not_make_it_a_machine(tmp_path: Path) -> None:
+    def told(folder: str, **more: str) -> str:
+        (tmp_path / folder).mkdir()
+        for name, text in {"etcd-m-1.log": RETURNED, "after.txt": listed(ONE, TWO, THREE), **more}.items():
+            (tmp_path / folder / name).write_text(text)
+        facts = gather([tmp_path / folder], tmp_path / f"{folder}-read").findings
+        return next(one.text for one in facts if one.fault == "zombie-voters")
+
+    assert "are in no list of machines among these files" in told("alone")
+    own = "2026-05-02T03:00:10+0000 m-3 systemd[1]: Started etcd.service.\n"
+    assert "no list of machines" not in told("with", journal=own)
 
 
 def test_what_a_member_replays_at_its_start_was_not_before() -> None:

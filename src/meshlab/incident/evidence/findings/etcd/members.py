@@ -10,6 +10,7 @@ from meshlab.incident.evidence.findings.etcd.configuration import configurations
 from meshlab.incident.evidence.findings.interface import Evidence, Finding, moment, places, span
 from meshlab.incident.evidence.findings.words import first, joined, times
 from meshlab.incident.evidence.rows import Row
+from meshlab.incident.evidence.seen import ORIGIN, STANDS_IN
 from meshlab.model.states import State
 
 _VERSION = ("local-server-version", "version")
@@ -81,8 +82,9 @@ def returned(evidence: Evidence) -> Iterator[Finding]:
         version = next((row.keys[key] for row in started for key in _VERSION if row.keys.get(key)), "")
         names = joined(sorted({_with_address(evidence, row) for row in rows}))
         text = f"since {machine} started{f' etcd {version}' * bool(version)}, {names} count as voters again"
-        if not any(evidence.name(member) in evidence.topology for member in ids):
+        if not any(_is_machine(evidence, evidence.name(member)) for member in ids):
             text += ": they had been removed, and are in no list of machines"
+            text += " among these files" * (not _is_designed(evidence))
         if after and before:
             text += f"; voters known before: {len(before.voters)}, after: {len(after.voters)}"
         if after:
@@ -244,6 +246,17 @@ def _changes(evidence: Evidence, change: str = "") -> list[Row]:
         for row in evidence.of("membership")
         if row.keys.get("member") and row.keys.get("change") and change in ("", row.keys["change"])
     ]
+
+
+def _is_designed(evidence: Evidence) -> bool:
+    return bool(evidence.topology.machines) and evidence.topology.origin not in (ORIGIN, STANDS_IN)
+
+
+def _is_machine(evidence: Evidence, name: str) -> bool:
+    """Tells whether more is known of a name than that etcd lists it: a cluster drawn from evidence has all members."""
+    if _is_designed(evidence):
+        return name in evidence.topology
+    return any(row.actor != "etcd" or row.kind != "membership" for row in evidence.about(name))
 
 
 def _by(rows: Sequence[Row]) -> str:
