@@ -189,6 +189,9 @@ def _kernel(facility: str, priority: str, node: str, stamp: Stamp | None, text: 
     if match:  # all that Talos itself says has the priority `warning`
         said = _message(match[3], stamp, "info")
         return said._replace(of=node)
+    # The errors of what Talos tried again stand below its own line, each behind a tab (siderolabs/go-retry).
+    if _unescaped(text).startswith("\t") and (said := _message(_unescaped(text)[1:], stamp, "info")).kind:
+        return said._replace(of=node)
     level = _PRIORITIES.get(priority, priority)
     if facility != "kern":
         return Said(_unescaped(text), stamp, level, "", node, inner=_unescaped(text))

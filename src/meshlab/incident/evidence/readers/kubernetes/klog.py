@@ -195,6 +195,8 @@ def dns_line(text: str) -> Said | None:
         return Said(text, None, "info", "coredns") if _DNS_BEGINS.match(text) else None
     stamp, level, said = match.groups()
     level = {"FATAL": "critical"}.get(level, level.lower())
+    if level == "info" and "/reflector.go:" in said and ": failed to " in said:
+        level = "warning"  # client-go's warnings come out as notes (plugin/kubernetes/logger.go)
     if "plugin/loop: " in said and level == "critical":
         meaning = Meaning("dns", "critical", {"loop": True})
     elif " SERVFAIL " in said:
