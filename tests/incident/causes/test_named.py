@@ -1,0 +1,31 @@
+"""No row of the vocabulary is dead: a watch, or a rule, names each."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+from found_in import evidence
+
+from meshlab.emulate.faults.said import sayings
+from meshlab.incident.causes.faults.table import FAULTS
+from meshlab.incident.causes.ranking import rank
+from meshlab.incident.causes.watched import word_of
+from meshlab.incident.evidence.findings.table import findings
+from meshlab.incident.explain.candidates import candidates
+from meshlab.live import yaml_text
+from meshlab.model import Topology
+
+EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
+
+
+def test_every_fault_is_a_candidate_or_has_lines_that_name_it(cluster: Topology) -> None:
+    """That what the embedded cluster says is read as its fault is held in tests/emulate/faults/test_said.py."""
+    watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
+    assert FAULTS.keys() - watched - sayings().keys() - EXAMPLES.keys() == set()
+
+
+@pytest.mark.parametrize("word", EXAMPLES)
+def test_its_lines_make_a_fault_a_cause(word: str) -> None:
+    seen = evidence(EXAMPLES[word])
+    assert FAULTS[word] in [one.fault for one in rank(findings(seen), seen).causes]
