@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 from typing import Any
 
+import pytest
 from found_in import found
 
 from meshlab.incident.evidence.findings.etcd import clients, disk, leaders, learners, members, peers, storage
+from meshlab.incident.gathered import gather
 from meshlab.model.states import State
 
 ONE, TWO, THREE = "1ad0c5b7a2d4c311", "2bf21d07e5a84c22", "3c710e9b35f26c33"
@@ -143,6 +146,19 @@ def test_members_that_come_back_with_a_new_version_count_for_the_quorum() -> Non
     assert not found(members.compared, files)  # the log says why the lists differ
 
 
+def test_that_etcd_lists_a_member_does_not_make_it_a_machine(tmp_path: Path) -> None:
+    def told(folder: str, **more: str) -> str:
+        (tmp_path / folder).mkdir()
+        for name, text in {"etcd-m-1.log": RETURNED, "after.txt": listed(ONE, TWO, THREE), **more}.items():
+            (tmp_path / folder / name).write_text(text)
+        facts = gather([tmp_path / folder], tmp_path / f"{folder}-read").findings
+        return next(one.text for one in facts if one.fault == "zombie-voters")
+
+    assert "are in no list of machines among these files" in told("alone")
+    own = "2026-05-02T03:00:10+0000 m-3 systemd[1]: Started etcd.service.\n"
+    assert "no list of machines" not in told("with", journal=own)
+
+
 def test_what_a_member_replays_at_its_start_was_not_before() -> None:
     log = RETURNED + line(6, f"{ONE} switched to configuration voters=({NUMBERS[ONE]})")
     log += line(
@@ -150,6 +166,36 @@ def test_what_a_member_replays_at_its_start_was_not_before() -> None:
     )
     (finding,) = found(members.returned, {"etcd-master-1.log": log})
     assert "known before" not in finding.text
+
+
+def replaced(removed: float, added: float) -> str:
+    urls = ["https://192.0.2.2:2380"]
+    gone = line(removed, "removed member", removed_remote_peer_id=TWO, removed_remote_peer_urls=urls)
+    return gone + line(added, "added member", added_peer_id="4d61fe69d02b48a6", added_peer_peer_urls=urls)
+
+
+AWAY = line(10, "peer became inactive (message send to peer failed)", peer_id=TWO)
+
+
+def test_a_member_that_is_away_and_replaced_at_once_came_back_empty() -> None:
+    files = {"etcd-master-1.log": AWAY + replaced(70, 70.1), "before.txt": listed(ONE, TWO, THREE)}
+    (finding,) = found(members.came_back_empty, files)
+    assert (finding.kind, finding.component) == ("diskless", "m-2")
+    assert finding.end is not None and round(finding.end[0] - finding.start[0]) == 60
+
+
+@pytest.mark.parametrize(
+    "log",
+    [
+        replaced(70, 70.1),
+        AWAY + line(20, "peer became active", peer_id=TWO) + replaced(70, 70.1),
+        AWAY + replaced(70, 200),
+        line(5, "starting etcd server") + AWAY + replaced(12, 12.1),
+    ],
+    ids=["it ran", "it was back", "people took their time", "replayed"],
+)
+def test_other_members_that_are_replaced_say_nothing_of_a_disk(log: str) -> None:
+    assert not found(members.came_back_empty, {"etcd-master-1.log": log})
 
 
 def test_members_that_only_stand_in_the_store_are_no_voters() -> None:

@@ -77,11 +77,8 @@ PLAYED: dict[str, Played] = {
     ),
     "vault-peer": _as(injected="partition master-2 us-east-1"),
     "peers-unreached": _as(injected="partition master-2 us-east-1"),
-    "removed-by-autopilot": _as(
-        "remove: vault, machine: master-2",
-        injected="remove-peer master-2",
-        said="say removed-by-autopilot master-2",
-    ),
+    "vault-removed": _as("remove: vault, machine: master-2", injected="remove-peer master-2"),
+    "removed-by-autopilot": _as("remove: vault, machine: master-2", said="say removed-by-autopilot master-2"),
     "uninitialized": _as(
         said="say uninitialized master-2",
         but="beside a server that is open it is taken for one that joins, as it should be",
@@ -135,7 +132,8 @@ PLAYED: dict[str, Played] = {
         injected="member disown master-2", but="it is named only where the logs of the others are missing"
     ),
     "killed": _as(
-        injected="restart tron --machine worker-3", but="no line that is collected here names it so"
+        injected="restart tron --machine worker-3",
+        but="the pods here do not say when a container ended, so it is not named",
     ),
     "filesystem": _as(said="say filesystem worker-2"),
     "limit": _as(said="say limit worker-1"),
@@ -226,7 +224,7 @@ BEHIND: dict[str, tuple[str, ...]] = {
         *("terminated-by-asg", "terminated-by-aws", "terminated-by-person", "instance", "instance-impaired"),
         *("kernel-failed", "hardware"),
     ),
-    "machine-restarted": ("kernel-failed",),
+    "machine-restarted": ("kernel-failed", "diskless"),
     "machine-hangs": ("stalled", "instance-impaired", "kernel-failed"),
     "disk-lost": ("hardware", "filesystem"),
     "slow-disk": ("hardware",),

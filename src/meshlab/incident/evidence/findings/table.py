@@ -37,6 +37,7 @@ RULES: tuple[Rule, ...] = (
     members.compared,
     members.other_cluster,
     members.misjoined,
+    members.came_back_empty,
     members.too_few,
     learners.stuck,
     peers.unreached,
@@ -50,7 +51,7 @@ RULES: tuple[Rule, ...] = (
     # Vault
     terms.changes,
     terms.disruptive_rejoin,
-    servers.removed_by_autopilot,
+    servers.removed,
     servers.one_way,
     seals.sealed,
     seals.keeper_away,
@@ -128,6 +129,7 @@ RULES: tuple[Rule, ...] = (
     # chain nodes
     kills.by_kernel,
     kills.without_memory,
+    kills.by_others,
     rewinds.unclean,
     refusals.too_old,
     refusals.same_block,
@@ -142,7 +144,7 @@ RULES: tuple[Rule, ...] = (
     partners.missing,
 )
 
-_QUOTES = ("ended", "certificate-shown", "no-answer")
+_QUOTES = ("ended", "certificate-shown", "no-answer", "killed")
 """Faults of findings that quote what others may explain."""
 
 
