@@ -253,6 +253,7 @@ def test_a_pod_that_does_not_answer_is_silent_while_the_api_does(certificate):
             Refused,
         ),
         (404, 'pods "vault-0" not found', Refused),
+        (400, "address not allowed", Refused),
     ],
 )
 def test_the_proxys_errors_tell_pod_from_api(certificate, code, message, error):

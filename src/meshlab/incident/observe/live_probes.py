@@ -26,6 +26,8 @@ HEIGHT_EVERY = 4
 """Of so many questions to a chain node one asks for its height too."""
 LARGE = MappingProxyType({"X-Meshlab-Padding": "." * 2000})
 """A header that fills a packet of any usual MTU; servers take 8 KB at least."""
+NO_ADDRESS = (400, "address not allowed")
+"""How the API's proxy answers for a pod that has none (Kubernetes ``pkg/registry/core/pod/strategy.go``)."""
 BOOT_EVERY = 4
 """The boot id is read with every fourth answer, and with the first after a silence."""
 
@@ -297,6 +299,8 @@ class PodLine:
         text = reply.message
         if reply.status == 404:
             raise Refused(f"there is no such pod: {text}")
+        if (reply.status, text) == NO_ADDRESS:
+            raise Refused("the pod has no address: it has not started")
         if "refused" in text or "reset by peer" in text:
             raise Refused(f"nothing listens in the pod: {text}")
         if reply.status in (502, 503, 504) and not text.startswith("etcdserver"):
