@@ -35,6 +35,7 @@ _SAID = {
     "talos-away": _Said("talos-back", "timeout", "talos-away", lasted=UNHEARD_S),
     "learner": _Said("voter", "learner-stuck", "learner-stuck", lasted=STUCK_S),
     "removed": _Said("member", "membership", "removed-alive"),
+    "founded": _Said("rejoined", "membership", "second-cluster"),
     "alarm": _Said("disarm", "nospace", "nospace"),
     "tunnel-down": _Said("tunnel-up", "mesh-pair-down", "mesh-pair-down"),
     "disk-gone": _Said("disk-back", "hardware", "disk-lost"),

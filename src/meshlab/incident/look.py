@@ -9,6 +9,7 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from meshlab.incident.condition import ETCD, Condition, found, watched
+from meshlab.incident.observe.credible import credible
 from meshlab.incident.observe.observed import about_the_observer, observed, so_at_the_end
 from meshlab.incident.observe.samples import Samples, read_samples
 from meshlab.incident.record import SAMPLES
@@ -62,7 +63,9 @@ def enough(topology: Topology, seconds: float, seen: Timeline) -> bool:
 def looked(samples: Samples, topology: Topology) -> tuple[Condition, tuple[str, ...]]:
     """Gives how the parts stood at the end of some samples, and what is to be doubted of that."""
     seen = observed(samples, topology)
-    unlisted = Condition.of((), ((name, "removed") for name in _unlisted(samples, topology)))
+    unlisted = Condition.of(
+        (), ((name, "removed") for name in _unlisted(credible(samples, topology), topology))
+    )
     return unlisted.joined(watched(seen, topology)), (*_doubts(seen, topology), *about_the_observer(seen))
 
 

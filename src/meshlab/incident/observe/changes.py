@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 
 from meshlab.incident.observe import readings
-from meshlab.incident.observe.alive import LIVES
+from meshlab.incident.observe.credible import FOREIGN, LIVES
 from meshlab.incident.observe.parts import disks_of, widths
 from meshlab.incident.observe.samples import Sample, Samples
 from meshlab.model import Event, State, Topology
@@ -153,6 +153,12 @@ class Changes:
             told = ((one, bool(one.answer.get("learner"))) for one in asked if one.answered)
             words = ("learner", f"{name} is a learner of etcd"), ("voter", f"{name} votes in etcd")
             yield from self._turns(name, told, words)
+            foreign = ((one, FOREIGN in one.answer) for one in asked if one.answered or FOREIGN in one.answer)
+            words = (
+                ("founded", f"{name} is a member of a second etcd"),
+                ("rejoined", f"{name} has left the second etcd"),
+            )
+            yield from self._turns(name, foreign, words)
             own = {id for id, machine in self._names.items() if machine == name}
             gone = (
                 (one, own.isdisjoint((*one.answer["voters"], *one.answer.get("learners", ()))))

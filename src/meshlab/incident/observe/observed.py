@@ -9,8 +9,8 @@ from itertools import pairwise, zip_longest
 from typing import Any, TypeVar
 
 from meshlab.incident.observe import readings
-from meshlab.incident.observe.alive import alive_by_pods
 from meshlab.incident.observe.changes import Changes, listed, strangers
+from meshlab.incident.observe.credible import credible
 from meshlab.incident.observe.groups import (
     EtcdSeen,
     judge_etcd,
@@ -19,7 +19,7 @@ from meshlab.incident.observe.groups import (
     spare_of_etcd,
     spare_of_vault,
 )
-from meshlab.incident.observe.parts import WAITED_S, part_marks
+from meshlab.incident.observe.parts import part_marks
 from meshlab.incident.observe.pieces import Mark, Piece, at, fuse, pieces, without_blips
 from meshlab.incident.observe.samples import Sample, Samples
 from meshlab.model import Interval, RaftGroup, Series, State, Timeline, Topology
@@ -36,7 +36,7 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
     of the gap between them. Where nothing could be seen there is no interval: a machine that is silent is
     `unreachable`, but a Vault pod that is asked through an API that is away is simply not known.
     """
-    samples, end = alive_by_pods(_once_connected(samples), topology), samples.horizon
+    samples, end = credible(samples, topology), samples.horizon
     stale = 4 * samples.interval + 2.5  # a question may wait its own time-out before the next is asked
     view = _View(samples, topology, end, stale)
     intervals = [*view.singles(), *view.groups()]
@@ -52,26 +52,6 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
             f"seen by asking every {samples.interval:g} s; a change lies midway between the two answers that show it",
             *busy(samples),
         ),
-    )
-
-
-def _once_connected(samples: Samples) -> Samples:
-    """Gives the samples without each first question that ran out of time, where the next was answered.
-
-    It had to make its connection, at the same moment as all others.
-    """
-    first: dict[tuple[str, str], list[Sample]] = {}
-    for one in samples.items:
-        if len(own := first.setdefault((one.probe, one.component), [])) < 2:
-            own.append(one)
-    pairs = (own for own in first.values() if len(own) == 2)
-    late = {
-        id(one) for one, then in pairs if one.outcome == "silent" and one.latency > WAITED_S and then.answered
-    }
-    return (
-        replace(samples, items=tuple(one for one in samples.items if id(one) not in late))
-        if late
-        else samples
     )
 
 

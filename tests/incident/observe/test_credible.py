@@ -1,4 +1,4 @@
-"""A silent Talos API is not a lost machine where the machine's pods answer."""
+"""A silent Talos API need not be a lost machine, and a leader need not be that of our etcd."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from meshlab.incident.look import looked
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.record import from_samples
 from meshlab.model import State, Topology
-from watching import BEGINS_S, END_S, SILENT, Changes, situation
+from watching import BEGINS_S, END_S, MASTERS, SILENT, Changes, situation
 
 
 def without_talos(machine: str) -> Changes:
@@ -52,3 +52,25 @@ def test_a_machine_whose_pods_come_back_first_was_away_until_then(cluster: Topol
     assert observed(situation(changes), cluster).downtime("master-2") == pytest.approx(
         later - BEGINS_S, abs=5.0
     )
+
+
+def test_members_are_not_taken_for_removed_by_the_list_of_a_second_etcd(cluster: Topology) -> None:
+    alone = {"member_id": "f00d", "leader": "f00d", "term": 9, "voters": ["f00d"], "learners": []}
+    samples = situation({("etcd", "master-3"): alone})
+    told, _ = looked(samples, cluster)
+    assert (told.down, dict(told.states)) == ((), {"master-3": "idle-etcd"})
+    facts = from_samples(samples, cluster, "night").findings
+    assert [(one.fault, one.component) for one in facts if one.fault] == [("second-cluster", "master-3")]
+
+
+def test_an_etcd_that_is_restored_with_other_ids_is_no_second_one(cluster: Topology) -> None:
+    def anew(name: str) -> dict[str, object]:
+        return {
+            "member_id": f"new-{name}",
+            "leader": "new-master-1",
+            "term": 9,
+            "voters": [f"new-{one}" for one in MASTERS],
+        }
+
+    seen = observed(situation({("etcd", name): anew(name) for name in MASTERS}), cluster)
+    assert seen.state_at("etcd", END_S - 1.0) is State.UP
