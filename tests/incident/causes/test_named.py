@@ -17,12 +17,14 @@ from meshlab.live import yaml_text
 from meshlab.model import Topology
 
 EXAMPLES = yaml_text.load(Path(__file__).with_name("named.yaml").read_text(encoding="utf-8"))
+BY_ANSWERS = {"talos-away"}
+"""Named by what a watch is answered, as tests/incident/observe/test_credible.py holds."""
 
 
 def test_every_fault_is_a_candidate_or_has_lines_that_name_it(cluster: Topology) -> None:
     """That what the embedded cluster says is read as its fault is held in tests/emulate/faults/test_said.py."""
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
-    assert FAULTS.keys() - watched - sayings().keys() - EXAMPLES.keys() == set()
+    assert FAULTS.keys() - watched - BY_ANSWERS - sayings().keys() - EXAMPLES.keys() == set()
 
 
 @pytest.mark.parametrize("word", EXAMPLES)
