@@ -189,3 +189,11 @@ def test_a_time_of_which_no_line_tells_is_refused_and_not_called_quiet(
 ) -> None:
     done = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
     assert done.returncode == 2 and "the lines are of 2026-05-01T10:00" in done.stderr
+
+
+def test_a_time_that_is_refused_leaves_no_facts_of_the_incident_before(
+    meshlab: Callable[..., Done], night: Path, folder: Path
+) -> None:
+    done = meshlab("incident", "ingest", str(night), "-o", str(folder), "--since", "2026-05-02T00:00:00Z")
+    told = meshlab("triage", str(folder), "--json").document
+    assert (done.returncode, told["cut"], told["causes"]) == (2, True, [])

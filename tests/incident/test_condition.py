@@ -10,7 +10,7 @@ from meshlab.incident.observe.samples import Samples
 from meshlab.incident.record import Incident, from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.model import Topology
-from watching import SILENT, UP, Answer, asked, written
+from watching import REFUSES, SILENT, UP, Answer, asked, situation, written
 
 END = 20.0
 
@@ -100,3 +100,9 @@ def test_what_a_machine_says_of_its_own_services_is_known_at_the_end(cluster: To
     incident = from_samples(written(first, second, third, end=END), cluster, "night")
     told = watched(incident.timeline, cluster)
     assert dict(told.states) == {"master-1": "no-etcd", "master-2": "no-kubelet"}
+
+
+def test_a_member_that_fails_now_this_way_and_now_that_has_no_vote(cluster: Topology) -> None:
+    seen = situation({("etcd", "master-2"): lambda time: REFUSES if int(time / 2) % 2 else {"leader": "0"}})
+    told = watched(from_samples(seen, cluster, "night").timeline, cluster)
+    assert dict(told.states) == {"master-2": "idle-etcd"}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from itertools import takewhile
 from typing import NamedTuple
 
 from meshlab.incident.causes.faults.interface import Advice as Remedy
@@ -177,13 +178,13 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
 
 def _left(observed: Timeline, topology: Topology, sort: Sort, states: Collection[State]) -> list[str]:
     """Gives the machines whose part of a sort was in one of some states at the end, for more than a missed question."""
-    last = {one.component: one for one in observed.parts}
-    own = ((one.name, last.get(Part.of(sort, one.name).name)) for one in topology.machines)
-    return [
-        name
-        for name, one in own
-        if one and one.state in states and one.end >= observed.horizon - BLIP_S and one.length > BLIP_S
-    ]
+    found = []
+    for machine in topology.machines:
+        lane = [one for one in observed.parts if one.component == Part.of(sort, machine.name).name]
+        last = list(takewhile(lambda one: one.state in states, reversed(lane)))
+        if last and last[0].end >= observed.horizon - BLIP_S and sum(one.length for one in last) > BLIP_S:
+            found.append(machine.name)
+    return found
 
 
 def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, str], ...], tuple[Advice, ...]]:

@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.incident.causes.ranking import document, rank
 from meshlab.incident.evidence.findings.interface import Evidence, Finding
 from meshlab.incident.evidence.findings.table import findings, in_order
-from meshlab.incident.evidence.ingest import Ingested, Progress, ingest, told
+from meshlab.incident.evidence.ingest import Ingested, Progress, ingest, insist_on_lines, told
 from meshlab.incident.evidence.kept.events import rows
 from meshlab.incident.evidence.kept.unexplained import grave, unexplained
 from meshlab.incident.evidence.rows import ALWAYS, Row, ordered
@@ -81,7 +81,7 @@ def gather(
     Raises
     ------
     InputError
-        Nothing that was named can be read, or the folder is another's, or one of an incident that was watched.
+        Nothing that was named can be read or is of that time, or the folder is another's, or one that was watched.
     """
     if (folder / SAMPLES).exists():
         message = "holds an incident that was watched, which would be written over"
@@ -107,7 +107,10 @@ def gather(
         not_collected=tuple(f"{one.name} {one.why}" for one in read.not_read),
         about={"asked": asked, **({"profile": profile} if profile else {})},
     )
-    return _gathered(read, known, designed=topology is not None)
+    gathered = _gathered(read, known, designed=topology is not None)
+    if within != ALWAYS:
+        insist_on_lines(read, within)  # only now: the folder is to be of one reading, not half of the last
+    return gathered
 
 
 def asked_within(incident: Incident) -> tuple[float, float]:

@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import signal
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -15,6 +16,9 @@ from meshlab.commands.incidents.times import window
 from meshlab.commands.output import Json, answer, ready, say, topology_of
 from meshlab.model import InputError
 from meshlab.model.plain_text import plain
+
+if TYPE_CHECKING:
+    from meshlab.incident.gathered import Gathered
 
 Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="an incident's folder")]
 Paths = Annotated[
@@ -47,25 +51,15 @@ def triage(
     Of an incident's folder it says what is known already.
     """
     from meshlab.commands.incidents.screen import document, screen
-    from meshlab.incident.gathered import gather, gathered_in
+    from meshlab.incident.gathered import gathered_in
 
     folder = Path(paths[0])
     alone = len(paths) == 1 and folder.is_dir()
     known = gathered_in(folder) if alone and not (spec or given or zone or year or since or until) else None
     if known is None:
-        names, topology = _named(given or ()), topology_of(spec) if spec else None
+        read = _reading(spec, given, zone, year, since, until)
         with _passing_folder() as made:
-            known = gather(
-                paths,
-                made,
-                topology=topology,
-                given=names,
-                zone=zone,
-                year=year,
-                within=window(since, until),
-                name=folder.name,
-                progress=say,
-            ).to_dict()
+            known = read(paths, made, name=folder.name).to_dict()
     answer(document(known), as_json, "" if as_json else screen(known))
 
 
@@ -101,21 +95,10 @@ def ingest(
 ) -> None:
     """Reads logs, tables, bundles and exports onto one timeline. Example: `meshlab incident ingest saved.zip`"""
     from meshlab.commands.incidents.screen import document, screen
-    from meshlab.incident.gathered import gather
 
-    names = _named(given or ())
-    topology = topology_of(spec) if spec else None
+    read = _reading(spec, given, zone, year, since, until)
     ready(output, folder=True)
-    known = gather(
-        paths,
-        output,
-        topology=topology,
-        given=names,
-        zone=zone,
-        year=year,
-        within=window(since, until),
-        progress=say,
-    ).to_dict()
+    known = read(paths, output).to_dict()
     more = f"the incident is in {output}: meshlab incident {output}"
     answer(document(known), as_json, "" if as_json else f"{screen(known)}\n\n{more}")
 
@@ -144,6 +127,16 @@ def events(
         print(
             plain(f"{when:23}  {event['component']:12}  {event['text']}  [{event['file']}:{event['line']}]")
         )
+
+
+def _reading(
+    spec: Path | None, given: Sequence[str] | None, zone: str, year: int | None, since: str, until: str
+) -> Callable[..., Gathered]:
+    """Gives `gather` with what the options say; a mistake in them is told before anything is written."""
+    from meshlab.incident.gathered import gather
+
+    names, within, topology = _named(given or ()), window(since, until), topology_of(spec) if spec else None
+    return partial(gather, topology=topology, given=names, zone=zone, year=year, within=within, progress=say)
 
 
 def _named(given: Sequence[str]) -> dict[str, str]:

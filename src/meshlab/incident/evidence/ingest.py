@@ -102,21 +102,27 @@ def _machine(piece: Piece) -> str:
     return next((layer.of for layer in piece.outer if layer.of), "")
 
 
-def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:
-    """Gives what `meshlab incident ingest --json` says.
+def insist_on_lines(ingested: Ingested, within: tuple[float, float]) -> None:
+    """Refuses a time to be judged of which no line tells.
 
     Raises
     ------
     InputError
-        All lines with a time are from before or after the time that is to be judged.
+        All lines with a time are from before or after it.
     """
-    components, earliest, latest = span(ingested.folder)
-    cut = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
-    if cut and (latest < within[0] or within[1] < earliest):
+    _, earliest, latest = span(ingested.folder)
+    if math.isfinite(earliest) and (latest < within[0] or within[1] < earliest):
         there = f"the lines are of {rfc3339(earliest)} to {rfc3339(latest)}"
         raise InputError.single("--since, --until", "no line is of that time", there)
-    if cut:
-        earliest, latest = max(earliest, within[0]), min(latest, within[1])
+
+
+def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:
+    """Gives what `meshlab incident ingest --json` says."""
+    components, earliest, latest = span(ingested.folder)
+    cut = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
+    earliest, latest = max(earliest, within[0]), min(latest, within[1])
+    if latest < earliest:
+        earliest, latest = math.inf, -math.inf
     return {
         "files": [
             {

@@ -13,6 +13,7 @@ from typing import Any
 from meshlab.incident.evidence.kept.events import rfc3339
 from meshlab.incident.evidence.names import Names
 from meshlab.incident.evidence.rows import Row
+from meshlab.incident.evidence.seen import ORIGIN, STANDS_IN
 from meshlab.model import Topology
 from meshlab.model.states import State
 
@@ -121,6 +122,11 @@ class Evidence:
         object.__setattr__(self, "_kinds", kinds)
         object.__setattr__(self, "_components", components)
         object.__setattr__(self, "_times", {})
+
+    @property
+    def designed(self) -> bool:
+        """Whether somebody gave the topology; else it is put together of names and assumptions."""
+        return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, STANDS_IN)
 
     def of(self, *kinds: str) -> list[Row]:
         """Gives the rows of some kinds, in the order of time."""

@@ -19,7 +19,6 @@ from meshlab.incident.evidence.findings.interface import (
 )
 from meshlab.incident.evidence.findings.words import first, joined, times
 from meshlab.incident.evidence.rows import Row
-from meshlab.incident.evidence.seen import ORIGIN, STANDS_IN
 from meshlab.model.states import State
 from meshlab.model.units import duration
 
@@ -92,8 +91,7 @@ def _sites_apart(
     evidence: Evidence, down: Iterable[Pair], up: Iterable[Pair]
 ) -> list[tuple[Pair, list[Pair]]]:
     """Gives sites with no tunnel between them, in each of which several machines lack one and have one to others."""
-    assumed = evidence.topology.origin in (ORIGIN, STANDS_IN)
-    site = {} if assumed else {one.name: one.site for one in evidence.topology.machines}
+    site = {one.name: one.site for one in evidence.topology.machines if evidence.designed}
 
     def by_sites(pairs: Iterable[Pair]) -> dict[Pair, list[Pair]]:
         found: dict[Pair, list[Pair]] = defaultdict(list)

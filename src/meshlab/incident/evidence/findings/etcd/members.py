@@ -10,7 +10,6 @@ from meshlab.incident.evidence.findings.etcd.configuration import configurations
 from meshlab.incident.evidence.findings.interface import Evidence, Finding, moment, places, span
 from meshlab.incident.evidence.findings.words import first, joined, times
 from meshlab.incident.evidence.rows import Row
-from meshlab.incident.evidence.seen import ORIGIN, STANDS_IN
 from meshlab.model.states import State
 
 _VERSION = ("local-server-version", "version")
@@ -84,7 +83,7 @@ def returned(evidence: Evidence) -> Iterator[Finding]:
         text = f"since {machine} started{f' etcd {version}' * bool(version)}, {names} count as voters again"
         if not any(_is_machine(evidence, evidence.name(member)) for member in ids):
             text += ": they had been removed, and are in no list of machines"
-            text += " among these files" * (not _is_designed(evidence))
+            text += " among these files" * (not evidence.designed)
         if after and before:
             text += f"; voters known before: {len(before.voters)}, after: {len(after.voters)}"
         if after:
@@ -248,13 +247,9 @@ def _changes(evidence: Evidence, change: str = "") -> list[Row]:
     ]
 
 
-def _is_designed(evidence: Evidence) -> bool:
-    return bool(evidence.topology.machines) and evidence.topology.origin not in (ORIGIN, STANDS_IN)
-
-
 def _is_machine(evidence: Evidence, name: str) -> bool:
     """Tells whether more is known of a name than that etcd lists it: a cluster drawn from evidence has all members."""
-    if _is_designed(evidence):
+    if evidence.designed:
         return name in evidence.topology
     return any(row.actor != "etcd" or row.kind != "membership" for row in evidence.about(name))
 
