@@ -102,6 +102,13 @@ def test_a_healthy_node_without_five_new_blocks_stands(
     assert [one.state for one in observed(written(said, end=60.0), cluster).of("solana")] == states
 
 
+def test_a_question_that_is_missed_does_not_make_an_old_block_new(cluster: Topology) -> None:
+    old = "answered", {"height": 7, "block_s": 3.0}, 0.01
+    said = asked("chain", "tron", 60.0, lambda t: SILENT if t % 10 > 9 else old)
+    lane = observed(written(said, end=60.0), cluster).of("tron")
+    assert sum(one.length for one in lane if one.state is State.DEGRADED) > 25.0
+
+
 def test_first_answers_that_had_to_make_their_connections_tell_of_no_slow_way(cluster: Topology) -> None:
     chain = asked(
         "chain", "solana", 60.0, lambda t: ("answered", {"waited_s": 0.4 if t < 3.5 else 0.02}, 0.4)

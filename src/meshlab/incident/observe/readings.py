@@ -247,6 +247,9 @@ def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
     height, since, still = None, 0.0, 0.0
     for mark in answered_marks(samples, _chain):
         answer = mark.sample.answer
+        if mark.value in (None, State.UNREACHABLE):  # no answer says nothing of its height
+            marks.append(mark)
+            continue
         if mark.value is not State.UP:
             height, still = None, 0.0
         elif "height" in answer:
