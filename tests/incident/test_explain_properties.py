@@ -157,6 +157,45 @@ def test_two_faults_at_once_are_one_cause_with_two_parts(cluster, memory):
     assert (by["etcd"], by["management"]) == ("machine-lost", "provider-away")
 
 
+def two_masters_lost(cluster):
+    """The one that is left shows more trouble than the second that went."""
+    whole = seen(
+        cluster,
+        48.0,
+        ("master-1", SILENT, 7.0, 48.0),
+        ("master-3", SILENT, 13.0, 48.0),
+        ("master-2", State.DEGRADED, 24.0, 48.0),
+        ("etcd", State.DEGRADED, 8.0, 13.0),
+        ("etcd", State.NO_QUORUM, 13.0, 48.0),
+        ("kubernetes-api", State.DOWN, 13.0, 48.0),
+        ("vault", State.NO_LEADER, 7.0, 13.0),
+    )
+    parts = (
+        Interval(f"{name} on master-2", *stretch)
+        for name, state in (("etcd", State.NO_LEADER), ("kubernetes-api", State.DEGRADED))
+        for stretch in ((State.UP, 0.0, 14.0), (state, 14.0, 48.0))
+    )
+    asked = tuple(one for one in whole.intervals if one.component != "vault" or one.start < 13.0)
+    return replace(whole, intervals=asked, parts=tuple(parts))
+
+
+def test_two_lost_masters_are_not_blamed_on_the_one_that_is_left(cluster, memory):
+    among = named(cluster, "master-1 lost", "master-3 lost", "master-2 cut off", "etcd on master-2 ended")
+    found = explain(cluster, two_masters_lost(cluster), among=among, memory=memory)
+    assert found.known and found.best.name == "master-1 lost and master-3 lost"
+
+
+def test_a_silent_machine_is_not_explained_by_what_would_only_have_left_it_unready(cluster, memory):
+    among = named(cluster, "master-1 lost", "master-2 cut off", "etcd on master-2 ended")
+    assert explain(cluster, two_masters_lost(cluster), among=among, memory=memory).none_of_these > 0.9
+
+
+def test_pods_of_two_machines_that_are_silent_together_for_a_moment_are_no_fault(cluster):
+    pods = (Interval(name, SILENT, 30.0, 34.0) for name in ("vault on master-2", "ethereum"))
+    found = explain(cluster, replace(seen(cluster, 70.0), parts=tuple(pods)))
+    assert found.known and found.best.fault is None
+
+
 @pytest.mark.long
 def test_the_second_of_two_faults_came_when_its_own_trouble_began(cluster, memory):
     """Alone it would fit best where the first one's trouble began."""

@@ -64,12 +64,6 @@ class Score:
         """Says whether two tell the same, and are wrong in the same, each where it tells most."""
         return bool(abs(self.telling - other.telling).max() < ALIKE)
 
-    def gain_beside(self, other: Score) -> float:
-        """Gives by how much it makes the lanes likelier that another leaves alone, whenever it came (logarithm)."""
-        import numpy
-
-        return _over_time(numpy.delete(self.gains, list(other.foretold.rows), axis=1), self.times)
-
     @property
     def time(self) -> float:
         return float(self.times[self.best])
@@ -142,15 +136,33 @@ class Scales:
         points = self.what.points
         return float(log_likelihoods(points, self._confusion.quiet(points), quiet=True).sum())
 
+    def told(self, score: Score) -> list[int]:
+        """Gives the lanes that a hypothesis touches; not those in which it expects one trouble and another was seen."""
+        gains = score.gains[score.best]
+        return [row for row in score.foretold.rows if row not in self._troubled or gains[row] > -TELLS]
+
+    def with_other(self, first: Score, other: Score) -> float:
+        """Gives the log likelihood where `other` stands for the lanes that are not `told` by `first`; minus infinity
+        where it adds nothing."""
+        import numpy
+
+        told = self.told(first)
+        wrong = [row for row in first.foretold.rows if row not in told]
+        gain = _over_time(numpy.delete(other.gains, told, axis=1), other.times)
+        without = _over_time(
+            first.logs - first.gains * numpy.isin(range(len(self.what.names)), wrong), first.times
+        )
+        return without + gain if gain > TELLS else -math.inf
+
     def unknown(self, times: Sequence[float], beside: Score | None = None) -> float:
         """Gives the log likelihood of a fault that is no candidate: it may show anywhere, and as anything.
 
-        `beside` a hypothesis it shows in the lanes that this one leaves alone.
+        `beside` a hypothesis it shows in the lanes that are not `told` by this one.
         """
         import numpy
 
         at, points = numpy.array(times), self.what.points
-        told = list(beside.foretold.rows) if beside else []
+        told = self.told(beside) if beside else []
         each = (log_likelihoods(points, self._confusion.unknown(points, at, more)) for more in UNKNOWN)
         means = [_over_time(numpy.delete(logs, told, axis=1), at) for logs in each]
         own = _over_time(beside.logs[:, told], beside.times) if beside else 0.0

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.hypotheses import Part, Progress, Stage, lengths_seen
-from meshlab.incident.explain.scores import TELLS, Ranked, Scales
+from meshlab.incident.explain.scores import Ranked, Scales
 from meshlab.incident.explain.together import TWO, Pair, likely_pairs
 from meshlab.incident.explain.window import STALL_S, Window
 from meshlab.simulate.scenario.kinds.interface import KUBELET
@@ -31,6 +31,9 @@ QUIET = 0.5
 """Prior probability that nothing failed at all: somebody asks because something looked odd."""
 OTHERS = 0.05
 """Share of faults that are none of the candidates."""
+MISLED = 0.04
+"""How often the model is sure and wrong: so much of each entry goes to none of them. On incidents that the simulator
+made it was 2 %, on real ones 8 % (docs/explain.md)."""
 
 
 @dataclass(frozen=True)
@@ -101,26 +104,28 @@ class Search:
         if first := max(found, key=lambda entry: entry.weight, default=None):
             rest[1] = _in_all(rest[1], *self._with_yet_another(first, tried))
         total = _in_all(*rest, *(entry.weight for entry in found))
-        found = [replace(entry, probability=math.exp(entry.weight - total)) for entry in found]
-        nothing, none = (math.exp(weight - total) for weight in rest)
+        found = [replace(one, probability=(1 - MISLED) * math.exp(one.weight - total)) for one in found]
+        nothing, other = ((1 - MISLED) * math.exp(weight - total) for weight in rest)
+        none = other + MISLED
         ranked = tuple(sorted(found, key=lambda entry: (-entry.probability, entry.name)))
         return Found(
             ranked, nothing, none, quiet, {one.name: one for one in alone}, discarded, self._simulations
         )
 
     def _with_yet_another(self, first: Ranked, alone: Sequence[Ranked]) -> Iterator[float]:
-        """Gives the weights of the best entry with one more fault in the lanes that it leaves alone.
+        """Gives the weights of the best entry with one more fault in the lanes that it does not tell.
 
         That may be no candidate; or it is one, and a third. Neither is an entry. Brief trouble calls for none.
         """
-        told = {self._scales.what.names[row] for row in first.score.foretold.rows}
+        told = {self._scales.what.names[row] for row in self._scales.told(first.score)}
         if all(one.component in told or one.length <= STALL_S for one in self._troubles):
             return
         yield first.prior + math.log(TWO * OTHERS) + self._scales.unknown(self._times, first.score)
         own = {part.candidate.name for part in first.parts}
         for third in alone if len(own) > 1 else ():
-            if third.name not in own and (gain := third.score.gain_beside(first.score)) > TELLS:
-                yield first.weight + third.prior + math.log(TWO) + gain
+            if third.name not in own:
+                evidence = self._scales.with_other(first.score, third.score)
+                yield first.prior + third.prior + math.log(TWO) + evidence
 
     def _why_not(self, entry: Ranked) -> str:
         names = [self._scales.what.names[row] for row in entry.score.foretold.rows]

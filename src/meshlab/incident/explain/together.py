@@ -11,7 +11,7 @@ from meshlab.incident.explain.candidates import Candidate
 from meshlab.incident.explain.hypotheses import Part, scenario_of
 from meshlab.incident.explain.likelihood import Seen
 from meshlab.incident.explain.scores import WITHIN_S, Ranked
-from meshlab.model import Topology
+from meshlab.model import State, Topology
 from meshlab.simulate.scenario.checks import faults_findings
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import Fault
@@ -24,8 +24,10 @@ FOLLOWS = 3.0
 """How many times likelier that is on the same machine. [E]"""
 EXACT_S = 3.0
 """The seconds within which the second has to come to fit."""
-BY_BOTH = 3.0
-"""What is hoped for (natural logarithm) in a lane that both touch and neither tells: two may bring about the rest."""
+NEW = 3.0
+"""What the second has to tell that the first does not (natural logarithm)."""
+HOPED = 0.6
+"""Which share of a trouble two faults that meet may tell at least: two masters take a quorum, which neither does."""
 
 
 @dataclass(frozen=True)
@@ -42,25 +44,30 @@ def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology, above:
     """Gives the pairs whose weight may be `above` something, the most promising first.
 
     What only one of two faults touches is as with that one alone. What both touch is told at least as well as by the
-    better of the two; and where they meet, half of what neither tells is hoped for.
+    better of the two; and where they meet, most of any trouble is hoped to be told. That a machine is silent comes
+    of no two faults elsewhere.
     """
     import numpy
 
-    troubled = numpy.array([any(one.sign for one in own) for own in what.stretches])
+    may_follow = [
+        any(one.sign for one in own)
+        and not (sort == "machine" and any(one.state is State.UNREACHABLE for one in own))
+        for sort, own in zip(what.sorts, what.stretches, strict=True)
+    ]
     alone = _unlike(alone)
     ordered = sorted(alone, key=lambda one: -one.prior - float(one.score.telling.clip(min=-1).sum()))
     found: dict[frozenset[str], Pair] = {}
     for first in {one.name: one for one in reversed(ordered[:FIRSTS])}.values():
         place = first.score.most
         gains, time = first.score.gains[place], float(first.score.times[place])
-        base = float((first.score.logs[place] - gains).sum()) + math.log(EXACT_S / WITHIN_S)
+        untold = first.score.logs[place] - gains
+        base = float(untold.sum()) + math.log(EXACT_S / WITHIN_S)
+        by_both = numpy.where(may_follow, -HOPED * untold, -numpy.inf)
         for second in (one for one in alone if one.name != first.name):
             own = second.score.gains
             shared = (gains != 0) & (own != 0)
-            better = numpy.maximum(numpy.maximum(gains, own), numpy.where(troubled, BY_BOTH, -numpy.inf))
-            together = numpy.where(shared, better, gains + own).sum(axis=1)
-            if shared.any():  # two masters take a quorum, which neither does
-                together -= ((gains == 0) & (own == 0) & troubled) @ first.score.logs[place] / 2
+            each = numpy.where(shared, numpy.maximum(gains, own), gains + own)
+            together = (numpy.maximum(each, by_both) if shared.any() else each).sum(axis=1)
             then = int(together.argmax())
             new = float((own[then] - gains.clip(min=0)).clip(min=0).sum())
             prior = _prior(first, second, topology)
@@ -68,7 +75,7 @@ def likely_pairs(alone: Sequence[Ranked], what: Seen, topology: Topology, above:
                 (time, first), (float(second.score.times[then]), second), prior, prior + base + together[then]
             )
             key = frozenset((first.name, second.name))
-            if new > BY_BOTH and pair.hoped > max(above, found[key].hoped if key in found else above):
+            if new > NEW and pair.hoped > max(above, found[key].hoped if key in found else above):
                 found[key] = pair
     likely = sorted(found.values(), key=lambda pair: -pair.hoped)
     return list(islice((pair for pair in likely if _possible(pair, topology)), PAIRS))

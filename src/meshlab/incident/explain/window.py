@@ -90,7 +90,7 @@ def with_parts(observed: Timeline) -> Timeline:
 
 
 def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
-    """Gives the lanes without the brief troubles of moments in which several machines were silent together.
+    """Gives the lanes without the brief troubles of moments in which several machines, or pods on them, were silent.
 
     Machines do not fail together and come back within seconds: so it looks when the observer or its way stands still.
     Where it misses single questions all the time, a silence of two is doubted as well; and so is what
@@ -98,6 +98,7 @@ def without_stalls(observed: Timeline, topology: Topology) -> Timeline:
     """
     names = (one.name for one in topology.machines)
     of = {lane: name for name in names for lane in (name, *(Part.of(one, name).name for one in _ASKED))}
+    of |= {one.name: one.machines[0] for one in topology.workloads if one.role != "vault" and one.machines}
     brief = [one for one in observed.intervals if one.state is not State.UP and one.length <= STALL_S]
     silent = sorted(
         (one for one in brief if one.state is State.UNREACHABLE and one.component in of),
