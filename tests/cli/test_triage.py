@@ -163,6 +163,28 @@ def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(
     assert advised(meshlab, "--incident", folder)["states"] == {"master-1": "sealed"}
 
 
+@pytest.mark.parametrize(
+    ("refusing", "states", "doubt"),
+    [(["vault-1"], {"master-2": "no-vault"}, "by its number"), (["vault-1", "vault-2"], {}, "not counted")],
+)
+def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_it_does_not(
+    meshlab: Callable[..., Done], tmp_path: Path, refusing: list[str], states: dict[str, str], doubt: str
+) -> None:
+    (tmp_path / "vault-0.log").write_text(
+        "".join(
+            f"2026-05-02T03:00:{second}.000Z [ERROR] storage.raft: failed to appendEntries to:"
+            f' peer="{{Voter {pod} {pod}.vault-internal:8201}}" error="dial tcp: connect: connection refused"\n'
+            for second in (10, 30, 50)
+            for pod in refusing
+        )
+    )
+    folder = str(tmp_path / "incident")
+    meshlab("incident", "ingest", str(tmp_path), "-o", folder, "--spec", "data/reference.yaml")
+    told = advised(meshlab, "--incident", folder)
+    (said,) = told["doubts"]
+    assert (told["states"], told["groups"][1]["margin"]) == (states, 1 - len(states)) and doubt in said
+
+
 def test_advice_is_told_of_several_dead_voters_and_says_whom_to_wake(meshlab: Callable[..., Done]) -> None:
     told = advised(meshlab, "--state", "etcd=dead-voter:2,vault=sealed")
     etcd, vault = told["groups"]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
 from typing import NamedTuple
@@ -123,9 +123,10 @@ def costs(told: Condition, group: RaftGroup) -> set[str]:
 
 def found(findings: Iterable[Finding], topology: Topology) -> Condition:
     """Gives how the parts of a design stood by the facts of which no line shows an end; of the rest nothing is said."""
-    words = {one.fault: word for word, one in STATES.items() if one.alone} | {FAULTS["lost-log"]: "diskless"}
+    words = {one.fault: word for word, one in STATES.items() if one.alone}
+    words |= {FAULTS["lost-log"]: "diskless", FAULTS["vault-ended"]: "no-vault"}
     down, states = [], {}
-    lasting = [one for one in findings if one.end is None]
+    lasting = [_placed(one, topology) for one in findings if one.end is None]
     for one in lasting:
         if one.component not in topology:
             continue
@@ -138,6 +139,26 @@ def found(findings: Iterable[Finding], topology: Topology) -> Condition:
     ids = {member for one in lasting for member in one.dead_voters}
     dead = [(group.name, DEAD) for group in topology.raft_groups if group.engine == ETCD for _ in ids]
     return Condition.of(down, (*((name, word) for (name, _), word in states.items()), *dead))
+
+
+def doubts_of(findings: Iterable[Finding], topology: Topology) -> Iterator[str]:
+    """Gives what `found` has guessed, or could not count."""
+    look = "`kubectl get pods -A -o wide` tells"
+    for one in (one for one in findings if one.end is None):
+        if (placed := _placed(one, topology)) is not one:
+            guess = f"by its number it is taken for {placed.component}'s"
+            yield f"no line says where {one.component} stands: {guess}; {look}"
+        elif one.fault == "vaults-ended":
+            yield f"not counted: {one.text}; {look} their machines, name each with --state NAME=no-vault"
+
+
+def _placed(one: Finding, topology: Topology) -> Finding:
+    """Gives a fact about a pod of Vault that is sealed or ended as one about a machine: its vote is gone, wherever."""
+    if one.component in topology or not (one.state is State.SEALED or one.fault == "vault-ended"):
+        return one
+    voters = (name for group in topology.raft_groups if group.engine == VAULT for name in group.voters)
+    machine = next((name for number, name in enumerate(voters) if one.component.endswith(f"-{number}")), None)
+    return replace(one, component=machine) if machine else one
 
 
 def watched(observed: Timeline, topology: Topology) -> Condition:

@@ -8,7 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from meshlab.incident.condition import ETCD, Condition, found, watched
+from meshlab.incident.condition import ETCD, Condition, doubts_of, found, watched
 from meshlab.incident.observe.credible import credible
 from meshlab.incident.observe.observed import about_the_observer, observed, so_at_the_end
 from meshlab.incident.observe.samples import Samples, read_samples
@@ -22,14 +22,14 @@ PATIENCE = 3
 """So many times as long a look goes on while a machine is silent: on a busy host the first answers take seconds."""
 
 
-def at_the_end(folder: Path, topology: Topology) -> Condition:
-    """Gives how the parts of a design stood when an incident's evidence ended."""
+def at_the_end(folder: Path, topology: Topology) -> tuple[Condition, tuple[str, ...]]:
+    """Gives how the parts of a design stood when an incident's evidence ended, and what is to be doubted of that."""
     from meshlab.incident.gathered import read_incident
 
     incident = read_incident(folder)
     if (seen := incident.watched) is not None:
-        return watched(seen, incident.topology)
-    return found(incident.findings, topology)
+        return watched(seen, incident.topology), tuple(_doubts(seen, incident.topology))
+    return found(incident.findings, topology), tuple(doubts_of(incident.findings, topology))
 
 
 def look(

@@ -53,7 +53,7 @@ def test_dead_voters_are_learnt_from_files(
     for name, text in files.items():
         (tmp_path / name).write_text(text)
     gather([tmp_path / name for name in files], tmp_path / "incident", topology=cluster)
-    assert at_the_end(tmp_path / "incident", cluster).every == (("etcd", DEAD),) * dead
+    assert at_the_end(tmp_path / "incident", cluster)[0].every == (("etcd", DEAD),) * dead
 
 
 def test_a_learner_does_not_hide_the_sealed_pod_of_its_machine(cluster: Topology) -> None:

@@ -65,7 +65,8 @@ def advise(
     if incident:
         from meshlab.incident.look import at_the_end
 
-        told = told.joined(at_the_end(incident, topology))
+        seen, doubts = at_the_end(incident, topology)
+        told = told.joined(seen)
     if target:
         seen, doubts = _look(topology, target, span("--for", seconds, "for example 6s"))
         told = told.joined(seen)

@@ -138,7 +138,7 @@ def omni_link(evidence: Evidence) -> Iterator[Finding]:
     if rows:
         peers = sorted({str(row.keys["peer"]) for row in rows if row.keys.get("peer")})
         text = f"Omni does not reach {first(peers, 2) or 'a machine'} through SideroLink ({times(len(rows))})"
-        text += ": machines run without it"
+        text += ": a machine that runs needs no Omni, and one that is off looks the same"
         start, end = span(rows)
         yield Finding("peer-lost", UNNAMED, text, start, end, State.DEGRADED, places(rows), "omni-link")
 
