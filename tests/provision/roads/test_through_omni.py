@@ -37,6 +37,7 @@ from meshlab.provision.systems.aws.instances import living
 from meshlab.provision.systems.omni.calls import is_at
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.operations import health
+from own_time import until
 from whole_road import kill_runner_at, moved_reference, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long]
@@ -130,6 +131,7 @@ def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
         control.call("/fault", {"fault": "heal"})
     told = document(explained(incident, parameters=Parameters.embedded()), incident.timeline, moved)
     assert (told["causes"][0]["kind"], told["causes"][0]["components"]) == ("omni-link", ["worker-1"])
+    until(lambda: plan_bringup(moved, managed).empty, "Omni to reach the machine again", 120.0, pause_s=1.0)
 
 
 @pytest.mark.nightly
