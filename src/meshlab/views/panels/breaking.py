@@ -62,7 +62,7 @@ class BreakPanel(Panel):
         self.blow = self.blows[0]
         self.seconds, self.calm = seconds, calm
         self._first = Path(folder)
-        self._now = 0.0
+        self._now, self._dealt = 0.0, False
         self._silent = self._said = self._error = ""
         self._worker: threading.Thread | None = None
 
@@ -99,7 +99,7 @@ class BreakPanel(Panel):
         if self.watching:
             return
         self._error = self._said = ""
-        self._now = 0.0
+        self._now, self._dealt = 0.0, False
         work = threading.Thread(
             target=self._watch, args=(self._next(), self.blow), name="meshlab-break-panel", daemon=True
         )
@@ -147,12 +147,16 @@ class BreakPanel(Panel):
     def _watch(self, folder: Path, blow: Blow) -> None:
         from meshlab.incident.watch import watch
 
-        dealt: list[float] = []
+        due = self.calm
 
         def progress(now: float, end: float, silent: str) -> None:
+            """On a busy host the first answers come late; what stays silent puts it off for half the watch at most."""
+            nonlocal due
             self._now, self._silent = now, silent
-            if now >= self.calm and not dealt:
-                dealt.append(now)
+            if silent:
+                due = max(due, min(now + self.calm / 2, self.seconds / 2))
+            if now >= due and not self._dealt:
+                self._dealt = True
                 self._fault(dict(blow.body))
             self._refresh()
 
@@ -174,7 +178,7 @@ class BreakPanel(Panel):
         if self._error:
             return f"✖ {self._error}"
         if self.watching:
-            part = "calm" if self._now < self.calm else self.blow.since
+            part = self.blow.since if self._dealt else "calm"
             silent = f"; silent: {self._silent}" if self._silent else ""
             return f"▶ watching, {self._now:.0f} of {self.seconds:.0f} s: {part}{silent}"
         if self.recorded:
