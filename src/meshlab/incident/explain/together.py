@@ -27,7 +27,7 @@ EXACT_S = 3.0
 NEW = 3.0
 """What the second has to tell that the first does not (natural logarithm)."""
 HOPED = 0.6
-"""Which share of a trouble two faults that meet may tell at least: two masters take a quorum, which neither does."""
+"""The share of a trouble that two faults that meet may tell: two masters take a quorum, which neither does. [E]"""
 
 
 @dataclass(frozen=True)
