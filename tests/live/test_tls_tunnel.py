@@ -11,6 +11,7 @@ import socket
 import ssl
 import subprocess
 import threading
+import time
 import warnings
 from asyncio import sslproto
 from collections.abc import Coroutine, Iterator
@@ -41,6 +42,15 @@ def caller(of: TlsTunnel) -> socket.socket:
     made.settimeout(20.0)
     made.connect(of.target.removeprefix("unix:"))
     return made
+
+
+def own_tls() -> tuple[ssl.SSLContext, str]:
+    """Gives what a machine in maintenance mode listens with, and the fingerprint of its certificate."""
+    pair = pki.self_signed("maintenance-service.talos.dev", addresses=["127.0.0.1"])
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.set_alpn_protocols(["h2"])
+    load_pair(context, pair.certificate.encode(), pki.standard_key_pem(pair.key).reveal_bytes())
+    return context, fingerprint(ssl.PEM_cert_to_DER_cert(pair.certificate))
 
 
 async def called_and_closed(of: TlsTunnel, turns: int) -> socket.socket:
@@ -103,14 +113,32 @@ def test_a_dropped_tunnel_ends_its_connections_and_takes_new_ones() -> None:
         one = tunnel(silent.getsockname()[1])
         first = caller(one)
         held, _ = silent.accept()  # its TLS hello is never answered
-        one.drop()
+        one.drop_if_silent(time.monotonic())
         with first, held:
             assert first.recv(1) == b""
+        assert one.silent
         second = caller(one)
         again, _ = silent.accept()
         one.close()
         with second, again:
             assert second.recv(1) == b""
+
+
+def test_a_machine_that_was_heard_meanwhile_keeps_its_connection() -> None:
+    """One late answer of a busy machine ended all calls to it, and each of them then asked for a handshake."""
+    with socket.create_server(("127.0.0.1", 0)) as door:
+        one = tunnel(door.getsockname()[1])
+        with caller(one) as made, own_tls()[0].wrap_socket(door.accept()[0], server_side=True) as machine:
+            for word in (b"first", b"second", b"third"):
+                asked = time.monotonic()
+                machine.sendall(word)
+                assert made.recv(100) == word
+                one.drop_if_silent(asked)
+                in_the_loop(asyncio.sleep(0))
+            assert not one.silent
+            one.drop_if_silent(time.monotonic() + 1.0)
+            assert made.recv(1) == b"" and one.silent
+        one.close()
 
 
 def test_what_listens_needs_no_turn_of_the_loop_to_be_dialled() -> None:
@@ -133,10 +161,7 @@ def test_no_proof_is_asked_of_a_machine_in_maintenance_mode() -> None:
 @pytest.fixture
 def stranger(tmp_path: Path) -> Iterator[tuple[int, str, list[bytes]]]:
     """Somebody who listens with a certificate of his own: his port, his fingerprint, and what he was told."""
-    pair = pki.self_signed("maintenance-service.talos.dev", addresses=["127.0.0.1"])
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.set_alpn_protocols(["h2"])
-    load_pair(context, pair.certificate.encode(), pki.standard_key_pem(pair.key).reveal_bytes())
+    context, his = own_tls()
     told: list[bytes] = []
 
     def listen(door: socket.socket) -> None:
@@ -151,7 +176,7 @@ def stranger(tmp_path: Path) -> Iterator[tuple[int, str, list[bytes]]]:
     with socket.create_server(("127.0.0.1", 0)) as door:
         ear = threading.Thread(target=listen, args=(door,))
         ear.start()
-        yield door.getsockname()[1], fingerprint(ssl.PEM_cert_to_DER_cert(pair.certificate)), told
+        yield door.getsockname()[1], his, told
         door.shutdown(socket.SHUT_RDWR)
         ear.join(PATIENCE_S)
 

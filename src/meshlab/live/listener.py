@@ -125,7 +125,12 @@ async def streams(accepted: socket.socket) -> tuple[asyncio.StreamReader, asynci
     return reader, writers[0]
 
 
-async def both_ways(near: Ends, far: Ends, broke: Callable[[BaseException], None] = lambda _: None) -> None:
+async def both_ways(
+    near: Ends,
+    far: Ends,
+    broke: Callable[[BaseException], None] = lambda _: None,
+    heard: Callable[[], None] = lambda: None,
+) -> None:
     """Copies until either side ends, then gives what is under way a moment to arrive.
 
     Parameters
@@ -134,8 +139,10 @@ async def both_ways(near: Ends, far: Ends, broke: Callable[[BaseException], None
         The side that called, which is closed at the end, and the one that it reaches.
     broke
         Told what broke a side, before the near one learns of it.
+    heard
+        Told whenever the far side said something.
     """
-    ways = [asyncio.create_task(_copy(near[0], far[1])), asyncio.create_task(_copy(far[0], near[1]))]
+    ways = [asyncio.create_task(_copy(near[0], far[1])), asyncio.create_task(_copy(far[0], near[1], heard))]
     try:
         await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
         for way in ways:
@@ -152,7 +159,10 @@ async def both_ways(near: Ends, far: Ends, broke: Callable[[BaseException], None
         await asyncio.gather(*ways, return_exceptions=True)
 
 
-async def _copy(source: asyncio.StreamReader, target: asyncio.StreamWriter) -> None:
+async def _copy(
+    source: asyncio.StreamReader, target: asyncio.StreamWriter, heard: Callable[[], None] = lambda: None
+) -> None:
     while data := await source.read(CHUNK):
+        heard()
         target.write(data)
         await target.drain()

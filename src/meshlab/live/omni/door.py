@@ -69,7 +69,7 @@ class OmniDoor(Channel):
         distrust = code == "UNAUTHENTICATED"
         return TalosError(code, message, node or self.host, method, silent=silent, distrust=distrust)
 
-    def dial_anew(self) -> None:
+    def dial_anew(self, asked: float) -> None:
         """Do nothing: the connection is to Omni, which has its own to the machine."""
 
     def _omni_answers(self) -> bool:

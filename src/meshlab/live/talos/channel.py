@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any
@@ -84,17 +85,18 @@ class Channel(ABC):
 
         permission.insist()
         said = self.metadata(f"/{service.full_name}/{name}", node, metadata)
+        asked = time.monotonic()
         try:
             return self._method(service, name)(request, timeout=timeout_s or self.timeout_s, metadata=said)
         except grpc.RpcError as error:
             failure = self.failure(error, name, node)
             if error.code() is grpc.StatusCode.DEADLINE_EXCEEDED:
-                self.dial_anew()
+                self.dial_anew(asked)
             raise failure from None
 
     @abstractmethod
-    def dial_anew(self) -> None:
-        """Let the next call have another connection, where this one may be to a machine that is gone."""
+    def dial_anew(self, asked: float) -> None:
+        """Let the next call have another connection, where nothing came over this one since `asked` (monotonic)."""
 
     def stream(
         self,
@@ -189,9 +191,9 @@ class TalosChannel(Channel):
         super().close()
         self._tunnel.close()
 
-    def dial_anew(self) -> None:
-        """End the connection, and with it whatever else goes over it."""
-        self._tunnel.drop()
+    def dial_anew(self, asked: float) -> None:
+        """End a connection that has fallen silent, and with it whatever else goes over it."""
+        self._tunnel.drop_if_silent(asked)
 
     def metadata(self, path: str, node: str | None, more: Metadata) -> list[tuple[str, str]]:
         """Name the machine to forward to, where there is one."""

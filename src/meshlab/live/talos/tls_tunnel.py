@@ -7,11 +7,13 @@ connection to the machine for each connection it is given, and copies bytes both
 from __future__ import annotations
 
 import asyncio
+import math
 import shutil
 import socket
 import ssl
 import tempfile
 import threading
+import time
 import weakref
 from dataclasses import dataclass
 from pathlib import Path
@@ -69,6 +71,10 @@ class _State:
     silent: bool = False
     refused: bool = False
     listener: SocketListener | None = None
+    heard_at: float = -math.inf
+
+    def heard(self) -> None:
+        self.heard_at = time.monotonic()
 
     def tell(self, problem: str, *, silent: bool = False, refused: bool = False) -> None:
         """Says how a connection went. Until then it is known how the last one did: a new attempt changes nothing."""
@@ -127,12 +133,17 @@ class TlsTunnel:
         """Whether the last connection failed because one side does not take the other's certificate."""
         return self._state.refused
 
-    def drop(self) -> None:
-        """End every connection; later ones are dialled anew."""
+    def drop_if_silent(self, since: float) -> None:
+        """End every connection, unless the machine said anything since then (`time.monotonic`).
+
+        One that is only slow keeps its connection: other calls go over it, and a handshake would make it slower.
+        """
         state, loop = self._state, _Loop.get()
 
         def drop() -> None:
-            if state.listener is not None:
+            if state.listener is not None and state.heard_at < since:
+                if not state.problem:  # for the calls that end with it: nobody refused them
+                    state.tell("no answer in time", silent=True)
                 state.listener.drop()
 
         loop.call_soon_threadsafe(drop)
@@ -195,6 +206,7 @@ async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.St
         except OSError as error:
             state.tell(f"cannot connect to {state.host}:{state.port}: {error.strerror or error}")
             return
+        state.heard()
         another = _another(state, far.get_extra_info("ssl_object"))
         state.tell(another, refused=bool(another))
         if state.refused:
@@ -206,7 +218,7 @@ async def _carry(state: _State, reader: asyncio.StreamReader, writer: asyncio.St
                 why = f"TLS with {state.host}:{state.port} failed: {error}"
                 state.tell(why, refused="ALERT" in (error.reason or ""))
 
-        await both_ways((reader, writer), (far_reader, far), broke)
+        await both_ways((reader, writer), (far_reader, far), broke, state.heard)
     finally:
         for end in (writer, far):
             if end is not None:
