@@ -23,7 +23,7 @@ from meshlab.model.timeline import Event
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.approval import NotApproved, phrase
 from meshlab.provision.cluster.records import Outcome
-from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.run import others
 from meshlab.views.panels.breaking import BreakPanel
@@ -126,15 +126,18 @@ def test_running_the_cell_again_attaches_and_changes_nothing(
     assert world.log() == before
 
 
-def test_with_nothing_left_to_do_the_run_that_did_it_is_shown(
+def test_after_a_run_the_panel_shows_it_or_says_what_is_left_to_do(
     world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plan = small_plan(world.path)
     done(panel_of(plan, cluster, target), monkeypatch)
     nothing = plan_of(*plan.steps, serial=1, actions={s.id: "unchanged" for s in plan})
     again = panel_of(nothing, cluster, target)
-    assert again.plan == plan
-    assert again.outcome is Outcome.DONE
+    assert (again.plan, again.outcome) == (plan, Outcome.DONE)
+    monkeypatch.delenv("MESHLAB_APPROVE")
+    unseen = plan_of(*plan.steps, serial=1, actions={**nothing.actions, "gateway": Action.UNREACHABLE})
+    with pytest.raises(NotYet, match=f"done before, but “{plan['gateway'].title}” was not seen. Run all"):
+        panel_of(unseen, cluster, target).result()
 
 
 def test_an_interrupted_run_is_not_gone_on_with_until_somebody_says_so(

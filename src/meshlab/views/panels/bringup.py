@@ -27,7 +27,7 @@ from meshlab.views.panels.parts.gate import NotYet, approved_beforehand
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.lit import in_words, lit
 from meshlab.views.panels.parts.panel import ADVICE, Panel, in_turn, put
-from meshlab.views.panels.parts.run_words import OVER, STANDS, WORDS, stands_so
+from meshlab.views.panels.parts.run_words import OVER, STANDS, WORDS, since_then, stands_so
 from meshlab.views.panels.parts.step_preview import Consequences, preview_html
 from meshlab.views.panels.parts.steps import STEP_MARKS, StepList, counted, steps_html
 
@@ -66,6 +66,7 @@ class BringUpPanel(Panel):
         self.target = target
         self._runner = tuple(runner)
         self._path = Workspace.of(target, plan.cluster).journal
+        self._done_before = self._last_done(plan)
         self.run, self.plan = self._known(plan)
         self._stand = {step.id: "waiting" for step in self.plan}
         self._lines: list[tuple[float, str, str]] = []
@@ -81,18 +82,19 @@ class BringUpPanel(Panel):
         if self.run is not None:
             self._read()
 
+    def _last_done(self, plan: Plan) -> str | None:
+        """Gives the last run that was done for the same purpose in this life of the cluster."""
+        with Journal(self._path) as journal:
+            done = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
+        return next((run for run in reversed(done) if run.startswith(f"{plan.purpose}-{plan.life}-")), None)
+
     def _known(self, plan: Plan) -> tuple[Attached | None, Plan]:
         with Journal(self._path) as journal:
             known = journal.run(plan.run)
-            done = [
-                run
-                for run in journal.runs()
-                if run.outcome is Outcome.DONE and run.run.startswith(f"{plan.purpose}-{plan.life}-")
-            ]
         if known is not None:
             return Attached(plan, self.topology, self.target, self._runner), plan
-        if plan.empty and done:
-            attached = attach(self.target, plan.cluster, done[-1].run, runner=self._runner)
+        if plan.empty and self._done_before:
+            attached = attach(self.target, plan.cluster, self._done_before, runner=self._runner)
             return attached, attached.plan
         return None, plan
 
@@ -159,8 +161,11 @@ class BringUpPanel(Panel):
         beforehand = approved_beforehand(self.target)
         if self.run is None:
             if not beforehand:
+                why = "nothing was applied yet:"
+                if self._done_before:
+                    why = f"{since_then(self.plan)}. Run all cells to look again, or"
                 raise NotYet(
-                    f"nothing was applied yet: type `{phrase(self.plan)}` in the panel, press Apply, wait until it "
+                    f"{why} type `{phrase(self.plan)}` in the panel, press Apply, wait until it "
                     "says done, then run the cells from here on"
                 )
             self.apply(phrase(self.plan))
@@ -251,6 +256,8 @@ class BringUpPanel(Panel):
         if self.run is None:
             if self.plan.empty:
                 return summary(self.plan)
+            if self._done_before:
+                return f"{summary(self.plan)} Not applied: {since_then(self.plan)}."
             return f"{summary(self.plan)} Nothing was applied yet."
         outcome, stands = self.run.outcome, self._words(self.run)
         done = sum(state in OVER for state in self._stand.values())

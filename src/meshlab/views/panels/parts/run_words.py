@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from meshlab.provision.cluster.records import Kind, Outcome
+from meshlab.provision.plan.plan import Plan
 
 STANDS = {
     Kind.INTENT: "working",
@@ -34,3 +35,12 @@ def stands_so(outcome: Outcome, *, alive: bool, held: bool) -> str:
     if outcome in (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD) and not alive:
         return "interrupted: its runner is gone; Resume goes on where it stopped"
     return WORDS[outcome]
+
+
+def since_then(plan: Plan) -> str:
+    """Gives why a plan has something to do although a run of its kind was done: the first step, and how many more."""
+    first, *more = plan.changes
+    how = "was not seen" if first in plan.unseen else "is not as it was left"
+    why = f" ({plan.reasons[first.id]})" if first.id in plan.reasons else ""
+    others = f", and {len(more)} more" if more else ""
+    return f"it was done before, but “{first.title}” {how}{why}{others}"
