@@ -149,6 +149,8 @@ def test_advice_is_for_how_a_part_stands_and_never_takes_no_time(meshlab: Callab
     assert all(group["actions"] for group in both["groups"])
     refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=seald")
     assert refused.returncode == 2 and "master-2=sealed" in refused.stderr
+    twice = meshlab("advise", "data/reference.yaml", "--incident", "then", "--target", "embedded")
+    assert twice.returncode == 2 and "give one of the two" in twice.stderr
 
 
 def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(

@@ -68,8 +68,8 @@ def advise(
         seen, doubts = at_the_end(incident, topology)
         told = told.joined(seen)
     if target:
-        seen, more = _look(topology, target, span("--for", seconds, "for example 6s"))
-        told, doubts = told.joined(seen), (*doubts, *more)
+        seen, doubts = _look(topology, target, span("--for", seconds, "for example 6s"))
+        told = told.joined(seen)
     for name in (*told.down, *told.states):
         topology[name]
     first, groups = advised(told, topology)
