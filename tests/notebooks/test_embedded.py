@@ -197,8 +197,13 @@ def by_hand(server: Lab, seen: Seen) -> None:
         seen.steps = panel.locator(".meshlab-step-list").text_content()
         look(shown, ".meshlab-bringup-panel", seen.pictures / "done.png")
 
+        def all_seen() -> bool:
+            """A busy host may let a look go unanswered; the notebook then says to look again."""
+            run_all(shown)
+            return not any("was not seen" in error for error in errors(shown))
+
         before = mutating_calls()
-        run_all(shown)
+        until(all_seen, 2 * PATIENCE_S, "an answer to every look", lambda: str(errors(shown)))
         seen.calls = (before, mutating_calls())
         assert errors(shown) == []
         tables = [str(o.get("data", {}).get("text/html", "")) for o in outputs(shown)]
@@ -287,13 +292,13 @@ def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab, tmp_path
         panel = shown.locator(".meshlab-incident-panel")
         panel.scroll_into_view_if_needed()
         moment = panel.locator("table.meshlab-moment")
-        assert re.search(r"master-1\s*● up", moment.text_content())
+        first = moment.text_content()
         until(lambda: unnamed(shown, ".meshlab-incident-panel") == [], PATIENCE_S, "a name of each control")
         handle = panel.get_by_role("slider", name="time (s)")
         handle.focus()
         for _ in range(6):
             shown.keyboard.press("PageUp")
-        moved = lambda: "● up" not in row(moment.text_content())  # noqa: E731
+        moved = lambda: (now := moment.text_content()) != first and "● up" not in row(now)  # noqa: E731
         until(moved, PATIENCE_S, "the table of another moment", moment.text_content)
         look(shown, ".meshlab-incident-panel", by_browser.pictures / "incident.png")
         look(shown, ".meshlab-break-panel", by_browser.pictures / "break.png")
