@@ -10,8 +10,10 @@ from pathlib import Path
 import pytest
 
 import own_time
-from meshlab.live.omni import labelled
+from meshlab.live.omni import clusters, labelled
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.client import OmniError
+from meshlab.live.omni.template import Wanted
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.bringup import plan_bringup
@@ -122,5 +124,23 @@ def test_of_two_machines_at_one_address_a_label_says_which_and_one_of_another_cl
         assert found() == here.worker.hardware.uuid
         give(here, here.worker.hardware.uuid, {labelled.CLUSTER: "another"})
         assert found() == here.master.hardware.uuid
+
+    told(tmp_path, target, story)
+
+
+def test_labels_that_omni_forgot_meanwhile_are_off_but_cannot_be_given(
+    tmp_path: Path, target: Target
+) -> None:
+    def story(here: Joined, _: Context) -> None:
+        uuid, kind = here.worker.hardware.uuid, types.MACHINE_LABELS
+        give(here, uuid, {labelled.CLUSTER: "hybrid"})
+        seen = replace(here.client.get(kind, uuid), id="forgotten")
+
+        def sync(wanted: Wanted) -> None:
+            clusters.sync(here.client, [clusters.Change(kind, seen.id, wanted, seen)], lambda _: None)
+
+        sync(labelled.taken_off(seen))
+        with pytest.raises(OmniError, match="NOT_FOUND"):
+            sync(labelled.labels("hybrid", seen.id, "worker-1"))
 
     told(tmp_path, target, story)

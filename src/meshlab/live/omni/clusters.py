@@ -12,7 +12,7 @@ from typing import Literal
 from meshlab.live import yaml_text
 from meshlab.live.omni import labelled, template
 from meshlab.live.omni import resources as types
-from meshlab.live.omni.client import OmniClient
+from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.talos.resources import Resource, ResourceType
 
 PARTS = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
@@ -133,8 +133,17 @@ def sync(client: OmniClient, wanted: Sequence[Change], wait: Wait) -> None:
 def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> None:
     if there is None:
         client.create(item.kind, item.id, item.spec, item.labels, item.annotations)
-    else:
+        return
+    try:
         client.update(there, item.spec, item.labels, item.annotations)
+    except OmniError as error:
+        # Omni may forget a machine between our look and this call; our labels are off then, as they should be.
+        if (
+            error.code != "NOT_FOUND"
+            or item.kind is not types.MACHINE_LABELS
+            or item != labelled.taken_off(there)
+        ):
+            raise
 
 
 def delete(client: OmniClient, name: str, wait: Wait) -> None:
