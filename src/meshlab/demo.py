@@ -137,9 +137,7 @@ def _watch_and_break(
 
     def progress(now: float, end: float, silent: str) -> None:
         if only_calm and silent and now >= CALM_S / 2 and not killed:
-            say(
-                f"  nothing was broken yet, but this host is too busy for all to answer ({silent}): once more"
-            )
+            say(f"  nothing was broken yet, but {silent} is silent; this host may be too busy: once more")
             raise _NotCalm
         if now >= CALM_S and not killed:
             killed.append(now)

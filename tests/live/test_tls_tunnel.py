@@ -77,6 +77,13 @@ def in_the_loop(work: Coroutine[Any, Any, T]) -> T:
     return asyncio.run_coroutine_threadsafe(work, tls_tunnel._Loop.get()).result(PATIENCE_S)
 
 
+def caught_up() -> None:
+    """Waits until the tunnels' loop has done what it was asked before: it keeps the order."""
+    done = threading.Event()
+    tls_tunnel._Loop.get().call_soon_threadsafe(done.set)
+    assert done.wait(PATIENCE_S)
+
+
 @pytest.mark.parametrize("turns", MOMENTS)
 def test_a_closed_tunnel_leaves_no_socket_to_the_garbage_collector(turns: int) -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
@@ -134,8 +141,8 @@ def test_a_machine_that_was_heard_meanwhile_keeps_its_connection() -> None:
                 machine.sendall(word)
                 assert made.recv(100) == word
                 one.drop_if_silent(asked)
-                in_the_loop(asyncio.sleep(0))
-            assert not one.silent
+                caught_up()
+                assert not one.silent
             one.drop_if_silent(time.monotonic() + 1.0)
             assert made.recv(1) == b"" and one.silent
         one.close()

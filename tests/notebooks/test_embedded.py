@@ -292,13 +292,13 @@ def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab, tmp_path
         panel = shown.locator(".meshlab-incident-panel")
         panel.scroll_into_view_if_needed()
         moment = panel.locator("table.meshlab-moment")
-        first = moment.text_content()
+        assert re.search(r"master-1\s*● up", moment.text_content())
         until(lambda: unnamed(shown, ".meshlab-incident-panel") == [], PATIENCE_S, "a name of each control")
         handle = panel.get_by_role("slider", name="time (s)")
         handle.focus()
         for _ in range(6):
             shown.keyboard.press("PageUp")
-        moved = lambda: (now := moment.text_content()) != first and "● up" not in row(now)  # noqa: E731
+        moved = lambda: "● up" not in row(moment.text_content())  # noqa: E731
         until(moved, PATIENCE_S, "the table of another moment", moment.text_content)
         look(shown, ".meshlab-incident-panel", by_browser.pictures / "incident.png")
         look(shown, ".meshlab-break-panel", by_browser.pictures / "break.png")

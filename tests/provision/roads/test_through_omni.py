@@ -129,9 +129,9 @@ def test_a_machine_that_only_omni_does_not_reach_is_not_taken_for_lost(
         incident = watch(moved, managed, tmp_path, seconds=60.0, interval_s=1.0, progress=strike)
     finally:
         control.call("/fault", {"fault": "heal"})
+    until(lambda: plan_bringup(moved, managed).empty, "Omni to reach the machine again", 120.0, pause_s=1.0)
     told = document(explained(incident, parameters=Parameters.embedded()), incident.timeline, moved)
     assert (told["causes"][0]["kind"], told["causes"][0]["components"]) == ("omni-link", ["worker-1"])
-    until(lambda: plan_bringup(moved, managed).empty, "Omni to reach the machine again", 120.0, pause_s=1.0)
 
 
 @pytest.mark.nightly
