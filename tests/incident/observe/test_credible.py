@@ -10,6 +10,7 @@ from meshlab.incident.condition import Condition
 from meshlab.incident.look import looked
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.record import from_samples
+from meshlab.incident.report.words import answer_line
 from meshlab.model import State, Topology
 from watching import BEGINS_S, END_S, MASTERS, SILENT, Changes, situation
 
@@ -26,6 +27,25 @@ def test_a_machine_whose_pods_answer_is_not_called_lost(cluster: Topology, machi
     first = document(explained(incident), incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("talos-away", [machine])
     assert {one.state for one in incident.timeline.intervals} == {State.UP}
+
+
+def test_a_little_lateness_does_not_hide_a_talos_that_stays_silent(cluster: Topology) -> None:
+    late: Changes = {
+        ("chain", name): lambda time: {"waited_s": 0.3 if 60 < time < 68 else 0.02}
+        for name in ("solana", "ethereum", "tron")
+    }
+    incident = from_samples(situation({**without_talos("worker-1"), **late}), cluster, "night")
+    first, second, *_ = document(explained(incident), incident.timeline, cluster)["causes"]
+    assert (first["kind"], second["kind"]) == ("talos-away", "slow-path")
+
+
+def test_an_outage_comes_first_and_is_said_not_to_explain_it(cluster: Topology) -> None:
+    lost: Changes = {**without_talos("master-2"), ("vault", "master-2"): SILENT}
+    incident = from_samples(situation({**without_talos("worker-1"), **lost}), cluster, "night")
+    found, fact = explained(incident), "the Talos API of worker-1 is silent, and its pods answer"
+    first = document(found, incident.timeline, cluster)["causes"][0]
+    assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
+    assert first["against"][0]["text"] == fact and f"does not explain that {fact}" in answer_line(found)
 
 
 def test_the_advisor_counts_it_as_there_and_says_what_it_could_not_ask(cluster: Topology) -> None:

@@ -50,6 +50,19 @@ def test_late_answers_tell_of_a_slow_way_unless_the_api_itself_is_late(
     assert amiss(observed(written(chain, ready, end=60.0), cluster)) == parts
 
 
+@pytest.mark.parametrize(("busy", "parts"), [(False, {"way to worker-1": State.DEGRADED}), (True, {})])
+def test_where_no_api_server_is_asked_vaults_pods_tell_whether_all_is_late(
+    cluster: Topology, busy: bool, parts: dict[str, State]
+) -> None:
+    """So it is through Omni, which may be far: what every answer takes is no sign of a busy host."""
+    chain = asked(
+        "chain", "solana", 60.0, lambda t: ("answered", {"waited_s": 0.43 if t > BEGINS_S else 0.15}, 0.3)
+    )
+    well = {"initialized": True, "sealed": False, "standby": False}
+    pod = asked("vault", "master-1", 60.0, lambda t: ("answered", well, 0.4 if busy and t > 15 else 0.15))
+    assert amiss(observed(written(chain, pod, end=60.0), cluster)) == parts
+
+
 @pytest.mark.parametrize(("lost_s", "parts"), [(1.0, {}), (40.0, {"large packets to worker-1": State.DOWN})])
 def test_a_way_is_narrow_where_large_questions_are_lost_again_and_again(
     cluster: Topology, lost_s: float, parts: dict[str, State]

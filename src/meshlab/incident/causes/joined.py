@@ -45,7 +45,8 @@ EARLY = (
 )
 """Faults that are told before they do anything."""
 ANSWERED = 0.9
-"""That a chain node which says that it gets no further is the cause, where nothing else is amiss."""
+"""That it is the cause, where the watch found nothing but what no simulation plays: a chain node that says that it gets
+no further, a Talos API that stays silent on a machine that lives."""
 UNNOTICED = ("webhook", "overload", "clock-step", "connections-full")
 """Faults that may stop others and spare the observer: it writes one thing, as an administrator, on old connections."""
 BY_OTHERS = ("certificate", "not-yet-valid", "certificate-name", "certificate-authority")
@@ -88,10 +89,8 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         one.probability * share if (share := facts.share_told(one)) >= 0.5 else 0.0 for one in causes
     ]
     of_nothing = [one.fault.told / len(unseen) if one in unseen else 0.0 for one in causes]
-    of_all = [
-        ANSWERED / len(causes) if facts.falls_behind(one.finding) and facts.share_told(one) == 1 else 0.0
-        for one in causes
-    ]
+    answered = [one.probability * facts.is_all_that_was_found(one) for one in causes]
+    of_all = [ANSWERED * one / sum(answered) if one else 0.0 for one in answered]
     rest = 1 - sum(of_all)
     named = (
         facts.named(one.finding, rest * (found.none_of_these * a + nothing * b) + c, one.explains)
@@ -107,6 +106,7 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         causes=tuple(sorted(left, key=lambda one: -one.probability)),
         named=tuple(sorted(named, key=lambda one: -one.probability)),
         none_of_these=rest * found.none_of_these * (1 - sum(of_unknown)),
+        beside=tuple(facts.named(one, 0.0) for one in facts.found if facts.unreached(one)),
     )
 
 
@@ -164,6 +164,17 @@ class _Facts:
     def falls_behind(self, one: Finding) -> bool:
         """Says whether a chain node says by itself that it gets no further, while its network does."""
         return self._is_watched(one) and one.kind == "chain-stands" and one.state is State.SYNCING
+
+    def unreached(self, one: Finding) -> bool:
+        """Says whether a machine lived while its Talos API was silent: its lanes are not known, and speak for nothing."""
+        return self._is_watched(one) and one.fault == "talos-away"
+
+    def is_all_that_was_found(self, cause: ranking.Cause) -> bool:
+        """Says whether a cause tells all that the observer found, and that is more than a simulation can."""
+        beyond = self.falls_behind(cause.finding) or any(
+            map(self.unreached, (cause.finding, *cause.explains))
+        )
+        return beyond and self.share_told(cause) == 1
 
     def weight(self, one: Finding) -> float:
         """Gives how many times likelier a line makes the fault that it names."""

@@ -119,7 +119,10 @@ def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topol
         "at": _instant(cause.fault.at if cause.fault else None, observed),
         "chain": _chain(cause, kinds, [one for one in told if observed.of(one.component)], topology),
         "for": _lines(told),
-        "against": _lines(one for one in found.deviations if one not in told),
+        "against": [
+            *(_line(place, one.text) for one in found.beside for place in one.proof[:1]),
+            *_lines(one for one in found.deviations if one not in told),
+        ],
     }
     if cause.behind is None:
         return said

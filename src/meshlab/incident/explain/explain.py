@@ -123,7 +123,7 @@ class Explanation:
     probability that it was yet another; with those of all the others it adds up to one.
     `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
     them worked, which nothing that it saw can tell. `discarded` are the candidates that were thrown away, each
-    with the reason.
+    with the reason. `beside` is what was seen and no candidate can explain, whichever of them it was.
     """
 
     causes: tuple[Cause, ...]
@@ -137,6 +137,7 @@ class Explanation:
     all_silent: bool = False
     named: tuple[Named, ...] = ()
     discarded: tuple[tuple[str, str], ...] = ()
+    beside: tuple[Named, ...] = ()
 
     @property
     def known(self) -> bool:

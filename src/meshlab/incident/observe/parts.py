@@ -151,9 +151,7 @@ def _nodes(samples: Samples, topology: Topology) -> Told:
 
 def _ways(samples: Samples, topology: Topology) -> Told:
     """Gives which ways are slow: the pods of a machine answer later than they did, and than the API by itself does."""
-    chains = samples.of("chain")
-    servers = (one for own in samples.of("api-server").values() for one in own if one.answered)
-    own = sorted((one.got, one.latency) for one in servers)
+    chains, own = samples.of("chain"), _own_waits(samples, topology)
     for chain in (one for one in topology.workloads if one.machines):
         asked = [one for one in chains.get(chain.name, ()) if one.answered and "waited_s" in one.answer]
         runs = [asked[n : n + TOGETHER] for n in range(len(asked) - TOGETHER + 1)]
@@ -168,6 +166,20 @@ def _ways(samples: Samples, topology: Topology) -> Told:
                 told.append((run[-1], state, "answers are late"))
         connected = dropwhile(lambda one: one[1] is not State.UP, told)  # the first had to make connections
         yield Part.of("way", chain.machines[0]), _said(connected)
+
+
+def _own_waits(samples: Samples, topology: Topology) -> list[tuple[float, float]]:
+    """Gives when answers came that crossed no way to a worker, each with the seconds that it waited.
+
+    Through Omni no single API server is asked. Then it is Vault's pods on the masters, beyond the least that they take.
+    """
+    servers = (one for own in samples.of("api-server").values() for one in own if one.answered)
+    if waits := sorted((one.got, one.latency) for one in servers):
+        return waits
+    vaults = samples.of("vault")
+    pods = [one for master in topology.control_plane for one in vaults.get(master.name, ()) if one.answered]
+    least = min((one.latency for one in pods), default=0.0)
+    return sorted((one.got, one.latency - least) for one in pods)
 
 
 def widths(samples: Samples) -> Told:

@@ -106,7 +106,8 @@ def _ranked_first(explanation: Explanation) -> str:
         return f"most likely nothing failed ({percent(best.probability)}): questions may go unanswered for no reason"
     alike = f"; cannot be told from: {', '.join(best.looks_like)}" if best.alike else ""
     reason = f"; because {best.behind.name}: {cited(best.behind)}" if best.behind else ""
-    return f"most likely: {best.name} ({percent(best.probability)} of the ranking{alike}){reason}"
+    beside = "".join(f"; it does not explain that {cited(one)}" for one in explanation.beside)
+    return f"most likely: {best.name} ({percent(best.probability)} of the ranking{alike}){reason}{beside}"
 
 
 def cited(named: Named) -> str:
