@@ -193,7 +193,6 @@ def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: P
     chance, made = Random(folder.name), threading.Event()
 
     def strike() -> None:
-        time.sleep(CALM_S)
         for number, fault in enumerate(faults):
             time.sleep(chance.uniform(0.0, 10.0) if number else 0.0)
             for command in fault.commands:
@@ -211,7 +210,8 @@ def record(topology: Topology, target: Target, faults: Sequence[Blow], folder: P
         seconds=WATCHED_S,
         interval_s=EVERY_S,
         omni=management_call(target),
-        progress=lambda *_: striking.start() if striking.ident is None else None,
+        calm_s=CALM_S,
+        progress=lambda now, *_: striking.start() if now >= CALM_S and striking.ident is None else None,
     )
     striking.join()
     emulate(target, "heal")

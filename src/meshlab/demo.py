@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import Callable
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
 VICTIM = "master-1"
 CALM_S, WATCHED_S = 10.0, 60.0
 """Seconds watched before the fault, and in all."""
-TRIES = 4
-"""So many watches are begun at most; the last one breaks what it finds."""
 
 Say = Callable[[str], None]
 
@@ -40,10 +38,6 @@ class Result:
     holds: bool = False
     text: str = ""
     summary: dict[str, Any] = field(default_factory=dict)
-
-
-class _NotCalm(Exception):
-    """Parts that nothing has struck are silent: an incident made now would be one of this host."""
 
 
 class _Clock:
@@ -120,25 +114,17 @@ def _review(topology: Topology, output: Path) -> dict[str, int]:
 
 def _break(topology: Topology, target: Target, state: Path, output: Path, say: Say) -> tuple[Incident, float]:
     """Watches the live cluster while the victim loses its power; gives the incident and the second it was."""
-    for _ in range(TRIES - 1):
-        with suppress(_NotCalm):
-            return _watch_and_break(topology, target, state, output, say, only_calm=True)
-    return _watch_and_break(topology, target, state, output, say, only_calm=False)
-
-
-def _watch_and_break(
-    topology: Topology, target: Target, state: Path, output: Path, say: Say, *, only_calm: bool
-) -> tuple[Incident, float]:
     from meshlab.emulate.control import Control
     from meshlab.incident.watch import watch
     from meshlab.live.omni.reach import management_call
 
     killed: list[float] = []
+    waited: list[float] = []
 
     def progress(now: float, end: float, silent: str) -> None:
-        if only_calm and silent and now >= CALM_S / 2 and not killed:
-            say(f"  nothing was broken yet, but {silent} is silent; this host may be too busy: once more")
-            raise _NotCalm
+        if silent and not killed and not waited:
+            waited.append(now)
+            say(f"  {silent} is silent before anything was broken; this host may be too busy: waiting")
         if now >= CALM_S and not killed:
             killed.append(now)
             say(f"  {Control.of(state).call('/fault', {'fault': 'fail', 'component': VICTIM})['text']}")
@@ -151,6 +137,7 @@ def _watch_and_break(
         interval_s=0.5,
         name="the demo's incident",
         omni=management_call(target),
+        calm_s=CALM_S,
         progress=progress,
     )
     return incident, killed[0]

@@ -12,25 +12,25 @@ from fake_world import quick_target
 from meshlab import demo, reference
 
 
-@pytest.mark.parametrize(("busy", "watches"), [(0, 1), (2, 3), (99, demo.TRIES)])
-def test_a_watch_that_begins_with_silence_is_begun_anew(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, busy: int, watches: int
+@pytest.mark.parametrize("busy", [0, 2])
+def test_it_breaks_once_after_the_calm_and_says_once_that_it_waits(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, busy: int
 ) -> None:
-    begun: list[int] = []
-    struck: list[int] = []
+    struck: list[object] = []
 
-    def watch(*_: object, progress: Any, **__: object) -> int:
-        begun.append(len(begun) + 1)
+    def watch(*_: object, calm_s: float, progress: Any, **__: object) -> int:
+        assert calm_s == demo.CALM_S
+        for _try in range(busy):
+            progress(3.0, 60.0, "machine of master-2")
         for now in range(60):
-            silent = now < 3 or now > 10 or len(begun) <= busy
-            progress(float(now), 60.0, "machine of master-2" * silent)
-        return begun[-1]
+            progress(float(now), 60.0, "machine of master-1" * len(struck))
+        return 1
 
-    control = SimpleNamespace(call=lambda *_: struck.append(begun[-1]) or {"text": "lost power"})
+    control = SimpleNamespace(call=lambda _, body: struck.append(body) or {"text": "lost power"})
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     monkeypatch.setattr("meshlab.emulate.control.Control.of", lambda _: control)
     monkeypatch.setattr("meshlab.live.omni.reach.management_call", lambda _: None)
     said: list[str] = []
-    kept = demo._break(reference(), quick_target(tmp_path), tmp_path, tmp_path, said.append)
-    assert (kept, struck) == ((watches, demo.CALM_S), [watches])
-    assert sum("too busy" in line for line in said) == watches - 1
+    _, at = demo._break(reference(), quick_target(tmp_path), tmp_path, tmp_path, said.append)
+    assert (at, struck) == (demo.CALM_S, [{"fault": "fail", "component": "master-1"}])
+    assert sum("too busy" in line for line in said) == bool(busy)

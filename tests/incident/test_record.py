@@ -9,10 +9,12 @@ import pytest
 
 from meshlab.incident.gathered import of_watch, read_incident
 from meshlab.incident.observe.connections import Connections
+from meshlab.incident.observe.probes import Silent
+from meshlab.incident.observe.samples import read_samples
 from meshlab.incident.record import Incident, begin, from_samples
 from meshlab.incident.watch import watch_through
 from meshlab.model import InputError
-from watching import master_1_dies, raw_folder
+from watching import UP, master_1_dies, raw_folder
 
 
 def test_an_incident_comes_back_as_it_was_saved(tmp_path, cluster):
@@ -40,6 +42,45 @@ def test_ctrl_c_ends_a_watch_and_what_was_seen_is_kept(tmp_path, cluster):
     again = Incident.load(tmp_path / "w")
     assert again.timeline == found.timeline
     assert again.timeline.horizon < 60
+
+
+class Wakes:
+    """A machine that is silent until the test has been told so some times."""
+
+    kind, component = "machine", "master-1"
+
+    def __init__(self, times: float) -> None:
+        self.times, self.told = times, 0
+
+    def ask(self) -> dict[str, object]:
+        if self.told < self.times:
+            raise Silent("no answer")
+        return dict(UP[1])
+
+    def progress(self, now: float, end: float, silent: str) -> None:
+        self.told += bool(silent)
+
+
+@pytest.mark.parametrize(
+    ("times", "within_s", "outcome"), [(2, math.inf, "answered"), (math.inf, 0.0, "silent")]
+)
+def test_a_watch_that_should_begin_calm_is_begun_anew_but_not_for_ever(
+    tmp_path, cluster, monkeypatch, times, within_s, outcome
+):
+    probe, made = Wakes(times), []
+    monkeypatch.setattr(Connections, "probes", lambda _: made.append(probe) or (probe,))
+    monkeypatch.setattr("meshlab.incident.watch.CALM_WITHIN_S", within_s)
+    watch_through(
+        Connections(cluster),
+        tmp_path,
+        math.inf,
+        calm_s=math.inf,
+        until=lambda seen: probe.told >= 2 and bool(seen.of("master-1")),
+        gather=False,
+        progress=probe.progress,
+    )
+    kept = read_samples(tmp_path / "samples.jsonl").of("machine")["master-1"]
+    assert {one.outcome for one in kept} == {outcome} and made == [probe]
 
 
 def test_a_watch_that_was_killed_is_read_from_its_samples(tmp_path, cluster):

@@ -554,25 +554,20 @@ def test_more_can_be_broken_than_a_machine(
     assert dealt == [{"fault": "partition", "a": "us-east-1", "b": "dc-1"}]
 
 
-@pytest.mark.parametrize(("silent_s", "at"), [(0, 10.0), (12, 16.0), (75, 38.0)])
-def test_nothing_is_broken_before_all_was_seen_to_answer(
-    cluster: Topology,
-    target: Target,
-    tmp_path: Path,
-    monkeypatch: pytest.MonkeyPatch,
-    silent_s: int,
-    at: float,
+def test_nothing_is_broken_before_the_watch_was_calm(
+    cluster: Topology, target: Target, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel, dealt = BreakPanel(cluster, target, tmp_path / "incident"), []
     monkeypatch.setattr(panel, "_fault", lambda body: dealt.append(panel._now))
 
-    def watch(*_: object, progress: Any, **__: object) -> None:
-        for now in range(75):
-            progress(float(now), 75.0, "machine of master-1" if now < silent_s else "")
+    def watch(*_: object, calm_s: float, progress: Any, **__: object) -> None:
+        assert calm_s == panel.calm
+        for now in (*range(int(calm_s)), *range(75)):
+            progress(float(now), 75.0, "")
 
     monkeypatch.setattr("meshlab.incident.watch.watch", watch)
     panel._watch(tmp_path, panel.blow)
-    assert dealt == [at]
+    assert dealt == [panel.calm]
 
 
 def test_a_saved_notebook_tells_the_story_without_a_kernel(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -24,6 +25,12 @@ from meshlab.provision.cluster.workspace import Workspace
 
 BEFORE_S = 3600.0
 """So long before a watch its evidence begins: why it breaks is often what was changed before."""
+CALM_WITHIN_S = 30.0
+"""A watch that should begin calm is begun anew for so long at most."""
+
+
+class _NotCalm(Exception):
+    """Parts that nothing has struck yet are silent."""
 
 
 def watch(
@@ -39,6 +46,7 @@ def watch(
     gather: bool = True,
     omni: Callable[[], object] | None = None,
     anyway: bool = False,
+    calm_s: float = 0.0,
     progress: Progress | None = None,
 ) -> Incident:
     """Watches the cluster on a target and keeps what was seen in a folder.
@@ -49,6 +57,9 @@ def watch(
         One cheap call to Omni where it manages the cluster; None: management is not looked at.
     anyway
         Whether to begin also where no way leads to any API server yet.
+    calm_s
+        For who breaks something after so many seconds: a watch in which anything is silent before then is begun anew,
+        on the connections that it has made, for `CALM_WITHIN_S` at most. Its incident would be one of a busy host.
     progress
         Called about four times a second with (seconds watched, seconds to watch, what is silent now); the latter are
         infinite where nobody said how long.
@@ -75,6 +86,7 @@ def watch(
             gather=gather,
             about=about,
             others=others,
+            calm_s=calm_s,
             progress=progress,
         )
 
@@ -91,6 +103,7 @@ def watch_through(
     gather: bool = True,
     about: Mapping[str, Any] | None = None,
     others: Sources | None = None,
+    calm_s: float = 0.0,
     progress: Progress | None = None,
 ) -> Incident:
     """Watches a live cluster, collects the logs of what still answers, and keeps all of it in a folder.
@@ -112,11 +125,22 @@ def watch_through(
         Of these AWS and Omni are asked who did what, and our own journal is kept with the logs.
     """
     begin(folder, connections.topology, name or folder.name, dict(about or {}))
-    observer = Observer(
-        connections.probes(), folder / SAMPLES, interval_s=interval_s, topology=connections.topology.name
-    )
-    with observer, suppress(KeyboardInterrupt):
-        observer.watch(seconds, progress, _asked_now_and_then(observer, connections, until))
+    probes, enough = connections.probes(), time.monotonic() + CALM_WITHIN_S
+
+    def told(now: float, end: float, silent: str) -> None:
+        if progress:
+            progress(now, end, silent)
+        if silent and now < calm_s and time.monotonic() < enough:
+            raise _NotCalm
+
+    while True:
+        observer = Observer(
+            probes, folder / SAMPLES, interval_s=interval_s, topology=connections.topology.name
+        )
+        with suppress(_NotCalm):
+            with observer, suppress(KeyboardInterrupt):
+                observer.watch(seconds, told, _asked_now_and_then(observer, connections, until))
+            break
     missing: tuple[str, ...] = ()
     if gather:
         seen = observed(observer.samples(), connections.topology)

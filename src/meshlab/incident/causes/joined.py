@@ -166,7 +166,7 @@ class _Facts:
         return self._is_watched(one) and one.kind == "chain-stands" and one.state is State.SYNCING
 
     def unreached(self, one: Finding) -> bool:
-        """Says whether a machine lived while its Talos API was silent: its lanes are not known, and speak for nothing."""
+        """Says whether a machine lived while its Talos API was silent: no lane tells of that."""
         return self._is_watched(one) and one.fault == "talos-away"
 
     def is_all_that_was_found(self, cause: ranking.Cause) -> bool:

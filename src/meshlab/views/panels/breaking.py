@@ -147,21 +147,17 @@ class BreakPanel(Panel):
     def _watch(self, folder: Path, blow: Blow) -> None:
         from meshlab.incident.watch import watch
 
-        due = self.calm
-
         def progress(now: float, end: float, silent: str) -> None:
-            """On a busy host the first answers come late; what stays silent puts it off for half the watch at most."""
-            nonlocal due
             self._now, self._silent = now, silent
-            if silent:
-                due = max(due, min(now + self.calm / 2, self.seconds / 2))
-            if now >= due and not self._dealt:
+            if now >= self.calm and not self._dealt:
                 self._dealt = True
                 self._fault(dict(blow.body))
             self._refresh()
 
         try:
-            watch(self.topology, self.target, folder, seconds=self.seconds, interval_s=0.5, progress=progress)
+            watch(
+                self.topology, self.target, folder, seconds=self.seconds, calm_s=self.calm, progress=progress
+            )
             self._now = self.seconds
         except (MeshlabError, OSError) as error:
             self._error = str(error)
