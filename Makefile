@@ -80,9 +80,9 @@ bench: $(READY)
 field: $(READY)
 	@$(BIN)/python tests/incident/field.py
 
-# Incidents that were kept (`meshlab incident keep`), read and judged again: old rank → new rank.
+# Incidents that were kept (`meshlab incident keep`), read and judged again: old rank → new rank. KEPT says where, if not here.
 incidents: $(READY)
-	@$(BIN)/meshlab incident recheck $(or $(KEPT),incidents)
+	@$(BIN)/meshlab incident recheck $(or $(KEPT),$(wildcard incident* out),incidents)
 
 # Spoils COUNT sound files and takes each as the commands do; a failure says how it is tried again. Then ten million
 # bytes of spoiled lines for each reader of evidence.

@@ -44,7 +44,9 @@ def recheck(
     folders = cases.cases_in(paths)
     if not folders:
         raise InputError.single(
-            paths[0], "has no incident that was kept", "meshlab incident keep FOLDER --cause …"
+            paths[0],
+            "has no incident that was kept",
+            "name the folder that they are in, or keep one: meshlab incident keep FOLDER --cause …",
         )
     found = []
     for number, folder in enumerate(folders, 1):
