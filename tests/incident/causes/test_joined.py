@@ -152,6 +152,20 @@ def test_an_empty_disk_stands_behind_the_restart_of_its_machine(tmp_path: Path, 
     assert told["causes"][0]["kinds"] == ["diskless", "machine-restarted"]
 
 
+def test_what_omni_kept_of_a_lost_machine_by_its_uuid_says_why(tmp_path: Path, cluster: Topology) -> None:
+    """A machine that is gone gives no log; its last lines went to Omni."""
+    uuid, folder = "5d1c2ae3-11f5-43e0-b85d-e269ef75497e", kept(situation(LOST), tmp_path)
+    last = {"clock": 9, "facility": "kern", "priority": "emerg", "seq": 9, "talos-level": "error"}
+    last |= {"msg": "Kernel panic - not syncing: Fatal exception", "talos-time": stamp(BEGINS_S)}
+    about = {"type": "MachineStatuses.omni.sidero.dev", "id": uuid, "updated": stamp(0.0)}
+    status = {"metadata": about | {"labels": {"omni.sidero.dev/hostname": "master-2"}}, "spec": {}}
+    (folder / "logs/omni/machine-logs").mkdir(parents=True)
+    for name, said in ((f"machine-logs/{uuid}.log", last), ("machines.json", status)):
+        (folder / "logs/omni" / name).write_text(json.dumps(said) + "\n")
+    first = ranked(of_watch(folder, cluster))["causes"][0]
+    assert (first["kinds"], first["components"]) == (["kernel-failed", "machine-lost"], ["master-2"])
+
+
 def test_a_line_names_what_no_simulation_plays(tmp_path: Path, cluster: Topology) -> None:
     away = situation({("kubernetes-api", "kubernetes-api"): REFUSES})
     error = f"x509: certificate has expired or is not yet valid: current time {{}} is after {stamp(BEGINS_S)}"

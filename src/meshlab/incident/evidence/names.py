@@ -31,6 +31,8 @@ _SAME = (
     ("internal-ip", "name"),
 )
 """Fields of one thing said that, where they stand together, are names of one machine."""
+_BY_MACHINE_ID = ("MachineStatus", "ClusterMachineStatus")
+"""Resources of Omni that have the UUID of a machine as their id, and its host name as a label."""
 _OF_ITSELF = ("election", "campaign", "follower", "leader-known", "leader-lost", "no-leader")
 """What a member of etcd says of itself: the id in it is that of the machine whose log it is."""
 _ITSELF = ("local-member-id", "self", "cluster_address")
@@ -124,6 +126,8 @@ class Names:
             itself.append(str(fields["member"]))
         if itself:
             self._see_itself(itself, machine.rpartition("/")[2] or own, file)
+        if said.program == "omni" and fields.get("resource") in _BY_MACHINE_ID and fields.get("id"):
+            self._join([said.of, str(fields["id"])])
         if said.kind:
             self._see_others(fields)
 
