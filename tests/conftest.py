@@ -1,6 +1,6 @@
 """What holds for all tests: the order of their files, and no deadline for an example on a busy machine.
 
-What takes minutes runs early, so that files side by side end together.
+What takes minutes runs first, so that files side by side end together.
 """
 
 from __future__ import annotations
@@ -45,14 +45,11 @@ settings.register_profile(
 settings.load_profile("meshlab")
 
 ROOT = Path(__file__).parent
-APART = (
+LONGEST_FIRST = (
     "notebooks/test_embedded.py",
+    "provision/roads/test_bring_up_and_destroy.py",
     "provision/roads/test_through_omni.py",
     "notebooks/test_browser.py",
-    "provision/roads/test_bring_up_and_destroy.py",
-)
-"""A whole cluster or a browser takes the processor for as long as it is there, and side by side each is there longer."""
-LONGEST_FIRST = (
     "provision/systems/aws/test_steps_aws.py",
     "provision/test_crash.py",
     "live/test_aws_client.py",
@@ -66,17 +63,9 @@ LONGEST_FIRST = (
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Puts the longest files first, and those that are to be `APART` among all others, which stay in their order."""
-    files = dict.fromkeys(item.path for item in items)
-    apart, longest = (
-        [ROOT / name for name in names if ROOT / name in files] for names in (APART, LONGEST_FIRST)
-    )
-    order = [*longest, *(one for one in files if one not in apart and one not in longest)]
-    step = len(order) // len(APART)
-    for number, one in enumerate(apart):
-        order.insert(number * (step + 1), one)
-    place = {path: number for number, path in enumerate(order)}
-    items.sort(key=lambda item: place[item.path])
+    """Puts the longest files first; all others stay in their order."""
+    place = {name: number for number, name in enumerate(LONGEST_FIRST)}
+    items.sort(key=lambda item: place.get(item.path.relative_to(ROOT).as_posix(), len(place)))
 
 
 def pytest_collection_finish() -> None:

@@ -122,7 +122,7 @@ def _break(topology: Topology, target: Target, state: Path, output: Path, say: S
     waited: list[float] = []
 
     def progress(now: float, end: float, silent: str) -> None:
-        if silent and not killed and not waited:
+        if silent and now < CALM_S and not waited:
             waited.append(now)
             say(f"  {silent} is silent before anything was broken; this host may be too busy: waiting")
         if now >= CALM_S and not killed:
