@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 HOP_BY_HOP = {"connection", "keep-alive", "transfer-encoding", "content-length", "host", "upgrade"}
 CONNECT_S, ANSWER_S = 3.0, 10.0
 """How long Omni waits for an API server, and for an answer to a question of its own: one may hang."""
+HANDSHAKE_S = 10.0
+"""How long it waits for one that was late, where no other took a request: Go's ``TLSHandshakeTimeout`` there."""
 OURS = {"authorization", "impersonate-user", "impersonate-group"}
 """Headers of a caller that Omni replaces by its own."""
 
@@ -57,6 +59,7 @@ class KubernetesDoor:
         self._runner: Any = None
         self._session: aiohttp.ClientSession | None = None
         self._contexts: dict[str, ssl.SSLContext] = {}
+        self._late: set[str] = set()
         self.port = 0
 
     @property
@@ -168,12 +171,17 @@ class KubernetesDoor:
     async def _answered(
         self, request: web.Request, cluster: str, behind: Behind, headers: list[tuple[str, str]]
     ) -> web.StreamResponse:
-        """Passes a request on to the first API server that takes it, and its answer back as it comes."""
+        """Passes a request on to the first API server that takes it, and its answer back as it comes.
+
+        One that hangs is asked last from then on, as Omni's load balancer leaves it out.
+        """
         import aiohttp
         from aiohttp import web
 
         body = await request.read()
-        for address in behind.masters:
+        tries = [(address, CONNECT_S) for address in sorted(behind.masters, key=self._late.__contains__)]
+        while tries:
+            address, patience_s = tries.pop(0)
             url = f"https://{loopback(address)}:{API_PORT}{request.raw_path}"
             try:
                 if wanted(request):
@@ -187,9 +195,17 @@ class KubernetesDoor:
                     data=body,
                     ssl=self._context(cluster, behind),
                     allow_redirects=False,
+                    timeout=aiohttp.ClientTimeout(total=None, sock_connect=patience_s),
                 )
+            except aiohttp.ConnectionTimeoutError:
+                self._late.add(address)
+                tries += [(address, HANDSHAKE_S)] if patience_s < HANDSHAKE_S else []
+                continue
             except (aiohttp.ClientConnectorError, aiohttp.ServerDisconnectedError):
                 continue
+            except aiohttp.ClientError:  # it may have been carried out: no other is asked
+                break
+            self._late.discard(address)
             async with answer:
                 passed = [(n, v) for n, v in answer.headers.items() if n.lower() not in HOP_BY_HOP]
                 reply = web.StreamResponse(status=answer.status, headers=dict(passed))

@@ -1,0 +1,64 @@
+"""What callers of the Kubernetes API through Omni get where API servers hang."""
+
+from __future__ import annotations
+
+import asyncio
+import ssl
+from collections.abc import Sequence
+from contextlib import AsyncExitStack
+
+import aiohttp
+import pytest
+from aiohttp import web
+
+from meshlab.emulate.kubernetes.control_plane import API_PORT
+from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.sockets import listening
+from meshlab.emulate.omni import kubernetes_door
+from meshlab.emulate.omni.kubernetes_door import Behind, KubernetesDoor
+from meshlab.live.key_pair import load_pair
+from meshlab.live.talos import pki
+from talos_site import shared_bundle
+
+HANGS, SERVES = "10.93.1.11", "10.93.2.11"
+
+
+async def answer_through_omni(masters: Sequence[str]) -> tuple[int, str]:
+    async def served(_: web.BaseRequest) -> web.Response:
+        return web.Response(text="served")
+
+    bundle = shared_bundle()
+    pair = pki.issue(bundle.kubernetes, usage="server", addresses=(loopback(SERVES),))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
+    door, server = KubernetesDoor(lambda _: Behind(masters, bundle)), web.ServerRunner(web.Server(served))
+    async with AsyncExitStack() as opened:
+        opened.enter_context(listening(loopback(HANGS), API_PORT))
+        await server.setup()
+        opened.push_async_callback(server.cleanup)
+        await web.SockSite(server, listening(loopback(SERVES), API_PORT), ssl_context=context).start()
+        await door.start("127.0.0.1", 0)
+        opened.push_async_callback(door.stop)
+        session = await opened.enter_async_context(aiohttp.ClientSession())
+        answer = await session.get(
+            f"https://127.0.0.1:{door.port}/version",
+            headers={"Authorization": f"Bearer {door.token('reference', 'ada', [], 600)}"},
+            ssl=ssl.create_default_context(cadata=door.authority),
+        )
+        return answer.status, await answer.text()
+
+
+def test_the_next_api_server_is_asked_where_the_first_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kubernetes_door, "CONNECT_S", 0.5)
+    assert asyncio.run(answer_through_omni([HANGS, SERVES])) == (200, "served")
+
+
+def test_one_that_is_only_late_is_waited_for_where_there_is_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kubernetes_door, "CONNECT_S", 1e-6)
+    assert asyncio.run(answer_through_omni([SERVES])) == (200, "served")
+
+
+def test_where_all_hang_it_says_what_omni_says(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(kubernetes_door, "CONNECT_S", 0.05)
+    monkeypatch.setattr(kubernetes_door, "HANDSHAKE_S", 0.1)
+    assert asyncio.run(answer_through_omni([HANGS])) == (502, "proxy error")
