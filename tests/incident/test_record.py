@@ -12,7 +12,7 @@ from meshlab.incident.observe.connections import Connections
 from meshlab.incident.observe.probes import Silent
 from meshlab.incident.observe.samples import read_samples
 from meshlab.incident.record import Incident, begin, from_samples
-from meshlab.incident.watch import watch_through
+from meshlab.incident.watch import NOT_CALM, watch_through
 from meshlab.model import InputError
 from watching import UP, master_1_dies, raw_folder
 
@@ -70,7 +70,7 @@ def test_a_watch_that_should_begin_calm_is_begun_anew_but_not_for_ever(
     probe, made = Wakes(times), []
     monkeypatch.setattr(Connections, "probes", lambda _: made.append(probe) or (probe,))
     monkeypatch.setattr("meshlab.incident.watch.CALM_WITHIN_S", within_s)
-    watch_through(
+    incident = watch_through(
         Connections(cluster),
         tmp_path,
         math.inf,
@@ -81,6 +81,7 @@ def test_a_watch_that_should_begin_calm_is_begun_anew_but_not_for_ever(
     )
     kept = read_samples(tmp_path / "samples.jsonl").of("machine")["master-1"]
     assert {one.outcome for one in kept} == {outcome} and made == [probe]
+    assert (incident.notes == NOT_CALM) is (outcome == "silent")
 
 
 def test_a_watch_that_was_killed_is_read_from_its_samples(tmp_path, cluster):

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
+from random import Random
 from typing import Any
 
 from meshlab.incident.observe.samples import Outcome, Sample, SampleLog, Samples
@@ -122,12 +125,16 @@ def _well(probe: str, name: str, time: float) -> dict[str, Any]:
         "mesh": {"peers": {other: "up" for other in MACHINES if other != name}},
         "chain": {"healthy": True, "syncing": False, "lag": 0.0},
         "kubernetes-api": {"endpoint": "master-1"},
+        "management": {"reachable": True},
     }
     return answers[probe]
 
 
-def situation(changes: Changes) -> Samples:
-    """Gives a watch of the reference cluster in which everything is well, but for some answers."""
+def situation(changes: Changes, *, omni_s: Callable[[float], float] | None = None) -> Samples:
+    """Gives a watch of the reference cluster in which everything is well, but for some answers.
+
+    With `omni_s` it goes through Omni, which adds so many seconds to what is asked at an instant.
+    """
 
     def says(probe: str, name: str) -> Callable[[float], Answer]:
         def answer(time: float) -> Answer:
@@ -143,13 +150,36 @@ def situation(changes: Changes) -> Samples:
 
     of = {"machine": MACHINES, "mesh": MACHINES, "etcd": MASTERS, "vault": MASTERS}
     of |= {"chain": ("solana", "ethereum", "tron"), "kubernetes-api": ("kubernetes-api",)}
-    runs = (asked(probe, name, END_S, says(probe, name)) for probe, names in of.items() for name in names)
-    return written(*runs, end=END_S)
+    of |= {"management": ("management",)} if omni_s else {}
+    way = partial(_through_omni, omni_s) if omni_s else lambda probe, name, answer: answer
+    runs = (
+        asked(probe, name, END_S, way(probe, name, says(probe, name))) for probe in of for name in of[probe]
+    )
+    return replace(written(*runs, end=END_S), through_omni=omni_s is not None)
+
+
+def _through_omni(
+    omni_s: Callable[[float], float], probe: str, name: str, says: Callable[[float], Answer]
+) -> Callable[[float], Answer]:
+    """Omni's delay varies by a third; pods, the API and Omni itself are waited for a second longer than Talos."""
+    dice, patience = Random(f"{probe} {name}"), 2.0 if probe in ("machine", "etcd", "mesh") else 3.0
+
+    def answer(time: float) -> Answer:
+        outcome, said, took = says(time)
+        took += omni_s(time) * dice.uniform(2 / 3, 4 / 3)
+        return ("silent", {}, patience) if outcome == "silent" or took > patience else (outcome, said, took)
+
+    return answer
 
 
 def kept(samples: Samples, folder: Path, logs: Mapping[str, str] | None = None) -> Path:
     """Writes what a watch leaves: its samples, and files in ``logs/``."""
-    with SampleLog(folder / "samples.jsonl", epoch=samples.epoch, interval=samples.interval) as log:
+    with SampleLog(
+        folder / "samples.jsonl",
+        epoch=samples.epoch,
+        interval=samples.interval,
+        through_omni=samples.through_omni,
+    ) as log:
         for sample in samples.items:
             log.append(sample)
         log.close(samples.ended)

@@ -90,7 +90,11 @@ def _doubts(seen: Timeline, topology: Topology) -> Iterator[str]:
     end = seen.horizon - 1e-6
     if all(seen.state_at(one.name, end) in (None, State.UNREACHABLE) for one in topology.machines):
         yield "no machine answered: what follows holds only if the way from here to them works"
-    for name in so_at_the_end(seen, "talos-away", "talos-back"):
+    living = so_at_the_end(seen, "talos-away", "talos-back")
+    unasked = (one.name for one in topology.machines if seen.state_at(one.name, end) is None)
+    if names := ", ".join(name for name in unasked if name not in living):
+        yield f"{names} could not be asked: counted as there, which is not known"
+    for name in living:
         yield f"the Talos API of {name} is silent, and its pods answer: it counts as there, its etcd was not asked"
     for group in topology.raft_groups:
         if seen.state_at(group.name, end) is None:

@@ -27,6 +27,7 @@ BEFORE_S = 3600.0
 """So long before a watch its evidence begins: why it breaks is often what was changed before."""
 CALM_WITHIN_S = 30.0
 """A watch that should begin calm is begun anew for so long at most."""
+NOT_CALM = "Parts were silent before anything was broken, however often the watch was begun: the host may be too busy."
 
 
 class _NotCalm(Exception):
@@ -54,7 +55,7 @@ def watch(
     Parameters
     ----------
     omni
-        One cheap call to Omni where it manages the cluster; None: management is not looked at.
+        One cheap call to Omni where it manages the cluster; None: it is looked at only where all is asked through it.
     anyway
         Whether to begin also where no way leads to any API server yet.
     calm_s
@@ -125,17 +126,24 @@ def watch_through(
         Of these AWS and Omni are asked who did what, and our own journal is kept with the logs.
     """
     begin(folder, connections.topology, name or folder.name, dict(about or {}))
-    probes, enough = connections.probes(), time.monotonic() + CALM_WITHIN_S
+    probes, enough, restless = connections.probes(), time.monotonic() + CALM_WITHIN_S, ""
 
     def told(now: float, end: float, silent: str) -> None:
+        nonlocal restless
         if progress:
             progress(now, end, silent)
-        if silent and now < calm_s and time.monotonic() < enough:
-            raise _NotCalm
+        if silent and now < calm_s:
+            if time.monotonic() < enough:
+                raise _NotCalm
+            restless = NOT_CALM
 
     while True:
         observer = Observer(
-            probes, folder / SAMPLES, interval_s=interval_s, topology=connections.topology.name
+            probes,
+            folder / SAMPLES,
+            interval_s=interval_s,
+            topology=connections.topology.name,
+            through_omni=connections.through_omni,
         )
         with suppress(_NotCalm):
             with observer, suppress(KeyboardInterrupt):
@@ -152,7 +160,7 @@ def watch_through(
         if others is not None:
             sources = replace(sources, aws=others.aws, omni=others.omni, journal=others.journal)
         missing = collect(sources, folder / LOGS).missing
-    lacking = (*connections.notes, *missing)
+    lacking, notes = (*connections.notes, *missing), " ".join(filter(None, (notes, restless)))
     return of_watch(folder, connections.topology, name, notes=notes, not_collected=lacking, about=about)
 
 

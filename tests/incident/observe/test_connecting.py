@@ -8,12 +8,14 @@ import pytest
 
 from fake_world import kubeconfig
 from meshlab.incident.observe.connections import Connections, connect
+from meshlab.incident.observe.live_probes import TalosLine
 from meshlab.incident.observe.probes import NoPath
 from meshlab.live.no_way import NoWay
 from meshlab.live.reach.private import Private
 from meshlab.live.reach.table import WAYS
 from meshlab.live.talos import pki
 from meshlab.live.talos.client import TalosClient
+from meshlab.live.talos.errors import TalosError
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import Target
@@ -54,3 +56,17 @@ def test_nothing_is_said_of_machines_to_which_no_way_leads(cluster: Topology) ->
     for probe in Connections(cluster, talos).probes():
         with pytest.raises(NoPath, match=WHY):
             probe.ask()
+
+
+@pytest.mark.parametrize(
+    "error", [TalosError("CANCELLED", "Channel closed!", "worker-1", "List"), ValueError("Channel closed!")]
+)
+def test_a_question_whose_connection_we_ended_says_nothing_of_the_machine(error: Exception) -> None:
+    line = TalosLine(lambda: TalosClient("10.40.0.11", None))
+
+    def cut_off(_: TalosClient) -> None:
+        line.drop()
+        raise error
+
+    with pytest.raises(NoPath):
+        line.ask(cut_off)

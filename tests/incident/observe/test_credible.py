@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
 import pytest
 
 from meshlab.incident.causes.joined import explained
@@ -9,10 +13,12 @@ from meshlab.incident.causes.watched import document
 from meshlab.incident.condition import Condition
 from meshlab.incident.look import looked
 from meshlab.incident.observe.observed import observed
-from meshlab.incident.record import from_samples
+from meshlab.incident.observe.samples import read_samples
+from meshlab.incident.record import SAMPLES, from_samples
+from meshlab.incident.report.actions import NOT_THROUGH_OMNI, actions
 from meshlab.incident.report.words import answer_line
 from meshlab.model import State, Topology
-from watching import BEGINS_S, END_S, MASTERS, SILENT, Changes, situation
+from watching import BEGINS_S, END_S, MACHINES, MASTERS, SILENT, Changes, kept, situation
 
 
 def without_talos(machine: str) -> Changes:
@@ -94,3 +100,47 @@ def test_an_etcd_that_is_restored_with_other_ids_is_no_second_one(cluster: Topol
 
     seen = observed(situation({("etcd", name): anew(name) for name in MASTERS}), cluster)
     assert seen.state_at("etcd", END_S - 1.0) is State.UP
+
+
+def starved(seconds: float) -> Callable[[float], float]:
+    return lambda time: seconds if time >= BEGINS_S else 0.0
+
+
+def lost(*machines: str) -> Changes:
+    return {(probe, name): SILENT for name in machines for probe in ("machine", "etcd", "mesh", "vault")}
+
+
+@pytest.mark.parametrize("delay_s", [2.0, 2.6, 9.0], ids=["half are late", "most are late", "all are late"])
+def test_a_starved_omni_is_not_taken_for_a_broken_cluster(
+    cluster: Topology, delay_s: float, tmp_path: Path
+) -> None:
+    samples = read_samples(kept(situation({}, omni_s=starved(delay_s)), tmp_path) / SAMPLES)
+    incident = from_samples(samples, cluster, "night")
+    found = explained(incident)
+    first = document(found, incident.timeline, cluster)["causes"][0]
+    assert (first["kind"], first["components"]) == ("provider-away", ["omni"])
+    assert "a fault of theirs is not excluded" in answer_line(found)
+    assert [one for one in actions(incident, found, ()) if one.kind in ("now", "wake")] == [NOT_THROUGH_OMNI]
+
+
+def test_a_machine_that_alone_is_never_heard_through_a_slow_omni_is_silent(cluster: Topology) -> None:
+    seen = observed(situation(lost("master-2"), omni_s=starved(2.0)), cluster)
+    assert [name for name in MACHINES if seen.downtime(name)] == ["master-2"]
+    assert seen.downtime("master-2") == pytest.approx(END_S - BEGINS_S, abs=5.0)
+
+
+def test_machines_that_a_prompt_omni_does_not_hear_are_silent(cluster: Topology) -> None:
+    chains = {("chain", name): SILENT for name in ("solana", "ethereum", "tron")}
+    seen = observed(situation({**lost(*MACHINES), **chains}, omni_s=starved(0.3)), cluster)
+    assert {seen.state_at(name, END_S - 5.0) for name in MACHINES} == {State.UNREACHABLE}
+
+
+def test_an_omni_that_is_not_on_the_way_excuses_nobody(cluster: Topology) -> None:
+    samples = replace(situation({}, omni_s=starved(9.0)), through_omni=False)
+    assert observed(samples, cluster).state_at("master-1", END_S - 5.0) is State.UNREACHABLE
+
+
+def test_the_advisor_says_whom_it_counts_without_having_heard_them(cluster: Topology) -> None:
+    told, doubts = looked(situation({}, omni_s=starved(9.0)), cluster)
+    assert told == Condition()
+    assert f"{', '.join(MACHINES)} could not be asked: counted as there, which is not known" in doubts

@@ -24,6 +24,7 @@ from meshlab.incident.explain.window import (
     deviating,
     incident_in,
     leaders,
+    unasked,
     unheard,
     with_parts,
     without_stalls,
@@ -123,7 +124,8 @@ class Explanation:
     probability that it was yet another; with those of all the others it adds up to one.
     `all_silent` says that for a while no machine answered: the ranking holds only if the observer's own way to
     them worked, which nothing that it saw can tell. `discarded` are the candidates that were thrown away, each
-    with the reason. `beside` is what was seen and no candidate can explain, whichever of them it was.
+    with the reason. `beside` is what was seen and no candidate can explain, whichever of them it was. `unasked` are the
+    seconds for which a machine could not be asked while Omni was away or slow: what befell it then is not ranked.
     """
 
     causes: tuple[Cause, ...]
@@ -138,6 +140,7 @@ class Explanation:
     named: tuple[Named, ...] = ()
     discarded: tuple[tuple[str, str], ...] = ()
     beside: tuple[Named, ...] = ()
+    unasked: float = 0.0
 
     @property
     def known(self) -> bool:
@@ -176,6 +179,7 @@ class Explanation:
             "causes": [cause.to_dict() for cause in self.causes],
             "none_of_these": self.none_of_these,
             "all_silent": self.all_silent,
+            "unasked_s": self.unasked,
             "first_deviation_s": self.first_deviation,
             "first_sign_s": self.first_sign.start if self.first_sign else None,
             "deviations": [
@@ -264,6 +268,7 @@ def explain(
         found.none_of_these,
         all_silent(window.deviations, topology),
         discarded=tuple(found.discarded.items()),
+        unasked=unasked(observed, window.deviations, topology),
     )
 
 

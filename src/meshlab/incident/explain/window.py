@@ -173,6 +173,18 @@ def all_silent(deviations: Sequence[Interval], topology: Topology) -> bool:
     return bool(topology.machines) and sum(end - start for start, end in common) > ALL_SILENT_S
 
 
+def unasked(observed: Timeline, deviations: Sequence[Interval], topology: Topology) -> float:
+    """Gives the seconds of Omni's troubles in which nothing is known of one machine or more; 0 for a mere blip."""
+    troubles = [one for one in deviations if one.component == "management"]
+
+    def unknown(name: str) -> float:
+        both = (min(a.end, b.end) - max(a.start, b.start) for a in troubles for b in observed.of(name))
+        return sum(one.length for one in troubles) - sum(max(0.0, seconds) for seconds in both)
+
+    longest = max((unknown(one.name) for one in topology.machines), default=0.0)
+    return longest if longest > BLIP_S else 0.0
+
+
 def incident_in(deviations: Sequence[Interval], horizon: float) -> Window:
     """Gives the weightiest incident of a watch: of the trouble that hangs together, that which took longest in all."""
     lasting = [i for i in deviations if i.length > BLIP_S]

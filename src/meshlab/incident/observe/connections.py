@@ -27,6 +27,7 @@ from meshlab.incident.observe.live_probes import (
 )
 from meshlab.incident.observe.probes import NoPath, Probe, Silent
 from meshlab.live.kubeconfig import Kubeconfig
+from meshlab.live.omni.reach import management_call
 from meshlab.live.reach.ways import Ways
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
@@ -60,6 +61,8 @@ class Connections:
         Machine by Vault pod.
     ways
         What `talos` and `door` go by; closed with them.
+    through_omni
+        Whether both lead through Omni.
     """
 
     topology: Topology
@@ -69,6 +72,7 @@ class Connections:
     vault_pods: dict[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
     ways: Ways | None = None
+    through_omni: bool = False
     _lines: list[TalosLine] = field(default_factory=list, repr=False)
 
     def probes(self) -> tuple[Probe, ...]:
@@ -154,6 +158,8 @@ def connect(
     """
     config = credentials(topology, strongbox)
     ways = Ways(target, topology.name)
+    if config.through_omni:  # its silence must be told from theirs
+        omni = omni or management_call(target)
 
     def talos(machine: str) -> TalosClient:
         return ways.talos(topology.machine(machine).address, config, timeout_s=TIMEOUT_S)
@@ -166,6 +172,7 @@ def connect(
             omni,
             notes=("no kubeconfig yet: the API and its pods are not looked at",),
             ways=ways,
+            through_omni=config.through_omni,
         )
     with ExitStack() as opened:  # closed here, unless it is handed on
         opened.callback(ways.close)
@@ -173,7 +180,7 @@ def connect(
         opened.callback(door.close)
         pods, notes = vault_pods(topology, door)
         opened.pop_all()
-    return Connections(topology, talos, door, omni, pods, notes, ways)
+    return Connections(topology, talos, door, omni, pods, notes, ways, config.through_omni)
 
 
 def credentials(topology: Topology, strongbox: Strongbox) -> Talosconfig:

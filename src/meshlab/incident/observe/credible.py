@@ -6,8 +6,10 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from itertools import groupby
+from statistics import median
 
 from meshlab.incident.observe.parts import WAITED_S
+from meshlab.incident.observe.readings import PATIENCE_S, TOO_SLOW
 from meshlab.incident.observe.samples import Sample, Samples
 from meshlab.model import Topology
 
@@ -18,11 +20,15 @@ FOREIGN = "foreign"
 THROUGH_TALOS = ("machine", "etcd", "mesh", "disks")
 IN_A_ROW = 3
 """Fewer questions go unanswered by chance, and tell how good the observer's way is."""
+SLOW_S = 1.0
+"""Half the time that a machine has: where most answers take longer, some come too late."""
+AROUND_S = 5.0
+"""Answers so near to a question tell how quick Omni was then."""
 
 
 def credible(samples: Samples, topology: Topology) -> Samples:
     """Gives the samples as they are to be judged."""
-    return _of_one_etcd(_alive_by_pods(_once_connected(samples), topology))
+    return _of_one_etcd(_alive_by_pods(_in_omnis_time(_once_connected(samples), topology), topology))
 
 
 def _once_connected(samples: Samples) -> Samples:
@@ -45,19 +51,94 @@ def _once_connected(samples: Samples) -> Samples:
     )
 
 
+def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
+    """Gives the samples with what was waited for while Omni was slow itself as without a path, and Omni as too slow.
+
+    A machine that is not heard at all, while most others are again and again, is silent all the same.
+    """
+    if not samples.through_omni:
+        return samples
+    slow, signs = _Omni(samples).slow, _signs(samples, topology, (*THROUGH_TALOS, "vault"))
+    heard = [sorted(one.got for one in own if one.answered) for own in samples.of("machine").values()]
+    hosts = _hosts(topology)
+
+    def alone(one: Sample) -> bool:
+        own = signs.get(hosts.get(one.component, one.component))
+        if own is None:
+            return False
+        n = bisect_left(own, one.sent)
+        start, end = own[n - 1] if n else 0.0, own[n] if n < len(own) else samples.horizon
+        others = sum(bisect_left(times, end) - bisect_left(times, start) >= IN_A_ROW for times in heard)
+        return 2 * others > len(heard)
+
+    def waited(one: Sample) -> bool:
+        if one.answered:
+            return one.probe == "kubernetes-api" and one.latency > PATIENCE_S
+        return one.outcome == "silent" and one.latency > WAITED_S and one.probe != "management"
+
+    doubted = [one for one in samples.items if waited(one) and slow(one) and not alone(one)]
+    ours, missed = set(map(id, doubted)), sorted(one.got for one in doubted if not one.answered)
+
+    def judged(one: Sample) -> Sample:
+        if id(one) in ours:
+            return replace(one, outcome="no-path", answer={}, error="Omni is too slow to tell")
+        if one.probe == "management" and one.answered and _near(missed, one):
+            return replace(one, answer={**one.answer, TOO_SLOW: True})
+        return one
+
+    return replace(samples, items=tuple(map(judged, samples.items))) if doubted else samples
+
+
+class _Omni:
+    """How quickly Omni passed questions on."""
+
+    def __init__(self, samples: Samples) -> None:
+        answers = (one for one in samples.items if one.probe == "machine" and one.answered)
+        passed = sorted((one.sent, one.latency) for one in answers)
+        self._times, self._waits = [time for time, _ in passed], [wait for _, wait in passed]
+        own = samples.of("management").get("management", ())
+        self._unheard = sorted(one.got for one in own if not one.answered or one.latency > WAITED_S)
+
+    def slow(self, one: Sample) -> bool:
+        """Says whether machines answered late before or after a question, or neither they nor Omni meanwhile."""
+        if not _near(self._times, one, 0.0) and _near(self._unheard, one):
+            return True
+        near, now = _near(self._times, one), bisect_left(self._times, one.sent)
+        sides = self._waits[near.start : now], self._waits[now : near.stop]
+        return any(median(waits) > SLOW_S for waits in sides if waits)
+
+
+def _near(times: Sequence[float], one: Sample, around: float = AROUND_S) -> range:
+    """Gives which of some sorted times are about a question."""
+    return range(bisect_left(times, one.sent - around), bisect_left(times, one.got + around))
+
+
+def _hosts(topology: Topology) -> dict[str, str]:
+    """Gives the machine of each workload that has only one."""
+    return {one.name: one.machines[0] for one in topology.workloads if len(one.machines) == 1}
+
+
+def _signs(samples: Samples, topology: Topology, probes: Sequence[str]) -> dict[str, list[float]]:
+    """Gives by machine when it was asked what it answered: to some probes, or by a chain node. Sorted."""
+    hosts = _hosts(topology)
+    found: dict[str, list[float]] = {one.name: [] for one in topology.machines}
+    for one in samples.items:
+        name = hosts.get(one.component, one.component)
+        if one.answered and one.probe in (*probes, "chain") and name in found:
+            found[name].append(one.sent)
+    return {name: sorted(times) for name, times in found.items()}
+
+
 def _alive_by_pods(samples: Samples, topology: Topology) -> Samples:
     """Gives the samples with each silence of Talos between two answers of its machine's pods as one without a path.
 
     Talos is reached by a way of its own: a tunnel to Omni, or port 50000. Pods are asked through Kubernetes.
     """
-    chains = samples.of("chain")
-    own = {kind: samples.of(kind) for kind in ("vault", "api-server", *THROUGH_TALOS)}
+    own = {kind: samples.of(kind) for kind in THROUGH_TALOS}
+    signs = _signs(samples, topology, ("vault", "api-server"))
     unheard: set[int] = set()
     for name, asked in own["machine"].items():
-        pods = [*own["vault"].get(name, ()), *own["api-server"].get(name, ())]
-        pods += (s for one in topology.workloads if one.machines == (name,) for s in chains.get(one.name, ()))
-        signs = sorted(one.sent for one in pods if one.answered)
-        for start, end in _alive(asked, signs, samples):
+        for start, end in _alive(asked, signs.get(name, ()), samples):
             questions = (one for kind in THROUGH_TALOS for one in own[kind].get(name, ()))
             unheard |= {
                 id(one) for one in questions if one.outcome == "silent" and start < one.got and one.sent < end

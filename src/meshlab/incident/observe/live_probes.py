@@ -58,12 +58,17 @@ class TalosLine:
         """
         from meshlab.live.talos.errors import TalosError
 
+        client = None
         try:
             with self._making:
                 client = self._client = self._client or self._make()
             answer, self._late = question(client), 0
             return answer
-        except TalosError as error:
+        except (TalosError, ValueError) as error:  # gRPC says by the latter that a channel is closed
+            if client is not None and client is not self._client:
+                raise NoPath("its connection was given up for another question's sake") from None
+            if not isinstance(error, TalosError):
+                raise
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
                 self._late += 1
                 if error.code != "DEADLINE_EXCEEDED" or self._late % LATE_ANSWERS == 0:

@@ -39,6 +39,8 @@ class Observer:
         The JSONL file to write; it is begun anew.
     interval_s
         Seconds from one question to the next.
+    through_omni
+        Whether Omni passes the questions on: then its silence is not that of the cluster.
 
     Examples
     --------
@@ -51,7 +53,13 @@ class Observer:
     """
 
     def __init__(
-        self, probes: Iterable[Probe], path: Path, *, interval_s: float = 0.5, topology: str = ""
+        self,
+        probes: Iterable[Probe],
+        path: Path,
+        *,
+        interval_s: float = 0.5,
+        topology: str = "",
+        through_omni: bool = False,
     ) -> None:
         if interval_s <= 0:
             raise ValueError("the interval between two questions must be positive")
@@ -59,6 +67,7 @@ class Observer:
         self.path = path
         self.interval_s = interval_s
         self.topology = topology
+        self.through_omni = through_omni
         self._stop = threading.Event()
         self._threads: list[threading.Thread] = []
         self._silent: dict[tuple[str, str], bool] = {}
@@ -70,7 +79,13 @@ class Observer:
         if self._log is not None:
             raise RuntimeError("this observer was started before; make a new one")
         self._zero = time.monotonic()
-        self._log = SampleLog(self.path, epoch=time.time(), interval=self.interval_s, topology=self.topology)
+        self._log = SampleLog(
+            self.path,
+            epoch=time.time(),
+            interval=self.interval_s,
+            topology=self.topology,
+            through_omni=self.through_omni,
+        )
         for number, probe in enumerate(self.probes):
             thread = threading.Thread(
                 target=self._poll,

@@ -281,12 +281,18 @@ def _chain(sample: Sample) -> tuple[State | None, str]:
     return State.DEGRADED, "it says that it is not healthy"
 
 
+TOO_SLOW = "too_slow"
+"""In an answer of Omni about which questions that it was to pass on ran out of time."""
+
+
 def management_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
     """Omni, as its users reach it."""
 
     def value(sample: Sample) -> tuple[State | None, str]:
         if sample.outcome == "no-path":
             return None, ""
+        if TOO_SLOW in sample.answer:
+            return State.DEGRADED, "Omni is so slow that machines cannot answer in time"
         if sample.answered and sample.answer.get("reachable", True):
             return State.UP, "Omni answers"
         return State.DOWN, f"Omni does not answer: {sample.error or 'no answer'}"

@@ -63,6 +63,8 @@ class Samples:
         Seconds between two questions of one probe, when it is answered at once.
     source
         Name of the file that holds them, as evidence names it.
+    through_omni
+        Whether machines, the API and pods were all asked through Omni.
     """
 
     epoch: float
@@ -70,6 +72,7 @@ class Samples:
     items: tuple[Sample, ...]
     source: str = "samples.jsonl"
     ended: float | None = None
+    through_omni: bool = False
 
     @property
     def horizon(self) -> float:
@@ -97,13 +100,16 @@ class SampleLog:
     The first line says when the watch began; every other line is a sample. Threads may append at once.
     """
 
-    def __init__(self, path: Path, *, epoch: float, interval: float, topology: str = "") -> None:
+    def __init__(
+        self, path: Path, *, epoch: float, interval: float, topology: str = "", through_omni: bool = False
+    ) -> None:
         self.path = path
         path.parent.mkdir(parents=True, exist_ok=True)
         self._lock = threading.Lock()
         self._file: IO[str] = path.open("w", encoding="utf-8")
         self._lines = 0
-        self._write({"format": FORMAT, "epoch": epoch, "interval_s": interval, "topology": topology})
+        head = {"format": FORMAT, "epoch": epoch, "interval_s": interval, "topology": topology}
+        self._write({**head, "through_omni": through_omni})
 
     def append(self, sample: Sample) -> Sample:
         """Writes a sample and gives it back with its line number."""
@@ -189,7 +195,9 @@ def read_samples(path: Path, source: str = "") -> Samples:
                 items.append(_sample(row, line))
         except (KeyError, TypeError, ValueError) as error:
             raise InputError.single(path, f"not a sample: {error!r}", "remove the line", line) from error
-    return Samples(epoch, interval, tuple(items), source or path.name, ended)
+    return Samples(
+        epoch, interval, tuple(items), source or path.name, ended, head.get("through_omni") is True
+    )
 
 
 def _sample(row: dict[str, Any], line: int) -> Sample:

@@ -41,6 +41,11 @@ OWN_WAY = Action(
     "first ask one machine from another place, or look at its console; check this host's VPN, tunnel and load",
     "no machine answered: all that follows holds only if the way from here to them worked",
 )
+NOT_THROUGH_OMNI = Action(
+    "now",
+    "look at the cluster by a way that does not lead through Omni; check this host's own way to Omni, and its load",
+    "Omni was away or too slow to pass questions on: machines were not seen meanwhile",
+)
 
 
 def actions(
@@ -56,6 +61,7 @@ def actions(
     """
     found = [
         *([OWN_WAY] if explanation.all_silent else []),
+        *([NOT_THROUGH_OMNI] if explanation.unasked else []),
         *_of_the_named(explanation),
         *_now(incident, explanation),
         *_tell_apart(incident.topology, explanation),

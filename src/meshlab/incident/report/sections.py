@@ -40,6 +40,7 @@ from meshlab.incident.report.words import (
     outage_lines,
     percent,
     through_the_cluster,
+    unasked_line,
     unknown_share,
 )
 from meshlab.model import Interval, State, Timeline
@@ -69,6 +70,8 @@ def summary(
         blocks.append(
             Statement(_cause_sentence(explanation.best, explanation), (*first.evidence[:1], RANKING))
         )
+    if hidden := unasked_line(explanation):
+        blocks.append(Statement(_sentence(hidden), last_troubles(observed, ["management"])))
     if first is None:
         blocks.append(Statement(f"Nothing deviated in {duration(observed.horizon)} of watching."))
         return Section("Summary", tuple(blocks))

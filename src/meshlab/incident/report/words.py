@@ -88,8 +88,16 @@ def spread(low: float, high: float) -> str:
 
 def answer_line(explanation: Explanation) -> str:
     """Gives the most likely cause, how sure that is and what it cannot be told from."""
-    ranked = _ranked_first(explanation)
+    ranked = "; ".join(filter(None, (_ranked_first(explanation), unasked_line(explanation))))
     return f"{ALL_SILENT}; if it was not, {ranked}" if explanation.all_silent else ranked
+
+
+def unasked_line(explanation: Explanation) -> str:
+    """Gives what Omni's trouble may have hidden; empty where it hid nothing."""
+    if not explanation.unasked:
+        return ""
+    seconds = duration(round(explanation.unasked))
+    return f"machines could not be asked through Omni for up to {seconds}: a fault of theirs is not excluded"
 
 
 def _ranked_first(explanation: Explanation) -> str:
