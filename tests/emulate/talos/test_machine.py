@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import socket
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
+from meshlab.emulate.faults.processes import end_api_server
 from meshlab.emulate.talos.node_facts import folder_of
 from meshlab.live.secret import Secret
 from meshlab.live.talos.errors import TalosError
@@ -87,6 +89,29 @@ def test_a_configured_machine_refuses_callers_without_its_authoritys_certificate
                 await call(reader.reboot)
             with pytest.raises(TalosError, match="not authorized"):
                 await call(reader.get, "KubeSpanIdentities", "local")
+
+    asyncio.run(story())
+
+
+def test_a_master_whose_api_server_was_killed_is_not_ready(tmp_path: Path, bundle: SecretsBundle) -> None:
+    async def story() -> None:
+        async with cluster(tmp_path, bundle, 4) as site:
+            (master,) = await site.control_planes(1)
+            client = site.client(11)
+            await until(lambda: (s := master.services.get("apid")) and s.state == "Running", "apid")
+            await until(lambda: master.services.get("etcd"), "etcd")
+            await call(client.bootstrap)
+            await until(
+                lambda: ("start control plane", "master-1") in site.hooks.calls and master.ready,
+                "it is ready",
+            )
+            await end_api_server(SimpleNamespace(hooks=site.hooks), master)
+            status = (await call(client.get, "MachineStatuses", "machine")).data["status"]
+            (unmet,) = status["unmetConditions"]
+            assert unmet["name"] == "staticPods" and not master.ready
+            assert "kube-system/kube-apiserver-master-1 not ready" in unmet["reason"]
+            master.start_control_plane(master.etcd)
+            await until(lambda: master.ready, "it is ready again")
 
     asyncio.run(story())
 

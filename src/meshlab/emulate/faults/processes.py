@@ -13,7 +13,6 @@ from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refu
 from meshlab.emulate.pods.pod_spec import Kind
 from meshlab.emulate.processes.processes import Child
 from meshlab.emulate.processes.tasks import again_and_again, end
-from meshlab.emulate.talos.facts import withdraw_control_plane_pods
 from meshlab.emulate.world import World
 from meshlab.model import MeshlabError, RaftGroup
 from meshlab.model.components import Service, Workload
@@ -222,7 +221,7 @@ async def _start_kubelet(machine: Any) -> None:
 
 async def end_api_server(world: World, machine: Any) -> None:
     """Stops the control plane of a machine."""
-    withdraw_control_plane_pods(machine)
+    machine.control_plane_is(ready=False)
     await world.hooks.stop_control_plane(machine)
 
 

@@ -116,16 +116,22 @@ class KubernetesDoor:
 
     async def stop(self) -> None:
         """Stops listening and ends every connection."""
+        runner, self._runner = self._runner, None
+        if runner is not None:
+            for one in runner.server.connections:
+                if one.transport is not None:
+                    one.transport.abort()
+            await runner.cleanup()
         if self._session is not None:
             await self._session.close()
             self._session = None
-        if self._runner is not None:
-            await self._runner.cleanup()
-            self._runner = None
 
     async def _pass_on(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web
 
+        if self._runner is None and request.transport is not None:  # it was shaking hands when all were ended
+            request.transport.abort()
+            raise web.HTTPServiceUnavailable
         scheme, _, token = request.headers.get("Authorization", "").partition(" ")
         claims = self._signing().claims(token) if scheme == "Bearer" else {}
         if not claims or claims["exp"] < time.time():

@@ -252,6 +252,13 @@ def unmet_conditions(machine: Host) -> list[tuple[str, str]]:
     return [("services", ", ".join(waiting))] if waiting else []
 
 
+def unready_pods(machine: Host) -> list[tuple[str, str]]:
+    """Give the condition that static pods do not meet, with its reason; none where all are ready."""
+    pods = sorted(machine.store.specs(types.STATIC_POD_STATUS).items())
+    waiting = [f"{id} not ready" for id, pod in pods if pod.pod_status["conditions"][0]["status"] != "True"]
+    return [("staticPods", ", ".join(waiting))] if waiting else []
+
+
 def publish_status(
     store: ResourceStore, stage: str, number: int, ready: bool, unmet: list[tuple[str, str]]
 ) -> bool:

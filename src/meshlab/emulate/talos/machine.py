@@ -460,10 +460,10 @@ class Machine:
 
     async def _start_control_plane(self, etcd: EtcdService) -> None:
         await etcd.voting.wait()
-        machine_facts.publish_control_plane_pods(self, ready=False)
+        self.control_plane_is(ready=False)
         await self._pull(*CONTROL_PLANE_PODS.values())
         await self.site.hooks.start_control_plane(self)
-        machine_facts.publish_control_plane_pods(self, ready=True)
+        self.control_plane_is(ready=True)
 
     async def _run_anew(self, before: ConfigView, now: ConfigView) -> None:
         """Restart what has another image or other authorities now; the control plane's three pods are one here."""
@@ -561,6 +561,11 @@ class Machine:
         self._node_ready = ready
         self._status_changed()
 
+    def control_plane_is(self, *, ready: bool) -> None:
+        """Hear whether its static pods are ready: without that it is not (``staticPodsCheck``)."""
+        machine_facts.publish_control_plane_pods(self, ready=ready)
+        self._status_changed()
+
     def _status_changed(self, *, told: bool = False) -> None:
         unmet = machine_facts.unmet_conditions(self)
         if (
@@ -574,6 +579,7 @@ class Machine:
             self._sequence("boot", "STOP")
             told = True
             self._moved.set()
+        unmet += machine_facts.unready_pods(self)
         if self.config is not None and not self._node_ready:
             unmet.append(("nodeReady", f'node "{self.hostname}" is not ready'))
         ready = self.stage in ("running", "booting") and not unmet
