@@ -18,7 +18,7 @@ from meshlab.incident.record import SAMPLES, from_samples
 from meshlab.incident.report.actions import NOT_THROUGH_OMNI, actions
 from meshlab.incident.report.words import answer_line
 from meshlab.model import State, Topology
-from watching import BEGINS_S, END_S, MACHINES, MASTERS, SILENT, Changes, kept, situation
+from watching import BEGINS_S, END_S, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
 
 
 def without_talos(machine: str) -> Changes:
@@ -133,6 +133,15 @@ def test_machines_that_a_prompt_omni_does_not_hear_are_silent(cluster: Topology)
     chains = {("chain", name): SILENT for name in ("solana", "ethereum", "tron")}
     seen = observed(situation({**lost(*MACHINES), **chains}, omni_s=starved(0.3)), cluster)
     assert {seen.state_at(name, END_S - 5.0) for name in MACHINES} == {State.UNREACHABLE}
+
+
+def test_errors_of_what_stands_before_an_omni_that_is_away_are_not_the_clusters(cluster: Topology) -> None:
+    of = {"vault": MASTERS, "chain": ("solana", "ethereum", "tron"), "kubernetes-api": ("kubernetes-api",)}
+    gateway = {(probe, name): REFUSES for probe in of for name in of[probe]}
+    talos = {(probe, name): SILENT for probe in ("machine", "etcd", "mesh") for name in MACHINES}
+    away = {**gateway, **talos, ("management", "management"): SILENT}
+    seen = observed(situation(away, omni_s=starved(0.0)), cluster)
+    assert {one.component for one in seen.intervals if one.state is not State.UP} == {"management"}
 
 
 def test_an_omni_that_is_not_on_the_way_excuses_nobody(cluster: Topology) -> None:

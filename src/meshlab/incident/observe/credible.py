@@ -52,13 +52,14 @@ def _once_connected(samples: Samples) -> Samples:
 
 
 def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
-    """Gives the samples with what was waited for while Omni was slow itself as without a path, and Omni as too slow.
+    """Gives the samples with what failed while Omni was away or slow itself as without a path.
 
-    A machine that is not heard at all, while most others are again and again, is silent all the same.
+    Omni is too slow where that befell as many questions as there are machines. A machine that is not heard at all,
+    while most others are again and again, is silent all the same.
     """
     if not samples.through_omni:
         return samples
-    slow, signs = _Omni(samples).slow, _signs(samples, topology, (*THROUGH_TALOS, "vault"))
+    omni, signs = _Omni(samples), _signs(samples, topology, (*THROUGH_TALOS, "vault"))
     heard = [sorted(one.got for one in own if one.answered) for own in samples.of("machine").values()]
     hosts = _hosts(topology)
 
@@ -71,18 +72,20 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
         others = sum(bisect_left(times, end) - bisect_left(times, start) >= IN_A_ROW for times in heard)
         return 2 * others > len(heard)
 
-    def waited(one: Sample) -> bool:
+    def omnis(one: Sample) -> bool:
         if one.answered:
-            return one.probe == "kubernetes-api" and one.latency > PATIENCE_S
-        return one.outcome == "silent" and one.latency > WAITED_S and one.probe != "management"
+            return one.probe == "kubernetes-api" and one.latency > PATIENCE_S and omni.slow(one)
+        if one.outcome == "no-path" or one.probe == "management":
+            return False
+        return omni.away(one) or (one.outcome == "silent" and one.latency > WAITED_S and omni.slow(one))
 
-    doubted = [one for one in samples.items if waited(one) and slow(one) and not alone(one)]
+    doubted = [one for one in samples.items if omnis(one) and not alone(one)]
     ours, missed = set(map(id, doubted)), sorted(one.got for one in doubted if not one.answered)
 
     def judged(one: Sample) -> Sample:
         if id(one) in ours:
-            return replace(one, outcome="no-path", answer={}, error="Omni is too slow to tell")
-        if one.probe == "management" and one.answered and _near(missed, one):
+            return replace(one, outcome="no-path", answer={}, error="Omni was away or too slow")
+        if one.probe == "management" and one.answered and len(_near(missed, one)) >= len(heard):
             return replace(one, answer={**one.answer, TOO_SLOW: True})
         return one
 
@@ -99,18 +102,23 @@ class _Omni:
         own = samples.of("management").get("management", ())
         self._unheard = sorted(one.got for one in own if not one.answered or one.latency > WAITED_S)
 
+    def away(self, one: Sample) -> bool:
+        """Says whether neither Omni answered in time nor any machine: what refused may stand in front of it."""
+        first, last = (
+            bisect_left(self._times, time) for time in (one.sent, max(one.got, one.sent + WAITED_S))
+        )
+        return first == last and bool(_near(self._unheard, one))
+
     def slow(self, one: Sample) -> bool:
-        """Says whether machines answered late before or after a question, or neither they nor Omni meanwhile."""
-        if not _near(self._times, one, 0.0) and _near(self._unheard, one):
-            return True
+        """Says whether machines answered late before or after a question."""
         near, now = _near(self._times, one), bisect_left(self._times, one.sent)
         sides = self._waits[near.start : now], self._waits[now : near.stop]
         return any(median(waits) > SLOW_S for waits in sides if waits)
 
 
-def _near(times: Sequence[float], one: Sample, around: float = AROUND_S) -> range:
+def _near(times: Sequence[float], one: Sample) -> range:
     """Gives which of some sorted times are about a question."""
-    return range(bisect_left(times, one.sent - around), bisect_left(times, one.got + around))
+    return range(bisect_left(times, one.sent - AROUND_S), bisect_left(times, one.got + AROUND_S))
 
 
 def _hosts(topology: Topology) -> dict[str, str]:
