@@ -120,7 +120,8 @@ def test_a_starved_omni_is_not_taken_for_a_broken_cluster(
     first = document(found, incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("provider-away", ["omni"])
     assert "a fault of theirs is not excluded" in answer_line(found)
-    assert [one for one in actions(incident, found, ()) if one.kind in ("now", "wake")] == [NOT_THROUGH_OMNI]
+    (urgent,) = (one for one in actions(incident, found, ()) if one.kind in ("now", "wake"))
+    assert urgent.text == NOT_THROUGH_OMNI.text and urgent.evidence
 
 
 def test_a_machine_that_alone_is_never_heard_through_a_slow_omni_is_silent(cluster: Topology) -> None:

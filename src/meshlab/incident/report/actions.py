@@ -59,9 +59,10 @@ def actions(
 
     `otherwise` is what other designs would have saved.
     """
+    omni = last_troubles(incident.timeline, ["management"])
     found = [
         *([OWN_WAY] if explanation.all_silent else []),
-        *([NOT_THROUGH_OMNI] if explanation.unasked else []),
+        *([replace(NOT_THROUGH_OMNI, evidence=omni)] if explanation.unasked else []),
         *_of_the_named(explanation),
         *_now(incident, explanation),
         *_tell_apart(incident.topology, explanation),
