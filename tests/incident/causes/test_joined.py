@@ -270,3 +270,18 @@ def test_a_second_lost_member_does_not_hide_behind_the_first(cluster: Topology) 
     assert ["master-2" in one.cause for one in seen.of("etcd")[1:]] == [False, True]
     _, (etcd, _) = advised(watched(seen, cluster), cluster)
     assert etcd.now.serving and not etcd.actions
+
+
+@pytest.mark.parametrize(("then_s", "of_the_watch"), [(-800.0, False), (30.0, True)])
+def test_a_panic_has_no_time_and_is_older_than_the_lines_below_it(
+    cluster: Topology, tmp_path: Path, then_s: float, of_the_watch: bool
+) -> None:
+    def led(time: float, term: int) -> str:
+        return json.dumps({"level": "info", "ts": stamp(time), "msg": f"ab became leader at term {term}"})
+
+    panic = (
+        "panic: tocommit(90) is out of range [lastIndex(7)]. Was the raft log corrupted, truncated, or lost?"
+    )
+    log = "\n".join((led(-900.0, 1), panic, led(then_s, 2), ""))
+    told = ranked(of_watch(kept(situation({}), tmp_path, {"etcd-master-3.log": log}), cluster))
+    assert any(one["kind"] == "lost-log" for one in told["causes"]) is of_the_watch

@@ -8,7 +8,7 @@ them. Lines are strong and not infallible; their weights are estimates.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -21,6 +21,7 @@ from meshlab.incident.causes.watched import kinds_of, word_of
 from meshlab.incident.evidence.findings.interface import UNKNOWN, Evidence, Finding
 from meshlab.incident.evidence.findings.table import findings
 from meshlab.incident.evidence.names import Names
+from meshlab.incident.evidence.rows import Row
 from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation, Named, explain
 from meshlab.incident.explain.hypotheses import Progress
@@ -120,6 +121,16 @@ def _key(one: Finding) -> str:
     return one.fault or one.kind
 
 
+def _between(rows: Sequence[Row], since: float, until: float) -> Iterator[Row]:
+    """Gives the rows that may be of a time. A line without one, a panic say, is older than those below it."""
+    over: dict[str, int] = {}
+    for row in rows:
+        if row.t_hi < since and row.source.endswith(".log"):
+            over[row.source] = max(row.line, over.get(row.source, 0))
+    within = (row for row in rows if row.t_hi >= since and row.t_lo <= until)
+    return (row for row in within if row.dated or row.line >= over.get(row.source, 0))
+
+
 class _Facts:
     """The facts of an incident's own time, found anew in its own lines: a log tells of the faults before it too."""
 
@@ -139,7 +150,7 @@ class _Facts:
         given = _given(incident.about.get("names"))
         names = Names(incident.topology, given)
         names.settle()
-        own = (row for row in incident.rows if row.t_hi >= since and row.t_lo <= until)
+        own = _between(incident.rows, since, until)
         rows = tuple(replace(row, component=given.get(row.component, row.component)) for row in own)
         self.evidence = Evidence(rows, incident.topology, names)
         self.found = [one for one in findings(self.evidence) if _key(one) not in EARLY]
