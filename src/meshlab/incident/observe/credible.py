@@ -21,7 +21,7 @@ THROUGH_TALOS = ("machine", "etcd", "mesh", "disks")
 IN_A_ROW = 3
 """Fewer questions go unanswered by chance, and tell how good the observer's way is."""
 SLOW_S = 1.0
-"""Half the time that a machine has: where most answers take longer, some come too late."""
+"""Half the time that a machine has: where most answers take longer, some come too late. An estimate, as the next."""
 AROUND_S = 5.0
 """Answers so near to a question tell how quick Omni was then."""
 
