@@ -23,6 +23,7 @@ from meshlab.emulate.network.sockets import listening
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
 from meshlab.emulate.world import World
+from meshlab.garbage import look_seldom
 from meshlab.live.target import hold
 from meshlab.model import MeshlabError
 from meshlab.model.spec import load
@@ -136,6 +137,7 @@ def main() -> None:
     state, spec, reach, mode = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3], sys.argv[4]
     weather = int(sys.argv[5]) if len(sys.argv) > 5 else None
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
+    look_seldom()  # all traffic waits meanwhile: on a busy host longer than etcd waits for its leader
 
     async def supervise() -> None:
         private, omni = reach == "private", mode == "omni"

@@ -148,7 +148,6 @@ class Patience:
             vault_voters=300.0,
             chains_ready=300.0,
             deletion=300.0,
-            retries=60.0,
         )
 
     @classmethod

@@ -1,11 +1,11 @@
-"""What callers of the Kubernetes API through Omni get where API servers hang."""
+"""What callers of the Kubernetes API through Omni get where API servers hang, or Omni is killed."""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
 from collections.abc import Sequence
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, closing, suppress
 
 import aiohttp
 import pytest
@@ -62,3 +62,25 @@ def test_where_all_hang_it_says_what_omni_says(monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setattr(kubernetes_door, "CONNECT_S", 0.05)
     monkeypatch.setattr(kubernetes_door, "HANDSHAKE_S", 0.1)
     assert asyncio.run(answer_through_omni([HANGS])) == (502, "proxy error")
+
+
+@pytest.mark.parametrize("shaken", [True, False], ids=["open", "shaking hands"])
+def test_killed_it_answers_on_no_connection_from_before(shaken: bool) -> None:
+    async def answer() -> bytes:
+        door = KubernetesDoor(lambda _: None)
+        await door.start("127.0.0.1", 0)
+        trust = ssl.create_default_context(cadata=door.authority)
+        reader, writer = await asyncio.open_connection("127.0.0.1", door.port)
+        async with aiohttp.ClientSession() as later:  # so the connection before is accepted too
+            assert (await later.get(f"https://127.0.0.1:{door.port}/", ssl=trust)).status == 401
+        if shaken:
+            await writer.start_tls(trust, server_hostname="localhost")
+        await door.stop()
+        with closing(writer), suppress(OSError):
+            if not shaken:
+                await writer.start_tls(trust, server_hostname="localhost")
+            writer.write(b"GET /version HTTP/1.1\r\nHost: omni\r\n\r\n")
+            return await reader.read(100)
+        return b""
+
+    assert asyncio.run(answer()) == b""

@@ -13,7 +13,8 @@ from meshlab.emulate.kubernetes.objects.resources import Resource, stored
 from meshlab.emulate.kubernetes.objects.status import Object
 from meshlab.emulate.kubernetes.storage.events import as_new_event
 from meshlab.emulate.kubernetes.storage.store import RevisionCompacted, Storage, StorageUnavailable, Stored
-from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, decode
+from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, decode, feed
+from meshlab.emulate.processes.tasks import end
 
 Objects = list[Object]
 
@@ -23,8 +24,8 @@ class Reading:
 
     def __init__(self, storage: Storage) -> None:
         self.storage = storage
-        self._caches = {r.prefix: WatchCache(storage, r.prefix) for r in stored()}
-        self._tasks: dict[str, asyncio.Task[None]] = {}
+        self._caches = {r.prefix: WatchCache() for r in stored()}
+        self._feeding: asyncio.Task[None] | None = None
 
     def cache(self, resource: Resource) -> WatchCache:
         """The watch cache of a kind."""
@@ -32,16 +33,13 @@ class Reading:
 
     def start(self) -> None:
         """Starts all watch caches, so that a watch begun at another server can go on here."""
-        for prefix, cache in self._caches.items():
-            if prefix not in self._tasks:
-                self._tasks[prefix] = asyncio.create_task(cache.run(), name=f"watch cache {prefix}")
+        if self._feeding is None:
+            self._feeding = asyncio.create_task(feed(self.storage, self._caches), name="watch caches")
 
     async def close(self) -> None:
         """Stops all watch caches."""
-        for task in self._tasks.values():
-            task.cancel()
-        await asyncio.gather(*self._tasks.values(), return_exceptions=True)
-        self._tasks.clear()
+        feeding, self._feeding = self._feeding, None
+        await end(feeding)
 
     async def get(self, resource: Resource, namespace: str, name: str) -> Object:
         """One object as it is now.

@@ -1,4 +1,4 @@
-"""What an API server remembers of one resource kind: its state and recent changes, fed by one storage watch."""
+"""What an API server remembers of each resource kind: its state and recent changes, all fed by one storage watch."""
 
 from __future__ import annotations
 
@@ -6,16 +6,23 @@ import asyncio
 import contextlib
 import json
 from collections import deque
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.emulate.kubernetes.objects.status import Object, expired
-from meshlab.emulate.kubernetes.storage.store import Change, RevisionCompacted, Storage, StorageUnavailable
+from meshlab.emulate.kubernetes.storage.store import (
+    Change,
+    RevisionCompacted,
+    Storage,
+    StorageUnavailable,
+    Stored,
+)
 
 HISTORY = 1000
 """Changes kept per kind; a watch from before them is told that its resource version is too old."""
 
+_ALL = "/registry/"
 _RETRY_S = 1.0
 
 
@@ -52,72 +59,47 @@ class Subscription:
 class WatchCache:
     """State and recent history of the keys under one prefix."""
 
-    def __init__(self, storage: Storage, prefix: str, history: int = HISTORY) -> None:
-        self._storage = storage
-        self._prefix = prefix
+    def __init__(self, history: int = HISTORY) -> None:
         self._history: deque[Event] = deque(maxlen=history)
         self._oldest = 0
         self._subscriptions: set[Subscription] = set()
         self._ready = asyncio.Event()
-        self._advanced = asyncio.Condition()
         self.state: dict[str, Object] = {}
         self.revision = 0
 
-    async def run(self) -> None:
-        """Follows storage until cancelled."""
-        while True:
-            try:
-                if not self._ready.is_set():
-                    await self._load()
-                stream = self._storage.watch(self._prefix, self.revision + 1)
-                async for changes in stream:
-                    await self._take(changes)
-            except RevisionCompacted:
-                self._start_over()
-            except StorageUnavailable:
-                await asyncio.sleep(_RETRY_S)
-
-    async def _load(self) -> None:
-        page = await self._storage.page(self._prefix)
-        self.state = {e.key: decode(e.value, e.revision) for e in page.entries}
-        self.revision = page.revision
-        self._oldest = page.revision
+    def load(self, entries: Iterable[Stored], revision: int) -> None:
+        """Begins with all that is stored at a revision."""
+        self.state = {e.key: decode(e.value, e.revision) for e in entries}
+        self.revision = self._oldest = revision
         self._history.clear()
         self._ready.set()
 
-    def _start_over(self) -> None:
+    def start_over(self) -> None:
+        """Tells its watchers that changes were missed; it is not ready until it is loaded again."""
         self._ready.clear()
         for subscription in self._subscriptions:
             subscription.queue.put_nowait(None)
         self._subscriptions.clear()
 
-    async def _take(self, changes: list[Change]) -> None:
-        for change in changes:
-            if change.revision <= self.revision and change.revision <= self._oldest:
-                continue
-            previous = self.state.get(change.key)
-            if change.value is not None:
-                item = decode(change.value, change.revision)
-                kind: Literal["ADDED", "MODIFIED"] = "ADDED" if previous is None else "MODIFIED"
-                self.state[change.key] = item
-                event = Event(kind, item, previous, change.revision)
-            else:
-                self.state.pop(change.key, None)
-                if previous is None:
-                    continue
-                gone = {
-                    **previous,
-                    "metadata": {**previous["metadata"], "resourceVersion": str(change.revision)},
-                }
-                event = Event("DELETED", gone, previous, change.revision)
-            self.revision = max(self.revision, change.revision)
-            if len(self._history) == self._history.maxlen:
-                self._oldest = self._history[0].revision
-            self._history.append(event)
-            for subscription in self._subscriptions:
-                subscription.queue.put_nowait(event)
-        async with self._advanced:
-            self._advanced.notify_all()
+    def take(self, change: Change) -> None:
+        """Enters the next change, and hands it to its watchers."""
+        previous = self.state.get(change.key)
+        if change.value is not None:
+            item = decode(change.value, change.revision)
+            self.state[change.key] = item
+            event = Event("ADDED" if previous is None else "MODIFIED", item, previous, change.revision)
+        elif previous is None:
+            return
+        else:
+            del self.state[change.key]
+            gone = {**previous, "metadata": {**previous["metadata"], "resourceVersion": str(change.revision)}}
+            event = Event("DELETED", gone, previous, change.revision)
+        self.revision = change.revision
+        if len(self._history) == self._history.maxlen:
+            self._oldest = self._history[0].revision
+        self._history.append(event)
+        for subscription in self._subscriptions:
+            subscription.queue.put_nowait(event)
 
     async def ready(self, timeout_s: float) -> None:
         """Waits until the first list is in.
@@ -159,3 +141,35 @@ class WatchCache:
             yield initial, subscription
         finally:
             self._subscriptions.discard(subscription)
+
+
+async def feed(storage: Storage, caches: Mapping[str, WatchCache]) -> None:
+    """Keeps caches, by their prefixes, up with storage until cancelled.
+
+    All share one watch, as those of a real server share a connection. With one each, every election of etcd cost a TLS
+    handshake for each kind and server; on a busy host that delayed etcd's heartbeats until the next election.
+    """
+    revision: int | None = None
+    while True:
+        try:
+            if revision is None:
+                page = await storage.page(_ALL)
+                for prefix, cache in caches.items():
+                    cache.load((e for e in page.entries if e.key.startswith(prefix)), page.revision)
+                revision = page.revision
+            async for changes in storage.watch(_ALL, revision + 1):
+                for change in changes:
+                    if (own := caches.get(_prefix_of(change.key))) is not None:
+                        own.take(change)
+                    revision = change.revision
+        except RevisionCompacted:
+            revision = None
+            for cache in caches.values():
+                cache.start_over()
+        except StorageUnavailable:
+            await asyncio.sleep(_RETRY_S)
+
+
+def _prefix_of(key: str) -> str:
+    """Gives ``/registry/GROUP/PLURAL/``."""
+    return "/".join(key.split("/", 4)[:4]) + "/"

@@ -1,0 +1,64 @@
+"""What the watch caches of an API server ask of its storage, and that each kind gets its own changes, once."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator
+
+import pytest
+
+from meshlab.emulate.kubernetes.storage import watchcache
+from meshlab.emulate.kubernetes.storage.store import (
+    Change,
+    MemoryStorage,
+    RevisionCompacted,
+    StorageUnavailable,
+)
+from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, feed
+from meshlab.emulate.processes.tasks import end
+
+PODS, TEMPLATES, VALUE = "/registry/core/pods/", "/registry/core/podtemplates/", b'{"metadata": {}}'
+
+
+class Breaking(MemoryStorage):
+    """Ends its first watch by an error, after the first changes."""
+
+    def __init__(self, error: Exception) -> None:
+        super().__init__()
+        self.error, self.watches = error, 0
+
+    async def watch(self, prefix: str, start_revision: int) -> AsyncIterator[list[Change]]:
+        self.watches += 1
+        async for changes in super().watch(prefix, start_revision):
+            yield changes
+            if self.watches == 1:
+                raise self.error
+
+
+async def told_of_two_pods(storage: Breaking) -> tuple[list[int | None], dict[str, list[str]]]:
+    caches = {PODS: WatchCache(), TEMPLATES: WatchCache()}
+    await storage.create(f"{TEMPLATES}a/old", VALUE)
+    feeding = asyncio.create_task(feed(storage, caches))
+    await caches[PODS].ready(60.0)
+    told = []
+    async with asyncio.timeout(60.0), caches[PODS].subscribe(None) as (_, subscription):
+        for name in ("one", "two"):
+            await storage.create(f"/registry/others/{name}", b"no object")
+            await storage.create(f"{PODS}a/{name}", VALUE)
+            event = await subscription.queue.get()
+            told.append(event and event.revision)
+    await end(feeding)
+    return told, {prefix: list(cache.state) for prefix, cache in caches.items()}
+
+
+def test_an_election_costs_one_new_watch_and_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(watchcache, "_RETRY_S", 0.0)
+    storage = Breaking(StorageUnavailable("no leader"))
+    told, known = asyncio.run(told_of_two_pods(storage))
+    assert (told, storage.watches) == ([4, 6], 2)
+    assert known == {PODS: [f"{PODS}a/one", f"{PODS}a/two"], TEMPLATES: [f"{TEMPLATES}a/old"]}
+
+
+def test_after_a_compaction_watchers_are_told_to_list_again() -> None:
+    told, known = asyncio.run(told_of_two_pods(Breaking(RevisionCompacted("4"))))
+    assert told == [4, None] and f"{PODS}a/one" in known[PODS]
