@@ -118,7 +118,7 @@ def _played(played: Played) -> Iterator[str]:
     if played.said:
         yield f"Only in what is collected: `meshlab emulate {played.said}`"
     if played.but:
-        yield f"(but {played.but})." if played.injected or played.said else f"Not embedded: {played.but}."
+        yield f"(but {played.but})."
 
 
 def main() -> int:

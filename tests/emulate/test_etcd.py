@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from pathlib import Path
 from typing import TypeVar
 
+import aiohttp
 import pytest
 
 from certificates import Authority
@@ -23,7 +24,7 @@ from meshlab.emulate.etcd.client import (
     WatchBatch,
     prefix_end,
 )
-from meshlab.emulate.etcd.member import EtcdMember, TlsFiles
+from meshlab.emulate.etcd.member import METRICS_PORT, EtcdMember, TlsFiles
 from meshlab.emulate.etcd.wire import Alarm
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable, leftovers
@@ -247,6 +248,25 @@ def test_a_learner_joins_and_is_promoted_to_a_voter(tmp_path: Path) -> None:
                 assert "unhealthy cluster" in str(refused)
                 await asyncio.sleep(0.1)
         assert [m.name for m in await (await it.client("m2")).member_list()] == ["m2"]
+
+    run(tmp_path, scenario)
+
+
+def test_a_member_shows_its_metrics_at_its_address_and_is_well_without(tmp_path: Path) -> None:
+    async def scenario(it: Cluster) -> None:
+        await it.start("m1")
+        member = it.members["m1"]
+
+        async def metrics() -> str:
+            async with aiohttp.request("GET", f"http://{member.host}:{METRICS_PORT}/metrics") as answer:
+                return await answer.text()
+
+        await member.offer_metrics(False)
+        with pytest.raises(aiohttp.ClientConnectorError):
+            await metrics()
+        await member.wait_healthy(PATIENCE_S)
+        await member.offer_metrics(True)
+        assert "\netcd_server_has_leader 1" in await metrics()
 
     run(tmp_path, scenario)
 

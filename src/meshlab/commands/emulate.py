@@ -275,6 +275,12 @@ def unlink(machine: Annotated[str, typer.Argument(help="a machine")], as_json: J
 
 
 @app.command()
+def hide_metrics(machine: Annotated[str, typer.Argument(help="a master")], as_json: Json = False) -> None:
+    """Closes the port of etcd's metrics (2381), and nothing else. Example: `meshlab emulate hide-metrics master-1`"""
+    _fault({"fault": "hide-metrics", "component": machine}, as_json)
+
+
+@app.command()
 def cordon(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
     """Closes a node, and deletes pods that can run only there. Example: `meshlab emulate cordon worker-3`"""
     _fault({"fault": "cordon", "component": machine}, as_json)

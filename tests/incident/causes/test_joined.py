@@ -19,6 +19,7 @@ from meshlab.incident.observe.margin import margins
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import Incident, from_samples
+from meshlab.incident.report.actions import actions
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.quotes import CHANGED, quoted
 from meshlab.model import InputError, Topology
@@ -285,3 +286,33 @@ def test_a_panic_has_no_time_and_is_older_than_the_lines_below_it(
     log = "\n".join((led(-900.0, 1), panic, led(then_s, 2), ""))
     told = ranked(of_watch(kept(situation({}), tmp_path, {"etcd-master-3.log": log}), cluster))
     assert any(one["kind"] == "lost-log" for one in told["causes"]) is of_the_watch
+
+
+def test_a_member_that_tells_of_its_refused_certificate_did_not_merely_end(
+    cluster: Topology, tmp_path: Path
+) -> None:
+    said = {
+        "level": "warn",
+        "msg": "prober detected unhealthy status",
+        "error": "remote error: tls: bad certificate",
+    }
+    log = "".join(json.dumps({"ts": stamp(BEGINS_S + later), **said}) + "\n" for later in range(2, 30, 3))
+    silent = situation({("etcd", "master-3"): REFUSES})
+    first = ranked(of_watch(kept(silent, tmp_path, {"etcd-master-3.log": log}), cluster))["causes"][0]
+    assert (first["kind"], first["components"]) == ("certificate-shown", ["master-3"])
+
+
+@pytest.mark.parametrize(("silent_s", "lost"), [(2.9, False), (10.0, True)])
+def test_who_missed_only_the_last_questions_is_asked_again_and_not_replaced(
+    cluster: Topology, silent_s: float, lost: bool
+) -> None:
+    since = situation({}).horizon - silent_s
+    late = {
+        (probe, name): lambda time: SILENT if time > since else {}
+        for probe, _ in LOST
+        for name in MASTERS[:2]
+    }
+    incident = from_samples(situation(late), cluster, "night")
+    told = [one.text for one in actions(incident, explained(incident), ()) if one.kind in ("now", "wake")]
+    assert ("bring back or replace master-1, master-2" in told) is lost
+    assert (told == ["ask master-1, master-2 again; restart or drain nothing until then"]) is not lost

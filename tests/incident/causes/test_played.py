@@ -39,7 +39,5 @@ def test_every_kind_of_a_scenario_has_a_word_and_every_word_that_a_watch_names_i
     assert {word: kind_of(faults[word][0], cluster) for word in named} == {word: word for word in named}
 
 
-def test_the_embedded_cluster_is_given_every_fault_but_one_of_which_the_table_says_why() -> None:
-    left = {word: played.but for word, played in PLAYED.items() if not (played.injected or played.said)}
-    assert left.keys() == {"observation-gap"}
-    assert all(left.values())
+def test_the_embedded_cluster_is_given_every_fault() -> None:
+    assert [word for word, played in PLAYED.items() if not (played.injected or played.said)] == []

@@ -353,6 +353,23 @@ def test_a_member_that_lost_its_log_is_told_from_one_with_damaged_files() -> Non
     assert "ends at entry 0, and it had acknowledged entry 9" in finding.text
 
 
+@pytest.mark.parametrize(
+    ("cut_at", "fault"), [("03:04:04", ""), ("01:00:00", "lost-log"), ("03:04:30", "lost-log")]
+)
+def test_a_log_that_etcd_has_just_cut_at_a_record_that_it_cannot_read_was_damaged(
+    cut_at: str, fault: str
+) -> None:
+    cut = {"level": "info", "ts": f"2026-05-02T{cut_at}Z", "msg": "repaired WAL", "error": "unexpected EOF"}
+    panic = {
+        "level": "panic",
+        "ts": "2026-05-02T03:04:05Z",
+        "msg": "tocommit(90) is out of range [lastIndex(7)]",
+    }
+    (finding,) = found([storage.damaged], {"etcd-master-1.log": f"{json.dumps(cut)}\n{json.dumps(panic)}\n"})
+    assert (finding.fault, len(finding.proof)) == (fault, 1 if fault else 2)
+    assert not found([storage.corrupt, storage.damaged], {"etcd-master-1.log": f"{json.dumps(cut)}\n"})
+
+
 def test_what_a_chain_says_of_its_own_database_is_not_about_etcd() -> None:
     log = "03:04:05.120 ERROR [main] [DB](LevelDbDataSourceImpl.java:155) Database account corrupted, please delete"
     assert not found([storage.corrupt, storage.damaged], {"tron.log": log})

@@ -23,6 +23,8 @@ from meshlab.emulate.processes.processes import Child, ProcessTable
 
 CLIENT_PORT = 2379
 PEER_PORT = 2380
+METRICS_PORT = 2381
+"""Talos serves it only where ``listen-metrics-urls`` is among etcd's arguments; nothing of meshlab's asks there."""
 
 
 class Exposure(Protocol):
@@ -94,7 +96,7 @@ class EtcdMember:
         self.log = log if log is not None else data_dir.with_name(data_dir.name + ".log")
         self.client_url = f"https://{self.host}:{CLIENT_PORT}"
         self.peer_url = f"https://{self.host}:{PEER_PORT}"
-        self.metrics_url: str | None = None
+        self._metrics = ("127.0.0.1", 0)
         self.client_tls = client_tls
         self._peer_tls = peer_tls
         self._processes = processes
@@ -152,8 +154,7 @@ class EtcdMember:
         """
         if initial_cluster.get(self.name) != self.peer_url:
             raise ValueError(f"initial cluster of etcd {self.name} must hold {self.name}={self.peer_url}")
-        client, peer, metrics = self._listeners()
-        self.metrics_url = f"http://{metrics[0]}:{metrics[1]}"
+        client, peer, self._metrics = self._listeners()
         self.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         argv = self._argv(initial_cluster, state, token, client, peer)
         self._child = await self._processes.spawn(
@@ -162,6 +163,16 @@ class EtcdMember:
         if self._fabric is not None:
             await self._fabric.expose(self.name, CLIENT_PORT, client)
             await self._fabric.expose(self.name, PEER_PORT, peer)
+        await self.offer_metrics(True)
+
+    async def offer_metrics(self, offered: bool) -> None:
+        """Serves the metrics of a member that runs at its machine's address, or no longer."""
+        if self._fabric is None:
+            return
+        if offered and self.running:
+            await self._fabric.expose(self.name, METRICS_PORT, self._metrics)
+        else:
+            await self._fabric.withdraw(self.name, METRICS_PORT)
 
     def _listeners(self) -> tuple[tuple[str, int], tuple[str, int], tuple[str, int]]:
         metrics = ("127.0.0.1", free_port())
@@ -190,7 +201,7 @@ class EtcdMember:
             "initial-cluster": ",".join(f"{name}={url}" for name, url in sorted(initial_cluster.items())),
             "initial-cluster-state": state,
             "initial-cluster-token": token,
-            "listen-metrics-urls": str(self.metrics_url),
+            "listen-metrics-urls": f"http://{self._metrics[0]}:{self._metrics[1]}",
             progress if renamed else f"experimental-{progress}": self.progress,
             "client-cert-auth": "true",
             "trusted-ca-file": str(self.client_tls.ca),
@@ -245,6 +256,7 @@ class EtcdMember:
         if self._fabric is not None:
             await self._fabric.withdraw(self.name, CLIENT_PORT)
             await self._fabric.withdraw(self.name, PEER_PORT)
+        await self.offer_metrics(False)
 
     def wipe(self) -> None:
         """Removes the member's data from the machine's disk.

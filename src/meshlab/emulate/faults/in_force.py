@@ -41,6 +41,7 @@ OTHERS: dict[str, Strike] = {
     "fill": members.fills,
     "remove": members.removed,
     "learner": members.stays_a_learner,
+    "hide-metrics": members.unmeasured,
     "spoil": members.spoilt,
     "forget": members.forgets,
     "expire": members.expires,

@@ -56,6 +56,14 @@ async def stays_a_learner(world: World, asked: Asked) -> Struck:
     return Struck((machine.name,), f"{machine.name} has joined etcd anew, and stays a learner", undo)
 
 
+async def unmeasured(world: World, asked: Asked) -> Struck:
+    """Refuses whoever asks a member for its metrics; the member is well."""
+    machine = _runs(world, asked)
+    offer = partial(world.hooks.offer_etcd_metrics, machine)
+    await offer(False)
+    return Struck((machine.name,), f"etcd on {machine.name} shows no metrics", partial(offer, True))
+
+
 async def spoilt(world: World, asked: Asked) -> Struck:
     """Overwrites a piece of a member's log, and ends it."""
     machine = _runs(world, asked)

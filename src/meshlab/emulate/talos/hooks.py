@@ -140,6 +140,11 @@ class ClusterHooks:
         if wipe:
             member.wipe()
 
+    async def offer_etcd_metrics(self, machine: Host, offered: bool) -> None:
+        """Lets the machine's etcd show its metrics, or not; it does whenever it starts."""
+        if (member := self._members.get(machine.name)) is not None:
+            await member.offer_metrics(offered)
+
     def etcd_ended(self, machine: Host) -> bool:
         member = self._members.get(machine.name)
         return member is not None and not member.running

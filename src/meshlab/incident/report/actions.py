@@ -12,6 +12,7 @@ from meshlab.incident.explain.candidates import candidates
 from meshlab.incident.explain.explain import Cause, Explanation
 from meshlab.incident.explain.replay import Outage
 from meshlab.incident.explain.together import machines_of
+from meshlab.incident.explain.window import BLIP_S
 from meshlab.incident.observe.margin import margins
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
@@ -104,13 +105,25 @@ def _of_the_named(explanation: Explanation) -> list[Action]:
     return [_of_advice(FAULTS[named.kind].advice.of(named.components[0]), named.proof)]
 
 
+def _just_missed(observed: Timeline, name: str) -> bool:
+    """Says whether a machine that was well fell silent too shortly before the end to be called away."""
+    lane = observed.of(name)[-2:]
+    return [one.state for one in lane] == [State.UP, State.UNREACHABLE] and lane[-1].length <= BLIP_S
+
+
 def _now(incident: Incident, explanation: Explanation) -> list[Action]:
     """What is left to do when the watch ends; voters are counted as `advise` counts them."""
     observed, topology = incident.timeline, incident.topology
     told = watched(observed, topology)
+    late = [one.name for one in topology.machines if _just_missed(observed, one.name)]
+    told = replace(told, down=tuple(name for name in told.down if name not in late))
     parts, groups = advised(told, topology)
     away = [one.name for one in topology.machines if one.name in told.down]
     found: list[Action] = []
+    if late:
+        text = f"ask {', '.join(late)} again; restart or drain nothing until then"
+        why = "only the last questions went unanswered: whether that lasts is not known"
+        found.append(Action("now", text, why, last_troubles(observed, late)))
     for advice in groups:
         now, name = advice.now, advice.group
         lost, lines = [voter for voter in now.lost if voter in away], last_troubles(observed, [name, *away])

@@ -13,9 +13,8 @@ class Played(NamedTuple):
     """One example on the reference cluster.
 
     `faults` are those of a scenario file, without their `at`; `injected` is what follows ``meshlab emulate``, empty
-    where the embedded cluster cannot be given the fault. `said` follows it too, and puts into what is collected what
-    no process there can be given: it needs root, or a program that is a stand-in. `but` says where both fall short,
-    and why.
+    where no process of the embedded cluster can be given the fault: it needs root, or a program that is a stand-in.
+    `said` follows it too, and puts that into what is collected. `but` says where both fall short, and why.
     """
 
     faults: tuple[str, ...]
@@ -177,8 +176,8 @@ PLAYED: dict[str, Played] = {
     "lease": _as(injected="partition worker-2 us-east-1", said="say lease worker-2"),
     "unhealthy": _as(injected="kill kubernetes-api --machine master-1", said="say unhealthy master-1"),
     "observation-gap": _as(
-        but="it is no fault of the cluster: stop the Prometheus that `incident collect --prometheus` asks for a"
-        " while, as our test does with a real one"
+        injected="hide-metrics master-1",
+        but="it takes a Prometheus that reads port 2381 of the masters, and `incident collect --prometheus`",
     ),
     **_only_said("master-1", "client-fault", "leads-no-more"),
     **_only_said("worker-3", "unknown-client", "network-plugin", "volume-held", "volume", "image"),
@@ -209,7 +208,7 @@ _ENDS = (
     ),
     *("corrupt", "lost-log", "removed-alive", "full-disk", "damaged-chain", "missed-fork", "missed-upgrade"),
 )
-_REFUSED = ("certificate", "not-yet-valid", "certificate-name", "certificate-authority")
+_REFUSED = ("certificate", "not-yet-valid", "certificate-name", "certificate-authority", "certificate-shown")
 _NO_POD = (
     "pod-security",
     "no-place",

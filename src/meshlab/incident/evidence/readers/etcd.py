@@ -101,6 +101,7 @@ _WORDS = Words(
             "corrupt",
             "critical",
         ),
+        (r"^(?P<cut>repaired) WAL", "state", "notice"),  # etcdserver/storage.go: usual after a crash
         (r"wal[a-z]*: crc (?P<damage>mismatch)", "corrupt", "critical"),
         (r"snap file is (?P<damage>corrupt)", "corrupt", "critical"),
         (r"failed to find (?P<damage>database snapshot)", "corrupt", "critical"),

@@ -13,6 +13,8 @@ from meshlab.model.units import UnitError, parse
 
 HOLES = 3.0
 """How many times as large as its data a database is where it is mostly holes."""
+START_S = 60.0
+"""From reading its log until a member first hears the leader, at most; an estimate."""
 
 
 def nospace(evidence: Evidence) -> Iterator[Finding]:
@@ -73,7 +75,9 @@ def corrupt(evidence: Evidence) -> Iterator[Finding]:
 def damaged(evidence: Evidence) -> Iterator[Finding]:
     """A member whose own files are damaged or incomplete: it ends when it reads them, and the others are well.
 
-    That comes of a disk that lies or was restored in part, not of etcd's other members.
+    That comes of a disk that lies or was restored in part, not of etcd's other members. A record that cannot be
+    read is taken for a torn write, and the log is cut there (etcd 3.5, server/wal/repair.go): where that took entries
+    which were acknowledged, the log was damaged and not merely old.
     """
     of: dict[str, list[Row]] = defaultdict(list)
     for row in distinct(evidence.of("corrupt")):
@@ -81,17 +85,31 @@ def damaged(evidence: Evidence) -> Iterator[Finding]:
             of[row.component].append(row)
     for machine, rows in sorted(of.items()):
         lost = [row for row in rows if row.keys.get("counted")]
+        cut = [row for row in evidence.of("state") if row.keys.get("cut") and _just_before(row, lost)]
         if lost:
             counted, last = lost[0].keys["counted"], lost[0].keys.get("last", 0)
             text = (
                 f"the log of etcd on {machine} ends at entry {last}, and it had acknowledged entry {counted}"
             )
-            text += ": what it had written was lost, deleted or replaced while it stayed a member"
+            text += (
+                ": it could not read the next record, and cut its log there"
+                if cut
+                else ": what it had written was lost, deleted or replaced while it stayed a member"
+            )
         else:
             text = f"the data of etcd on {machine} is damaged or incomplete ({rows[0].keys['damage']})"
             text += ": it cannot start with it"
-        fault = "lost-log" if lost else ""
-        yield Finding("corrupt", machine, text, span(rows)[0], None, State.DEGRADED, places(rows), fault)
+        fault = "lost-log" if lost and not cut else ""
+        proof = places([*rows, *cut[-1:]])
+        yield Finding("corrupt", machine, text, span(rows)[0], None, State.DEGRADED, proof, fault)
+
+
+def _just_before(row: Row, others: Sequence[Row]) -> bool:
+    """Tells whether a line is of the same start of a member as the first dated one of some others."""
+    first = next((one for one in others if one.dated), None)
+    if first is None or not row.dated or row.component != first.component:
+        return False
+    return 0 <= first.time - row.time <= START_S
 
 
 def _own(row: Row) -> bool:
