@@ -26,6 +26,7 @@ from meshlab.emulate.etcd.client import (
 )
 from meshlab.emulate.etcd.member import METRICS_PORT, EtcdMember, TlsFiles
 from meshlab.emulate.etcd.wire import Alarm
+from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable, leftovers
 from own_addresses import network
@@ -267,6 +268,21 @@ def test_a_member_shows_its_metrics_at_its_address_and_is_well_without(tmp_path:
         await member.wait_healthy(PATIENCE_S)
         await member.offer_metrics(True)
         assert "\netcd_server_has_leader 1" in await metrics()
+
+    run(tmp_path, scenario)
+
+
+def test_an_api_servers_storage_is_healthy_at_the_quota_and_not_without_a_quorum(tmp_path: Path) -> None:
+    async def scenario(it: Cluster) -> None:
+        await it.start("m1", "m2")
+        etcd = await it.client("m1")
+        storage, full = EtcdStorage(etcd), Alarm((await etcd.status()).member_id, "NOSPACE")
+        await answered(lambda: etcd.arm(full))
+        assert not await etcd.health()
+        while not await storage.healthy():  # noqa: ASYNC110 - a busy host may cost a look
+            await asyncio.sleep(0.05)
+        await it.members["m2"].kill()
+        assert not await storage.healthy()
 
     run(tmp_path, scenario)
 

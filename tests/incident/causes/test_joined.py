@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -10,7 +11,7 @@ from typing import Any
 import pytest
 
 from meshlab.incident.cases import entries_of
-from meshlab.incident.causes.joined import explained
+from meshlab.incident.causes.joined import _each_once, explained
 from meshlab.incident.causes.watched import document
 from meshlab.incident.condition import advised, watched
 from meshlab.incident.evidence.kept.events import events
@@ -316,3 +317,15 @@ def test_who_missed_only_the_last_questions_is_asked_again_and_not_replaced(
     told = [one.text for one in actions(incident, explained(incident), ()) if one.kind in ("now", "wake")]
     assert ("bring back or replace master-1, master-2" in told) is lost
     assert (told == ["ask master-1, master-2 again; restart or drain nothing until then"]) is not lost
+
+
+def test_a_fault_that_is_named_and_stands_behind_a_simulated_one_is_one_entry(
+    cluster: Topology, tmp_path: Path
+) -> None:
+    found = explained(of_watch(kept(situation(LOST), tmp_path, ended_by_its_group(BEGINS_S - 40)), cluster))
+    lost, reason = replace(found.best, probability=0.25), found.best.behind
+    assert reason is not None
+    less, more = (replace(reason, probability=share) for share in (0.125, 0.5))
+    other = replace(more, proof=("another.log:1",))
+    assert _each_once([lost], [less, other]) == ([replace(lost, probability=0.375)], [other])
+    assert _each_once([lost], [more]) == ([], [replace(more, probability=0.75)])

@@ -368,6 +368,14 @@ class EtcdClient:
                 if blob:
                     yield blob
 
+    async def reads(self, key: bytes) -> bool:
+        """Whether the member reads a key by its quorum; unlike its `health`, also under an alarm NOSPACE."""
+        try:
+            await self._call("/v3/kv/range", span(key, None), headers=NEEDS_LEADER)
+        except (EtcdUnavailable, EtcdError):
+            return False
+        return True
+
     async def health(self) -> bool:
         """Whether the member answers that it is healthy: it has a leader and can commit."""
         import aiohttp

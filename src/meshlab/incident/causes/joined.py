@@ -8,7 +8,7 @@ them. Lines are strong and not infallible; their weights are estimates.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
@@ -102,13 +102,30 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         replace(one, probability=rest * one.probability * (1.0 if one.fault else 1 - sum(of_nothing)))
         for one in found.causes
     )
+    simulated, only_named = _each_once(list(left), named)
     return replace(
         found,
-        causes=tuple(sorted(left, key=lambda one: -one.probability)),
-        named=tuple(sorted(named, key=lambda one: -one.probability)),
+        causes=tuple(sorted(simulated, key=lambda one: -one.probability)),
+        named=tuple(sorted(only_named, key=lambda one: -one.probability)),
         none_of_these=rest * found.none_of_these * (1 - sum(of_unknown)),
         beside=tuple(facts.named(one, 0.0) for one in facts.found if facts.unreached(one)),
     )
+
+
+def _each_once(causes: list[Cause], named: Iterable[Named]) -> tuple[list[Cause], list[Named]]:
+    """Gives both without a fault that is named and stands behind a simulated one too: the likelier has both shares."""
+    kept = []
+    for one in named:
+        twin = next((cause for cause in causes if cause.behind and cause.behind.proof == one.proof), None)
+        if twin is None:
+            kept.append(one)
+            continue
+        causes, both = [cause for cause in causes if cause is not twin], one.probability + twin.probability
+        if twin.probability >= one.probability:
+            causes.append(replace(twin, probability=both))
+        else:
+            kept.append(replace(one, probability=both))
+    return causes, kept
 
 
 def _given(names: object) -> dict[str, str]:

@@ -136,7 +136,7 @@ class EtcdStorage:
     async def healthy(self) -> bool:
         try:
             async with asyncio.timeout(2.0):
-                return await self._client.health()
+                return await self._client.reads(b"/registry/health")
         except TimeoutError:
             return False
 
