@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from random import Random
 from typing import Any
 
 from meshlab.incident.cases import NOTHING, Truth, entries_of, holds
@@ -91,6 +92,16 @@ def calibration_error(marks: Sequence[Mark]) -> float:
     return sum(abs(said - right) * count for said, right, count in reliability(marks)) / max(1, len(marks))
 
 
+def by_chance(marks: Sequence[Mark], draws: int = 200) -> tuple[float, float]:
+    """Gives median and 95th percentile of the ECE of as many answers that are right as often as they say."""
+    dice = Random(0)
+    errors = sorted(
+        calibration_error([replace(one, place=1 if dice.random() < one.said else None) for one in marks])
+        for _ in range(draws)
+    )
+    return errors[draws // 2], errors[draws * 95 // 100]
+
+
 def table(marks: Sequence[Mark]) -> str:
     """Gives all of it for the docs, and what was missed."""
     lines = [
@@ -107,6 +118,7 @@ def table(marks: Sequence[Mark]) -> str:
             lines.append(f"| {sort} | {len(own)} | {' | '.join(f'{100 * one:.1f} %' for one in shares)} |")
     edges = [edge for one in marks for edge in one.edges]
     lines += [f"true edges: {sum(edges)} of {len(edges)}; ECE {calibration_error(marks):.3f}"]
+    lines += ["a calibrated ranking would have {:.3f}, and up to {:.3f}".format(*by_chance(marks))]
     lines += [f"| {said:.0%} | {right:.0%} | {count} |" for said, right, count in reliability(marks)]
     lines += [
         f"{one.name}: place {one.place}; {one.first} ({one.said:.2f})" for one in marks if one.place != 1
