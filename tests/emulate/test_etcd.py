@@ -258,16 +258,18 @@ def test_a_member_shows_its_metrics_at_its_address_and_is_well_without(tmp_path:
         await it.start("m1")
         member = it.members["m1"]
 
-        async def metrics() -> str:
-            async with aiohttp.request("GET", f"http://{member.host}:{METRICS_PORT}/metrics") as answer:
-                return await answer.text()
+        async with aiohttp.ClientSession(f"http://{member.host}:{METRICS_PORT}") as keeping_its_connection:
 
-        await member.offer_metrics(False)
-        with pytest.raises(aiohttp.ClientConnectorError):
+            async def metrics() -> str:
+                return await (await keeping_its_connection.get("/metrics")).text()
+
             await metrics()
-        await member.wait_healthy(PATIENCE_S)
-        await member.offer_metrics(True)
-        assert "\netcd_server_has_leader 1" in await metrics()
+            await member.offer_metrics(False)
+            with pytest.raises(aiohttp.ClientConnectionError):
+                await metrics()
+            await member.wait_healthy(PATIENCE_S)
+            await member.offer_metrics(True)
+            assert "\netcd_server_has_leader 1" in await metrics()
 
     run(tmp_path, scenario)
 

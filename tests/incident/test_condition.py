@@ -10,7 +10,7 @@ from meshlab.incident.observe.samples import Samples
 from meshlab.incident.record import Incident, from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.model import Topology
-from watching import REFUSES, SILENT, UP, Answer, asked, situation, written
+from watching import END_S, REFUSES, SILENT, UP, Answer, asked, situation, written
 
 END = 20.0
 
@@ -106,3 +106,15 @@ def test_a_member_that_fails_now_this_way_and_now_that_has_no_vote(cluster: Topo
     seen = situation({("etcd", "master-2"): lambda time: REFUSES if int(time / 2) % 2 else {"leader": "0"}})
     told = watched(from_samples(seen, cluster, "night").timeline, cluster)
     assert dict(told.states) == {"master-2": "idle-etcd"}
+
+
+def test_a_member_that_ends_again_and_again_has_ended_also_while_it_is_just_started(
+    cluster: Topology,
+) -> None:
+    def says(time: float) -> dict[str, object]:
+        unmet = "not healthy" if time > END_S - 4 else "not running"
+        return {"ready": False, "unmet": [f"services: etcd {unmet}"]}
+
+    seen = situation({("etcd", "master-2"): REFUSES, ("machine", "master-2"): says})
+    told = watched(from_samples(seen, cluster, "night").timeline, cluster)
+    assert dict(told.states) == {"master-2": "no-etcd"}

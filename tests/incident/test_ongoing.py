@@ -141,3 +141,9 @@ def test_an_incident_is_judged_beside_its_watch_by_the_files_alone(cluster: Topo
         assert judge.gone == ()
     assert judge.gone == ("state", "causes") and judge.latest is not None
     assert "master-1" in judge.latest["not_well"]
+
+
+def test_what_the_cause_and_the_state_both_ask_for_is_said_once() -> None:
+    do, never = {"do": "read its log", "why": "it ended"}, {"never": "do not drain", "why": "it ended"}
+    both = joined({"do": [do], "never": [never]}, {**RANKING, "advice": [do | never]})
+    assert (both["do"], both["never"]) == ([do], [never])

@@ -62,6 +62,8 @@ _OF_ETCD = (*_NO_VOTERS, "no-etcd", "idle-etcd")
 """States of which one member of etcd has one at most."""
 _NEED_A_QUORUM = (*_NO_VOTERS, DEAD, "diskless", "nospace")
 """States whose remedy is a change that etcd has to commit."""
+LOOP_S = 10.0
+"""An etcd that was started again so lately, and takes no part yet, still counts as ended: Talos tries every 5 s."""
 _AWAY = (State.DOWN, State.UNREACHABLE, State.BOOTING)
 
 
@@ -171,7 +173,8 @@ def watched(observed: Timeline, topology: Topology) -> Condition:
     led = (now := observed.state_at("etcd", end)) is not None and now.serving
     idle = (State.DOWN, State.UNREACHABLE, State.DEGRADED, *[State.NO_LEADER] * led)
     of_etcd = dict.fromkeys(_left(observed, topology, "etcd", idle), "idle-etcd")
-    of_etcd |= dict.fromkeys(away_at_the_end(observed, "etcd"), "no-etcd")
+    lately = {one.component for one in observed.events if one.kind == "etcd-back" and one.time > end - LOOP_S}
+    of_etcd |= dict.fromkeys((*away_at_the_end(observed, "etcd"), *sorted(lately & {*of_etcd})), "no-etcd")
     without_pod = _left(observed, topology, "vault", (State.DOWN, State.UNREACHABLE))
     for state, ends in (("learner", "voter"), ("removed", "member")):
         of_etcd |= dict.fromkeys(so_at_the_end(observed, state, ends), state)

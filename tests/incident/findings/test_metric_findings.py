@@ -56,6 +56,12 @@ def test_a_counter_proves_only_what_it_counts(before: int, after: int, told: str
     assert missing.text.endswith(told)
 
 
+def test_what_is_computed_over_a_window_does_not_fill_a_gap() -> None:
+    quantile = series("etcd_disk_wal_fsync_duration_seconds:p99", *[0] * 16)
+    (missing,) = found(metrics.unmeasured, answer(series(CHANGES, *gap(7, 7)), quantile))
+    assert "a gap in the data of 4 min 30 s" in missing.text
+
+
 def test_an_alert_that_begins_in_a_gap_rests_on_no_data() -> None:
     fires = series(
         "ALERTS", *[None] * 8, 1, 1, 1, alertname="etcdManyLeaders", alertstate="firing", target=""

@@ -36,6 +36,8 @@ class Exposure(Protocol):
 
     async def withdraw(self, machine: str, port: int, *, address: str | None = None) -> None: ...
 
+    def hang_up(self, machine: str, port: int) -> None: ...
+
 
 @dataclass(frozen=True)
 class TlsFiles:
@@ -173,6 +175,7 @@ class EtcdMember:
             await self._fabric.expose(self.name, METRICS_PORT, self._metrics)
         else:
             await self._fabric.withdraw(self.name, METRICS_PORT)
+            self._fabric.hang_up(self.name, METRICS_PORT)  # Prometheus keeps its connection
 
     def _listeners(self) -> tuple[tuple[str, int], tuple[str, int], tuple[str, int]]:
         metrics = ("127.0.0.1", free_port())

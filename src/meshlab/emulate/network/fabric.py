@@ -239,6 +239,11 @@ class Fabric:
         if address is None and (behind := self._hidden.get(machine)) is not None:
             await self.withdraw(machine, port, address=behind)
 
+    def hang_up(self, machine: str, port: int) -> None:
+        """Resets the connections that are open to a port of a machine."""
+        for relay in [one for one in self._relays if (one.target, one.port) == (machine, port)]:
+            relay.reset()
+
     @staticmethod
     def _unlisten(entry: _Port) -> None:
         if entry.listener is not None:

@@ -90,15 +90,12 @@ def state(samples: Samples, seen: Timeline, topology: Topology) -> dict[str, Any
 def joined(known: Known, ranking: Known | None) -> dict[str, Any]:
     """Gives a state with the latest ranking (None: nobody has looked for a cause yet) and what follows from it."""
     advice = ranking["advice"] if ranking else []
-    return {
-        **known,
-        "ranking": ranking,
-        "do": [*({"do": one["do"], "why": one["why"]} for one in advice), *known["do"]],
-        "never": [
-            *({"never": one["never"], "why": one["why"]} for one in advice if one["never"]),
-            *known["never"],
-        ],
-    }
+
+    def each_once(key: str) -> list[dict[str, str]]:
+        why = {one[key]: one["why"] for one in (*advice, *known[key]) if one[key]}
+        return [{key: text, "why": reason} for text, reason in why.items()]
+
+    return {**known, "ranking": ranking, "do": each_once("do"), "never": each_once("never")}
 
 
 def _happened(seen: Timeline) -> Iterator[tuple[float, str, str]]:

@@ -81,11 +81,16 @@ def unmeasured(evidence: Evidence) -> Iterator[Finding]:
 
 
 def _gaps(target: str, rows: Sequence[Row]) -> Iterator[_Gap]:
-    """Gives the times in which no series of a target has a sample, where such a time is a gap for one of them."""
+    """Gives the times in which no series of a target has a sample, where such a time is a gap for one of them.
+
+    What is computed (by convention it has a colon in its name) goes on for as long as the window that it is of.
+    """
     missing = [row for row in rows if row.keys.get("missing_s")]
     if not missing:
         return
-    seen = sorted((row.time, row.time + row.took) for row in rows if "value" in row.keys)
+    values = [row for row in rows if "value" in row.keys]
+    read = [row for row in values if ":" not in str(row.keys["metric"])] or values
+    seen = sorted((row.time, row.time + row.took) for row in read)
     until = seen[0][1] if seen else 0.0
     for begin, end in seen:
         around = [row for row in missing if row.time <= until + 1 and row.time + row.took >= begin - 1]
