@@ -82,6 +82,7 @@ TAKING = {
         "emulate narrow": ["master-1", "worker-1"],
         "emulate member": ["remove", "master-1"],
         "emulate unlink": ["worker-1"],
+        "emulate hide-metrics": ["master-1"],
         "emulate delete-node": ["worker-1"],
         "emulate throttle": ["etcd", "master-1"],
         "emulate cordon": ["worker-1"],
