@@ -30,7 +30,7 @@ from meshlab.emulate.kubernetes.storage.etcd_store import EtcdStorage
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable, leftovers
 from own_addresses import network
-from own_time import PATIENCE_S
+from own_time import PATIENCE_S, until
 
 MACHINES = {f"m{i}": f"{network(0)}.20.{i}" for i in (1, 2, 3)}
 CUT = LinkPolicy(cut=True)
@@ -281,8 +281,12 @@ def test_an_api_servers_storage_is_healthy_at_the_quota_and_not_without_a_quorum
         storage, full = EtcdStorage(etcd), Alarm((await etcd.status()).member_id, "NOSPACE")
         await answered(lambda: etcd.arm(full))
         assert not await etcd.health()
-        while not await storage.healthy():  # noqa: ASYNC110 - a busy host may cost a look
-            await asyncio.sleep(0.05)
+        loop = asyncio.get_running_loop()
+        await asyncio.to_thread(
+            until,
+            lambda: asyncio.run_coroutine_threadsafe(storage.healthy(), loop).result(),
+            "a read at the quota",
+        )
         await it.members["m2"].kill()
         assert not await storage.healthy()
 

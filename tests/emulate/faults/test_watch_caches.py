@@ -16,6 +16,7 @@ from meshlab.emulate.kubernetes.storage.store import (
 )
 from meshlab.emulate.kubernetes.storage.watchcache import WatchCache, feed
 from meshlab.emulate.processes.tasks import end
+from own_time import PATIENCE_S
 
 PODS, TEMPLATES, VALUE = "/registry/core/pods/", "/registry/core/podtemplates/", b'{"metadata": {}}'
 
@@ -39,9 +40,9 @@ async def told_of_two_pods(storage: Breaking) -> tuple[list[int | None], dict[st
     caches = {PODS: WatchCache(), TEMPLATES: WatchCache()}
     await storage.create(f"{TEMPLATES}a/old", VALUE)
     feeding = asyncio.create_task(feed(storage, caches))
-    await caches[PODS].ready(60.0)
+    await caches[PODS].ready(PATIENCE_S)
     told = []
-    async with asyncio.timeout(60.0), caches[PODS].subscribe(None) as (_, subscription):
+    async with asyncio.timeout(PATIENCE_S), caches[PODS].subscribe(None) as (_, subscription):
         for name in ("one", "two"):
             await storage.create(f"/registry/others/{name}", b"no object")
             await storage.create(f"{PODS}a/{name}", VALUE)
