@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.live.clients import Clients
 from meshlab.model.errors import InputError, LiveError, MeshlabError
 from meshlab.model.reading import read_json
 
@@ -191,6 +192,9 @@ class Target:
         Of machines without a configuration, by address, as their consoles name them; who shows another gets none.
     kubeconfig, vault_token_file
         Files with credentials that may do less than those of the strongbox, and are used in their place.
+    clients
+        The user's own client objects, used instead of clients built from this target. They exist only in this
+        process: they are not saved, shown or compared.
     """
 
     name: str
@@ -207,6 +211,7 @@ class Target:
     mode: str = ""
     kubeconfig: str = ""
     vault_token_file: str = ""
+    clients: Clients | None = field(default=None, repr=False, compare=False)
 
     def dial(self, address: str) -> str:
         """Gives the address to connect to for one of a machine, as the rules translate it.
@@ -294,7 +299,7 @@ class Target:
         try:
             if not isinstance(data, dict):
                 raise ValueError("a target is an object with a name")
-            known = [f.name for f in fields(cls)]
+            known = [f.name for f in fields(cls) if f.name != "clients"]
             for key in data:
                 if key not in known:
                     raise ValueError(f"unknown key {key[:40]!r}; known: {', '.join(known)}")
@@ -322,7 +327,8 @@ class Target:
     def save(self, path: str | Path) -> None:
         """Writes the target as JSON, whole or not at all."""
         path = Path(path)
-        data = asdict(self) | {"directory": str(self.directory)}
+        data = asdict(replace(self, clients=None)) | {"directory": str(self.directory)}
+        del data["clients"]
         scratch = path.with_suffix(".new")
         scratch.write_text(json.dumps(data, indent=2))
         scratch.replace(path)
