@@ -1,0 +1,77 @@
+"""Group a plan's steps into phases for display. Phases are derived, so they are not part of the plan's hash."""
+
+from __future__ import annotations
+
+from meshlab.model import Topology
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+
+_SYSTEMS = {
+    "aws": "AWS infrastructure",
+    "omni": "Omni",
+    "strongbox": "Secret store",
+    "talos": "Talos and etcd",
+    "kubernetes": "Kubernetes",
+    "vault": "Vault",
+    "chains": "Workloads",
+    "verify": "Verification",
+}
+_MACHINE_OPERATIONS = frozenset(
+    {
+        "aws.instance",
+        "aws.running",
+        "aws.address",
+        "omni.account",
+        "omni.join-token",
+        "omni.joined",
+        "omni.token-revoked",
+    }
+)
+
+
+def phases(plan: Plan, topology: Topology) -> dict[str, str]:
+    """Return the name of each step's phase, keyed by step id, in plan order.
+
+    A bring-up is grouped by layer, maintenance by the machine being worked on, and anything else by system.
+    A phase appears more than once if the plan returns to it.
+
+    Parameters
+    ----------
+    plan, topology
+        The plan and the cluster it was made for.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> drain = Step(id="kubernetes/drain-worker-1", system="kubernetes", title="", why="", operation="")
+    >>> phases(Plan("Drain", "maintenance", "hybrid", "embedded", "direct", (drain,)), reference())
+    {'kubernetes/drain-worker-1': 'Machine worker-1'}
+    """
+    if plan.purpose == "bring-up":
+        return {step.id: _layer(step, topology) for step in plan}
+    if plan.purpose == "destroy":
+        return {step.id: _system(step) for step in plan}
+    return {step.id: _machine(step, topology) or _system(step) for step in plan}
+
+
+def _system(step: Step) -> str:
+    return _SYSTEMS.get(step.id.partition("/")[0]) or _SYSTEMS.get(step.system, step.system)
+
+
+def _layer(step: Step, topology: Topology) -> str:
+    if step.operation in _MACHINE_OPERATIONS:
+        return "Machines"
+    if step.system in ("omni", "strongbox"):
+        return _SYSTEMS["talos"]
+    if step.id.startswith("kubernetes/vault-"):
+        return _SYSTEMS["vault"]
+    owners = ("chains", *(workload.name for workload in topology.workloads))
+    if step.id.startswith(tuple(f"kubernetes/{owner}-" for owner in owners)):
+        return _SYSTEMS["chains"]
+    return _system(step)
+
+
+def _machine(step: Step, topology: Topology) -> str:
+    # The longest match wins: a step for "big-node-1" also ends in "-node-1".
+    names = [machine.name for machine in topology.machines if step.id.endswith(f"-{machine.name}")]
+    return f"Machine {max(names, key=len)}" if names else ""
