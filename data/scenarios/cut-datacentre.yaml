@@ -1,11 +1,10 @@
-# The way between the region and the data centre is cut in both directions for ten minutes.
-# Expect: etcd, Vault and the API do not notice (they are all in the region); the mesh is down between the sites;
-# the workers are unreachable, their nodes Unknown after 40-55 s; the chains run on. Five minutes later, one node
-# every 10 s, their pods are told to go: a zone with no node left is evicted like any other. The workers hear of it
-# when the cut is over - tunnels are back within 5.3 s, or 15-45 s later where an endpoint was changed in vain
-# meanwhile - and only then every chain stops, starts anew on its own disk, and warms up. A toleration of
-# `node.kubernetes.io/unreachable` without an end would spare them that.
+# The control plane's site and the remote site are partitioned for ten minutes.
+# Expect: etcd, Vault and the API are unaffected if all their members are in one site. The mesh is down between the sites.
+# Remote nodes become Unknown after 40-55 s and their pods keep running. Five minutes later the pods are evicted, one node
+# every 10 s. The kubelets learn of it once the tunnels are back (within 5.3 s of the repair, or 15-45 s later if KubeSpan
+# switched endpoints), and only then do the pods restart and warm up. Tolerating `node.kubernetes.io/unreachable`
+# indefinitely avoids that restart.
 name: cut-datacentre
 horizon: 30m
 faults:
-  - {at: 5m, partition: [[us-east-1], [dc-1]], direction: both, for: 10m}
+  - {at: 5m, partition: [[$control-plane.site], [$remote-site]], direction: both, for: 10m}

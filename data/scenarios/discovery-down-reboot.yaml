@@ -1,9 +1,8 @@
-# The discovery service is down for twenty minutes, and a worker is rebooted meanwhile.
-# Expect: nothing at first (tunnels that stand do not need discovery), but the rebooted worker knows no peers and
-# stays out of the mesh until the service is back, although it runs. Its chain waits with it: after a boot a
-# kubelet has to ask the API which pods it has.
+# The discovery service is down for twenty minutes, and a node reboots during the outage.
+# Expect: established KubeSpan tunnels are unaffected, but the rebooted node knows no peers and stays out of the mesh until
+# discovery is back. If it reaches the API through the mesh, its pods wait too: after a boot, the kubelet must fetch them.
 name: discovery-down-reboot
 horizon: 1h
 faults:
-  - {at: 5m, fail: discovery, for: 20m}
-  - {at: 10m, restart: worker-2}
+  - {at: 5m, fail: $discovery, for: 20m}
+  - {at: 10m, restart: $worker.middle or $control-plane.last}

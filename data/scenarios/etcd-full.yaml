@@ -1,8 +1,8 @@
-# The database of etcd reaches its quota, and it takes people 40 minutes to compact, defragment and disarm it.
-# Expect: every write of etcd and of the API is refused, and reads go on: nobody leads the controllers, and nothing is placed,
-# moved or evicted. Pods run on, Vault and the chains serve. Elections go on as ever: no machine is to be restarted for this.
+# The etcd database reaches its quota. Operators take 40 minutes to compact, defragment and disarm the alarm.
+# Expect: etcd and the API reject writes and serve reads. Controllers lose their leases, so nothing is scheduled or evicted.
+# Running pods keep serving. Raft elections still work; rebooting a machine does not help.
 name: etcd-full
 horizon: 90m
-leaders: {etcd: master-1, vault: master-1}
+leaders: {$etcd: $etcd.first, $vault: $vault.first}
 faults:
-  - {at: 5m, fill: etcd, for: 40m}
+  - {at: 5m, fill: $etcd, for: 40m}

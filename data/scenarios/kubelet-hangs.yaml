@@ -1,9 +1,9 @@
-# The kubelets of master-2 and worker-3 hang for 10 minutes; the machines and all that runs there live.
-# Expect: both nodes are Unknown after 40 to 55 s, and nothing stops. 5 minutes later their pods are told to go, which nobody there
-# hears before the kubelets are back: then the pods start anew where they were, tron's with its data and Vault's sealed.
+# The kubelets of one control-plane node and one worker hang for ten minutes. Their containers keep running.
+# Expect: both nodes become Unknown after 40-55 s. Five minutes later their pods are evicted, which takes effect only when
+# the kubelets resume. Pods with local volumes then restart in place; Vault with a Shamir seal comes back sealed.
 name: kubelet-hangs
 horizon: 60m
-leaders: {etcd: master-1, vault: master-1}
+leaders: {$etcd: $etcd.first, $vault: $vault.first}
 faults:
-  - {at: 5m, pause: kubelet, machine: master-2, for: 10m}
-  - {at: 5m, pause: kubelet, machine: worker-3, for: 10m}
+  - {at: 5m, pause: kubelet, machine: $control-plane.middle, for: 10m}
+  - {at: 5m, pause: kubelet, machine: $worker.last, for: 10m}

@@ -1,10 +1,9 @@
-# One master loses its power for ten minutes and boots again. It leads etcd and Vault, which is the bad case.
-# Expect: etcd without a leader for 0.8 to 2.1 s, then degraded until the machine is back; the API down for as
-# long, degraded while KubePrism still lists the silent server (15-35 s); Vault without a leader for 5 to 20 s
-# (its timers are five times as slow, and both survivors have to notice); the chains do not notice.
-# With a Shamir seal the Vault pod on it stays sealed after the boot until people come: degraded.
+# The control-plane node that leads etcd loses power for ten minutes, then boots.
+# Expect: with three or more members and default timers, etcd and the API are down for 0.8-2.1 s. etcd is degraded until the
+# node is back, the API while KubePrism still lists it (15-35 s). If it also led Vault, that election takes 5-20 s, and with
+# a Shamir seal its Vault pod stays sealed until an operator unseals it. A single-node control plane is down throughout.
 name: lose-master
 horizon: 30m
-leaders: {etcd: master-1, vault: master-1}
+leaders: {$etcd: $etcd.first, $vault: $vault.first}
 faults:
-  - {at: 5m, fail: master-1, for: 10m}
+  - {at: 5m, fail: $etcd.first or $control-plane, for: 10m}

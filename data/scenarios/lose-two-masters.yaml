@@ -1,10 +1,9 @@
-# Two of three masters lose their power for half an hour: more than a quorum of three can take.
-# Expect: etcd and Vault without a quorum, and the API down, for as long as both are gone. The chains run on:
-# a worker without a control plane keeps its pods. etcd is back seconds after the first boot; Vault needs people
-# (its pods come back sealed), which takes longer than the outage itself.
+# Two control-plane nodes lose power for half an hour. A group of three loses quorum; a group of five does not.
+# Expect: without quorum, etcd and the API are down until seconds after the first node boots. Workers keep running their
+# pods. Vault on those nodes comes back sealed (Shamir), and waiting for an operator can take longer than the outage itself.
 name: lose-two-masters
 horizon: 3h
-leaders: {etcd: master-1, vault: master-1}
+leaders: {$etcd: $etcd.first, $vault: $vault.first}
 faults:
-  - {at: 5m, fail: master-1, for: 30m}
-  - {at: 5m, fail: master-2, for: 30m}
+  - {at: 5m, fail: $control-plane.1, for: 30m}
+  - {at: 5m, fail: $control-plane.2, for: 30m}

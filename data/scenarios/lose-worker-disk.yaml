@@ -1,7 +1,7 @@
-# The NVMe disk under the Ethereum node breaks.
-# Expect: Ethereum is down until somebody has swapped the disk (median 4 h), then syncs from nothing (about 6 h).
-# Nothing else notices; the pod does not move, its volume is on that machine.
+# The data disk of a worker fails, preferably one that runs a blockchain node.
+# Expect: a workload with a local volume there cannot move. It is down until the disk is replaced (median 4 h) and it has
+# synced from scratch (about 6 h for Ethereum). Nothing else is affected.
 name: lose-worker-disk
 horizon: 3d
 faults:
-  - {at: 10m, lose-disk: worker-2}
+  - {at: 10m, lose-disk: $ethereum.first or $solana.first or $tron.first or $worker}

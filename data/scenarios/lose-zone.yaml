@@ -1,9 +1,9 @@
-# One availability zone goes dark for twenty minutes, with the master in it that leads neither etcd nor Vault.
-# Expect: no service goes down - etcd and Vault run degraded on two of three voters, one loss away from nothing;
-# the API is degraded for the 15-35 s in which KubePrism still lists the silent server. When the zone is back the
-# machine boots and rejoins etcd at once; its Vault pod stays sealed until people come.
+# The availability zone of the first control-plane node is down for twenty minutes.
+# Expect: with three members in three zones, no leader is in that zone and nothing in the control plane goes down, but one
+# more failure loses quorum. The API is degraded while KubePrism still lists the node (15-35 s). When the zone is back, the
+# node boots and rejoins etcd; a Vault pod with a Shamir seal stays sealed until an operator unseals it.
 name: lose-zone
 horizon: 1h
-leaders: {etcd: master-2, vault: master-3}
+leaders: {$etcd: $etcd.middle, $vault: $vault.last}
 faults:
-  - {at: 5m, fail: us-east-1a, for: 20m}
+  - {at: 5m, fail: $control-plane.zone, for: 20m}

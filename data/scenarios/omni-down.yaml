@@ -1,7 +1,7 @@
-# SaaS Omni is down for two hours.
-# Expect: the management is down for as long and nothing else: running clusters do not need Omni. (With disk
-# encryption by Omni's KMS a machine that reboots meanwhile would not come back.)
+# Omni is down for two hours.
+# Expect: only management is down; a running cluster does not need Omni. With disk encryption through Omni's KMS, a machine
+# that reboots during the outage would not come back until it ends.
 name: omni-down
 horizon: 3h
 faults:
-  - {at: 10m, fail: omni, for: 2h}
+  - {at: 10m, fail: $orchestrator, for: 2h}

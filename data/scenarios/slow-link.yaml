@@ -1,6 +1,6 @@
-# The way between the region and the data centre is slow and loses packets for half an hour.
-# Expect: no outage: nothing that decides (etcd, Vault) crosses that link; only the link itself is degraded.
+# The path between the control plane's site and the remote site is slow and lossy for half an hour.
+# Expect: if no Raft group (etcd, Vault) spans the two sites, only the link is degraded and nothing goes down.
 name: slow-link
 horizon: 1h
 faults:
-  - {at: 5m, degrade: [us-east-1, dc-1], latency: +50ms, loss: 2%, for: 30m}
+  - {at: 5m, degrade: [$control-plane.site, $remote-site], latency: +50ms, loss: 2%, for: 30m}

@@ -1,8 +1,8 @@
-# The disks of master-1, on which etcd and Vault have their leaders, let every write wait for 20 seconds.
-# Expect: the machine answers, and its tunnels stay up. etcd elects another leader after a second or so: it waits for its disk
-# in the loop that sends its heartbeats. Vault elects nobody, for its heartbeats go on, and answers no write for 20 s.
+# Disk writes stall for 20 seconds on the machine that leads etcd. The machine and its tunnels stay up.
+# Expect: with three or more members, etcd elects a new leader after about a second, because the stall blocks its heartbeats.
+# A Vault leader on that machine keeps sending heartbeats, so Vault holds no election and completes no write for 20 s.
 name: stall-disk-of-leader
 horizon: 10m
-leaders: {etcd: master-1, vault: master-1}
+leaders: {$etcd: $etcd.first, $vault: $vault.first}
 faults:
-  - {at: 1m, stall-disk: master-1, for: 20s}
+  - {at: 1m, stall-disk: $etcd.first, for: 20s}

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from meshlab.model.spec.load import data_file, load, parse, reference
+from meshlab.model.spec.bundled import data_file, spec_file
+from meshlab.model.spec.load import load, parse, reference
 from meshlab.model.spec.write import dump
 
-__all__ = ["data_file", "dump", "load", "parse", "reference"]
+__all__ = ["data_file", "dump", "load", "parse", "reference", "spec_file"]

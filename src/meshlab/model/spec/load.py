@@ -7,18 +7,22 @@ from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.reading import YAML, parse_yaml, plain, read_text
+from meshlab.model.spec.bundled import data_file, spec_file
 from meshlab.model.topology import Topology
+
+__all__ = ["data_file", "load", "parse", "reference"]
 
 
 def load(file: str | Path) -> Topology:
-    """Gives the Topology of a spec file.
+    """Load a spec from a file, or a bundled example by name (``reference`` or ``starter``).
 
     Raises
     ------
     InputError
         The file cannot be read, is not YAML, or is no sound spec; all its problems are in the error.
     """
-    return parse(read_text(file, YAML), str(file))
+    path = spec_file(file)
+    return parse(read_text(path, YAML), str(file if path == Path(file) else path))
 
 
 def parse(text: str, file: str = "<spec>") -> Topology:
@@ -43,16 +47,6 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     if problems or shape.spec is None:
         raise InputError(problems)
     return topology(shape.spec, origin=file)
-
-
-@cache
-def data_file(name: str) -> Path:
-    """Gives the path of a data file of meshlab: ``reference.yaml``, ``scenarios/lose-zone.yaml``."""
-    package = Path(__file__).parents[2]
-    for folder in (package / "data", package.parent.parent / "data"):
-        if (folder / name).exists():
-            return folder / name
-    raise InputError.single(name, "no such data file comes with meshlab")
 
 
 @cache

@@ -2,36 +2,68 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from itertools import product
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model.errors import InputError, Problem
 from meshlab.model.near import near_names
 from meshlab.model.reading import YAML, parse_yaml, read_text
+from meshlab.model.spec.bundled import data_file, file_or_bundled
 from meshlab.model.units import UnitError, duration, parse
 from meshlab.simulate.scenario.checks import Finding, faults_findings, initial_findings
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.simulate.scenario.scenario import FOREVER, Fault, Scenario
+from meshlab.simulate.scenario.selectors import InvalidSelector, NoMatch, is_selector, select
 
 if TYPE_CHECKING:
     from meshlab.model.spec.places import Places
     from meshlab.model.topology import Topology
 
 _KEYS = ("name", "horizon", "faults", "leaders")
-_FAULT_KEYS = {name: ("at", name, *kind.keys) for name, kind in KINDS.items()}
+_FAULT_KEYS = {name: ("at", name, *kind.keys, "stagger") for name, kind in KINDS.items()}
 _ALL_FAULT_KEYS = sorted({key for keys in _FAULT_KEYS.values() for key in keys})
 
 
+class NotApplicable(InputError):
+    """A scenario selects a role that this cluster does not have; `reason` says what is missing."""
+
+    def __init__(self, problems: Iterable[Problem], reason: str = "") -> None:
+        super().__init__(problems)
+        self.reason = reason
+
+
+def bundled_files() -> dict[str, Path]:
+    """Return the files of the bundled scenarios, sorted by scenario name."""
+    return dict(sorted((file.stem, file) for file in data_file("scenarios").glob("*.yaml")))
+
+
 def load_scenario(path: str | Path, topology: Topology) -> Scenario:
-    """Gives the Scenario of a file, checked against the topology it is meant for.
+    """Load a scenario and resolve its role selectors against a cluster.
+
+    Parameters
+    ----------
+    path
+        A scenario file, or the name of a bundled scenario such as ``"lose-zone"``.
+    topology
+        The cluster that the scenario will run on.
 
     Raises
     ------
+    NotApplicable
+        The scenario selects a role that the cluster does not have. A subclass of `InputError`.
     InputError
-        The file cannot be read or is no sound scenario: every problem with file, line and what to do.
+        The file cannot be read or is invalid. Lists every problem with its line.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> load_scenario("lose-master", reference()).faults[0].targets
+    ('master-1',)
     """
-    return parse_scenario(read_text(path, YAML), topology, str(path))
+    file = file_or_bundled(path, bundled_files(), "scenario")
+    return parse_scenario(read_text(file, YAML), topology, str(path))
 
 
 def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> Scenario:
@@ -54,6 +86,7 @@ class _Reader:
         self.file = file
         self.topology = topology
         self.problems: list[Problem] = []
+        self.unmatched: dict[str, Problem] = {}
 
     def scenario(self, root: dict[str, Any]) -> Scenario:
         self._unknown_keys(root, _KEYS, ())
@@ -69,8 +102,7 @@ class _Reader:
             self.problem(("faults",), "'faults' is a list", "write each fault as - {at: 5m, fail: master-1}")
             listed = []
         for index, item in enumerate(listed):
-            fault = self._fault(item, ("faults", index))
-            if fault:
+            for fault in self._faults(item, ("faults", index)):
                 faults.append(fault)
                 places.append(("faults", index))
         leaders = self._leaders(root.get("leaders") or {})
@@ -81,19 +113,50 @@ class _Reader:
         for finding in initial_findings(scenario, self.topology):
             self._found(finding, ("leaders",))
         if self.problems:
-            raise InputError(self.problems)
+            raise InputError({*self.problems, *self.unmatched.values()})
+        if self.unmatched:
+            raise NotApplicable(self.unmatched.values(), "; ".join(self.unmatched))
         return scenario
 
     def _leaders(self, given: Any) -> dict[str, str]:
         if not isinstance(given, dict):
             self.problem(("leaders",), "'leaders' is a map", "for example leaders: {etcd: master-1}")
             return {}
-        return {str(group): str(machine) for group, machine in given.items()}
+        leaders = {}
+        for key, value in given.items():
+            path = ("leaders", key)
+            # A leader is an initial condition: a cluster without that group can still run the scenario.
+            for group in self._select(key, path, required=False):
+                machines = self._select(value, path)
+                if len(machines) > 1:
+                    self.problem(path, f"{group} can have only one leader", "replace .all with .first")
+                elif machines:
+                    leaders[str(group)] = str(machines[0])
+        return leaders
 
-    def _fault(self, item: Any, path: tuple[str | int, ...]) -> Fault | None:
+    def _select(self, value: Any, path: tuple[str | int, ...], required: bool = True) -> list[Any]:
+        """Return the values that `value` expands to; empty if a selector in it is invalid or matches nothing."""
+        if isinstance(value, list):
+            parts = [self._select(part, path) for part in value]
+            return [[name for part in parts for name in part]] if all(parts) else []
+        if not is_selector(value):
+            return [value]
+        try:
+            return list(select(value, self.topology))
+        except InvalidSelector as error:
+            self.problem(path, str(error), "")
+        except NoMatch as error:
+            if required:
+                message = f"the scenario does not apply to {self.topology.name}: {error}"
+                problem = Problem(self.file, *self.places.of(path), message, f"nothing matches {value}")
+                self.unmatched.setdefault(str(error), problem)
+        return []
+
+    def _faults(self, item: Any, path: tuple[str | int, ...]) -> list[Fault]:
+        """Return the faults of one list entry: one per selected target, `stagger` apart."""
         if not isinstance(item, dict):
             self.problem(path, "a fault is a map", "for example {at: 5m, fail: master-1, for: 10m}")
-            return None
+            return []
         before = len(self.problems)
         kinds = [kind for kind in _FAULT_KEYS if kind in item]
         if len(kinds) != 1:
@@ -101,7 +164,7 @@ class _Reader:
             known = ", ".join(_FAULT_KEYS)
             said = " and ".join(kinds) if kinds else "no kind"
             self.problem(path, f"a fault has exactly one kind, here {said}", f"one of: {known}")
-            return None
+            return []
         kind = kinds[0]
         self._unknown_keys(item, _FAULT_KEYS[kind], path)
         if "at" not in item:
@@ -110,10 +173,17 @@ class _Reader:
         lasts = self.duration(item, "for", path) if "for" in item else FOREVER
         if "for" in item and lasts == 0 and len(self.problems) == before:
             self.problem((*path, "for"), "the fault lasts no time", "give `for` a length or leave it out")
-        fields = KINDS[kind].read(_Item(item, path, self))
-        if fields is None or len(self.problems) > before:
-            return None
-        return Fault(**{"kind": kind, "at": at, "lasts": lasts, **fields})
+        stagger = self.duration(item, "stagger", path) if "stagger" in item else 0.0
+        keys = [key for key in (kind, "machine") if key in item]
+        if "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
+            self.problem((*path, "stagger"), "'stagger' needs several targets", "for example $worker.all")
+        faults: list[Fault] = []
+        for values in product(*(self._select(item[key], (*path, key)) for key in keys)):
+            fields = KINDS[kind].read(_Item({**item, **dict(zip(keys, values, strict=True))}, path, self))
+            if fields is None or len(self.problems) > before:
+                return []
+            faults.append(Fault(**{"kind": kind, "at": at + len(faults) * stagger, "lasts": lasts, **fields}))
+        return faults
 
     def duration(self, item: dict[str, Any], key: str, path: tuple[str | int, ...]) -> float:
         value = item[key]

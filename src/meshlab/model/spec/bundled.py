@@ -1,0 +1,59 @@
+"""Locate the data files that ship with meshlab, in a wheel or in a checkout."""
+
+from __future__ import annotations
+
+import os
+from functools import cache
+from pathlib import Path
+
+from meshlab.model.errors import InputError
+from meshlab.model.near import near_names
+from meshlab.model.reading.files import STDIN, near_file
+
+_PACKAGE = Path(__file__).parents[2]
+_SPECS = ("reference",)
+
+
+def bundled_path(relative: str) -> Path | None:
+    """Return a path inside the installed package or the checkout, or None if neither has it."""
+    return next(
+        (root / relative for root in (_PACKAGE, _PACKAGE.parents[1]) if (root / relative).exists()), None
+    )
+
+
+@cache
+def data_file(name: str) -> Path:
+    """Return the path of a bundled data file, such as ``reference.yaml`` or ``scenarios/lose-zone.yaml``."""
+    path = bundled_path(f"data/{name}")
+    if path is None:
+        raise InputError.single(name, "no such data file comes with meshlab")
+    return path
+
+
+def spec_file(name_or_file: str | Path) -> Path:
+    """Return the path of a spec given as a file or as the name of a bundled example; see `file_or_bundled`."""
+    return file_or_bundled(name_or_file, {name: data_file(f"{name}.yaml") for name in _SPECS}, "spec")
+
+
+def file_or_bundled(name_or_file: str | Path, bundled: dict[str, Path], kind: str) -> Path:
+    """Return the path to read. An existing file takes precedence over a bundled example of the same name.
+
+    Raises
+    ------
+    InputError
+        The file does not exist and a bundled example may have been meant. Other missing files are left to the reader.
+    """
+    given, path = str(name_or_file), Path(name_or_file)
+    exists = os.path.lexists(path)
+    if given in bundled and (not exists or path.is_dir()):
+        return bundled[given]
+    if exists or given == STDIN:
+        return path
+    if path.stem in bundled:
+        hint = f"to use the bundled {kind}, pass its name: {path.stem}"
+        raise InputError.single(given, "there is no such file", hint)
+    if given == path.stem:
+        near = near_names(given, bundled)
+        hint = f"did you mean {near[0]!r}?" if near else f"{near_file(path)} (bundled: {', '.join(bundled)})"
+        raise InputError.single(given, f"there is no such file or bundled {kind}", hint)
+    return path

@@ -1,0 +1,162 @@
+"""Select components by role instead of by name, so that one scenario fits many clusters.
+
+A selector is ``$ROLE[.POSITION][.zone|.site]``. Alternatives are joined by ``or``; the first that matches is used.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import NamedTuple
+
+from meshlab.model.components import Component, Link, Machine, RaftGroup, Service, Site, Workload, Zone
+from meshlab.model.errors import MeshlabError
+from meshlab.model.near import near_names
+from meshlab.model.topology import Topology
+
+
+class InvalidSelector(MeshlabError):
+    """A selector is malformed, whatever the cluster."""
+
+
+class NoMatch(MeshlabError):
+    """A valid selector matches nothing in this cluster; the message says what the cluster lacks."""
+
+
+class _Role(NamedTuple):
+    noun: str
+    find: Callable[[Topology], Sequence[Component]]
+    has_machines: bool = True
+
+
+def _remote_sites(topology: Topology) -> list[Component]:
+    """Sites other than that of the first control-plane node, those with workers first."""
+    home = {machine.site for machine in topology.control_plane[:1]}
+    sites = dict.fromkeys(machine.site for machine in (*topology.workers, *topology.control_plane))
+    return [topology[site] for site in sites if site not in home]
+
+
+def _wan_links(topology: Topology) -> list[Link]:
+    def site(name: str) -> str:
+        end = topology[name]
+        return end.site if isinstance(end, Machine | Zone) else name
+
+    return [link for link in topology.links if site(link.a) != site(link.b)]
+
+
+def _raft_group(noun: str, engine: str) -> _Role:
+    return _Role(noun, lambda t: [group for group in t.raft_groups if group.engine == engine])
+
+
+def _workload(role: str) -> _Role:
+    return _Role(f"{role} workload", lambda t: [one for one in t.workloads if one.role == role])
+
+
+ROLES = {
+    "control-plane": _Role("control-plane node", lambda t: t.control_plane),
+    "worker": _Role("worker", lambda t: t.workers),
+    "etcd": _raft_group("etcd group", "etcd"),
+    "vault": _raft_group("Vault group", "hashicorp"),
+    "api": _Role("Kubernetes API service", lambda t: [one for one in t.services if one.role == "api"]),
+    **{role: _workload(role) for role in ("solana", "ethereum", "tron")},
+    "remote-site": _Role("second site with machines", _remote_sites),
+    "wan": _Role("link between sites", _wan_links, False),
+    "overlay": _Role("KubeSpan overlay", lambda t: [t.overlay] if t.overlay else [], False),
+    "discovery": _Role("discovery service", lambda t: [t.discovery] if t.discovery else [], False),
+    "orchestrator": _Role("orchestrator (Omni)", lambda t: [t.orchestrator] if t.orchestrator else [], False),
+}
+_SYNTAX = re.compile(r"\$([\w-]+)(?:\.(first|middle|last|all|[1-9][0-9]{0,5}))?(?:\.(zone|site))?")
+
+
+def is_selector(value: object) -> bool:
+    """Return whether a value is a selector. Component names cannot start with ``$``."""
+    return isinstance(value, str) and value.startswith("$")
+
+
+def select(selector: str, topology: Topology) -> tuple[str, ...]:
+    """Return the names that a selector matches: exactly one, unless its position is ``all``.
+
+    Parameters
+    ----------
+    selector
+        ``$ROLE`` is the first component with that role, in spec order. A position (``first``, ``middle``, ``last``,
+        ``all`` or a number from 1) picks among the role's machines: the nodes with that role, or the machines of
+        that group, workload or site. ``.zone`` and ``.site`` give the location of the picked machine.
+    topology
+        The cluster to select from.
+
+    Raises
+    ------
+    InvalidSelector
+        The syntax or the role is wrong.
+    NoMatch
+        The cluster has no such component.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> select("$etcd.last.zone", reference()), select("$worker.7 or $wan", reference())
+    (('us-east-1c',), ('us-east-1--dc-1',))
+    """
+    alternatives = [_parse(part.strip()) for part in selector.split(" or ")]
+    reasons = []
+    for role, position, location in alternatives:
+        try:
+            return _match(role, position, location, topology)
+        except NoMatch as error:
+            reasons.append(str(error))
+    raise NoMatch(" and ".join(dict.fromkeys(reasons)))
+
+
+def _parse(selector: str) -> tuple[_Role, str, str]:
+    match = _SYNTAX.fullmatch(selector)
+    if match is None:
+        raise InvalidSelector(
+            f"invalid selector {selector[:60]!r}; write $ROLE[.POSITION][.zone|.site],"
+            " where POSITION is first, middle, last, all or a number from 1"
+        )
+    name, position, location = match.groups("")
+    if name not in ROLES:
+        near = near_names(name, ROLES)
+        hint = f"did you mean ${near[0]}?" if near else f"the roles are {', '.join(ROLES)}"
+        raise InvalidSelector(f"unknown role ${name[:60]}; {hint}")
+    if (position or location) and not ROLES[name].has_machines:
+        raise InvalidSelector(f"${name} has no machines to pick from; write ${name} alone")
+    return ROLES[name], position, location
+
+
+def _match(role: _Role, position: str, location: str, topology: Topology) -> tuple[str, ...]:
+    found = role.find(topology)
+    if not found:
+        raise NoMatch(f"the cluster has no {role.noun}")
+    if not position and not location:
+        return (found[0].name,)
+    machines = _machines(found, topology)
+    count = len(machines)
+    named = {"": 1, "all": 1, "first": 1, "middle": count // 2 + 1, "last": count}
+    number = named[position] if position in named else int(position)
+    if not 1 <= number <= count:
+        owner, noun = (
+            ("the cluster", role.noun) if isinstance(found[0], Machine) else (found[0].name, "machine")
+        )
+        raise NoMatch(f"{owner} has {count} {noun}{'' if count == 1 else 's'}, fewer than {max(number, 1)}")
+    picked = machines if position == "all" else [machines[number - 1]]
+    for machine in picked:
+        if location == "zone" and not machine.zone:
+            raise NoMatch(f"{machine.name} is not in an availability zone")
+    return tuple(dict.fromkeys(getattr(machine, location or "name") for machine in picked))
+
+
+def _machines(found: Sequence[Component], topology: Topology) -> list[Machine]:
+    match first := found[0]:
+        case RaftGroup():
+            names = first.voters
+        case Service():
+            names = first.members
+        case Workload():
+            names = first.machines[: first.replicas]
+        case Site():
+            return list(topology.machines_in(first.name))
+        case _:
+            names = tuple(component.name for component in found)
+    return [member for name in names if isinstance(member := topology[name], Machine)]
