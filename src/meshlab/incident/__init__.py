@@ -1,6 +1,7 @@
-"""From what was seen to why: observe, collect, replay, explain, report.
+"""Incident analysis: record a cluster, parse its logs, rank the causes and write the post-mortem.
 
-Modules: `samples` and `observer` watch, `observed` makes a Timeline of what was seen, `collect` and the
-readers of logs add events, `record` keeps an incident in a folder, `replay` and `explain` lay the simulator
-beside it, `report` says it in words.
+The public entry point is `meshlab.load_incident`. `watch` and `observe` record a running cluster, `evidence` collects
+and parses logs, `gathered` and `record` store both in an incident folder, and `loading` opens any of these inputs.
+`causes` ranks faults from log findings, `explain` ranks them by simulation, and `post_mortem` and `report` build the
+report.
 """

@@ -17,7 +17,8 @@ from meshlab.incident.causes.scenario import NotPlayedError, fact_of, staged
 from meshlab.incident.causes.watched import document, word_of
 from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.explain.candidates import Candidate, candidates
-from meshlab.incident.gathered import asked_within, gather, gathered_in, read_incident
+from meshlab.incident.gathered import gather, gathered_in, read_incident
+from meshlab.incident.loading import stored_options
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
 from meshlab.model.near import near_names
@@ -127,16 +128,11 @@ def recheck(folder: Path, *, accept: bool = False) -> tuple[tuple[Truth, ...], J
     """
     truths, before = noted(folder)
     old = Incident.load(folder)
-    asked = old.about.get("asked", {})
     with TemporaryDirectory(prefix="meshlab-") as scratch:
         again = gather(
             [folder if "read" in old.about else folder / SOURCES],
             Path(scratch) / "incident",
-            topology=old.topology if asked.get("designed", True) else None,
-            given=asked.get("map"),
-            zone=asked.get("zone", ""),
-            year=asked.get("year"),
-            within=asked_within(old),
+            **stored_options(old),
         )
         now = _judged(again.incident, truths, old.about.get("profile"))[0]
     if accept:

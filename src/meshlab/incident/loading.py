@@ -1,0 +1,88 @@
+"""Open logs, a recording or an evidence store as an incident, without modifying the input."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from meshlab.incident.evidence.ingest import Progress
+from meshlab.incident.evidence.sources.store import SOURCES, is_ours
+from meshlab.incident.gathered import asked_within, gather, gathered_in
+from meshlab.incident.record import ABOUT, SAMPLES, Incident
+from meshlab.model import InputError
+
+
+def open_incident(
+    paths: Sequence[Path],
+    folder: Path,
+    *,
+    reuse: bool = True,
+    progress: Progress | None = None,
+    **options: Any,
+) -> tuple[Incident, dict[str, Any]]:
+    """Return an incident and the summary of its evidence (`Gathered.to_dict`), writing only to `folder`.
+
+    Parameters
+    ----------
+    reuse
+        Whether a single incident folder may be used as it is. With `options` it is always parsed again.
+    **options
+        Arguments of `gather`. They override those that an incident folder was created with.
+    """
+    first, name = paths[0], paths[0].resolve().name
+    if len(paths) > 1:
+        name += f" and {len(paths) - 1} more"
+    elif (first / ABOUT).is_file() and is_ours(first):
+        if reuse and not options:
+            return _open_stored(first, folder)
+        if not (first / SAMPLES).is_file():
+            stored = Incident.load(first)
+            paths, name, options = [first / SOURCES], stored.name, stored_options(stored) | options
+    gathered = gather(paths, folder, name=name, progress=progress, **options)
+    return gathered.incident, gathered.to_dict()
+
+
+def stored_options(incident: Incident) -> dict[str, Any]:
+    """Return the arguments of `gather` that an incident was created with."""
+    asked = incident.about.get("asked", {})
+    return {
+        "topology": incident.topology if asked.get("designed", True) else None,
+        "given": asked.get("map"),
+        "zone": asked.get("zone", ""),
+        "year": asked.get("year"),
+        "within": asked_within(incident),
+    }
+
+
+def _open_stored(original: Path, scratch: Path) -> tuple[Incident, dict[str, Any]]:
+    folder = original.absolute()
+    # Reading and explaining a recording both update its folder, so they work on a copy.
+    if (original / SAMPLES).is_file() or Incident.load(original).samples:
+        folder = scratch / original.resolve().name
+        _copy(original, folder)
+    try:
+        summary = gathered_in(folder)
+    except InputError as error:
+        raise InputError(
+            replace(problem, file=problem.file.replace(str(folder), str(original), 1))
+            for problem in error.problems
+        ) from None
+    if summary is None:
+        raise InputError.single(original, "contains neither logs nor samples", "load the original logs")
+    return Incident.load(folder), summary
+
+
+def _copy(original: Path, copy: Path) -> None:
+    """Copy the regular files of a folder. Permissions are not copied, and symbolic links are skipped."""
+    for path in original.rglob("*"):
+        if path.is_file() and not path.is_symlink():
+            target = copy / path.relative_to(original)
+            try:
+                target.parent.mkdir(parents=True, exist_ok=True)
+                shutil.copyfile(path, target)
+            except OSError as error:
+                hint = "check its permissions and the free space in the temporary directory"
+                raise InputError.single(path, f"cannot be copied: {error.strerror}", hint) from None
