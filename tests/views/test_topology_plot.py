@@ -96,6 +96,8 @@ CASES = {
     ),
     "no-management": (CLUSTER.without("omni", "discovery"), ALL_STATES),
     "long-names": (long_names(), ALL_STATES),
+    "compact": (CLUSTER, ALL_STATES),
+    "compact-long-names": (long_names(), ALL_STATES),
 }
 
 
@@ -120,7 +122,7 @@ def drawn_parts(figure: Figure) -> list[Artist]:
 @cache
 def drawn(case: str) -> Figure:
     topology, states = CASES[case]
-    figure = plot_topology(topology, timeline_state=states)
+    figure = plot_topology(topology, timeline_state=states, compact=case.startswith("compact"))
     figure.draw_without_rendering()
     return figure
 
@@ -168,6 +170,13 @@ def test_every_machine_is_named_with_what_runs_on_it() -> None:
     assert {m.name for m in CLUSTER.machines} <= set(words)
     assert words.count("etcd") == words.count("Vault") == words.count("API") == 3
     assert {"Solana", "Ethereum", "Tron", "us-east-1a", "Omni", "Discovery service"} <= set(words)
+
+
+def test_the_compact_diagram_fits_a_panel_and_names_every_machine_and_service() -> None:
+    figure = drawn("compact")
+
+    assert figure.get_figwidth() <= 5.7 and figure.get_figheight() <= 7.9
+    assert {*(m.name for m in CLUSTER.machines), *SERVICES} <= {text for text, _ in texts(figure)}
 
 
 def test_link_and_quorums_are_told_in_numbers() -> None:

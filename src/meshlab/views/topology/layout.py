@@ -7,22 +7,49 @@ from dataclasses import dataclass, field, replace
 
 from meshlab.model import Machine, Topology
 
-CARD_WIDTH = 2.12
 GUTTER = 0.30
 """Room left of a card for the raft groups' lanes, and half of it right for the mesh."""
-PAD = 0.22
 BETWEEN = 0.14
 """Room between two cards, one below the other."""
 BADGE_HEIGHT = 0.21
-WAN_GAP = 2.15
 RAIL_STEP = 0.27
 SITE_HEAD = 0.52
-SERVICE_WIDTH = 2.10
 ZONE_HEAD = 0.30
-TOP = 1.62
-"""Height of the row of Omni and the discovery service, with the title above."""
 MOST_CARDS = 16
 """More machines than this in one place are drawn as a few and a number."""
+
+
+@dataclass(frozen=True)
+class Sizes:
+    """The dimensions that differ between the full and the compact diagram, in inches."""
+
+    card_width: float = 2.12
+    card_head: float = 0.66
+    """Height of a card above its badges."""
+    pad: float = 0.22
+    wan_gap: float = 2.15
+    min_site_width: float = 2.9
+    top: float = 1.62
+    """Height of the row of Omni and the discovery service, with the title above."""
+    provider_width: float = 2.75
+    provider_height: float = 0.56
+    service_width: float = 2.10
+    service_indent: float = 1.10
+
+
+FULL = Sizes()
+COMPACT = Sizes(
+    card_width=1.75,
+    card_head=0.50,
+    pad=0.06,
+    wan_gap=1.0,
+    min_site_width=2.2,
+    top=1.22,
+    provider_width=2.2,
+    provider_height=0.34,
+    service_width=1.78,
+    service_indent=0.06,
+)
 
 
 @dataclass(frozen=True)
@@ -75,34 +102,41 @@ class Layout:
     services: float
     """The y of the rows of services."""
     services_per_row: int
+    sizes: Sizes
+
+    @property
+    def compact(self) -> bool:
+        return self.sizes is COMPACT
 
 
-def lay_out(topology: Topology, badge_rows: int, services: int, left: float = PAD) -> Layout:
+def lay_out(
+    topology: Topology, badge_rows: int, services: int, sizes: Sizes = FULL, indent: float = 0.0
+) -> Layout:
     """Gives the places of everything.
 
     `badge_rows` is how many rows of badges the fullest card has, `services` how many have a state to tell.
     """
-    card_height = 0.66 + badge_rows * (BADGE_HEIGHT + 0.05) + 0.06
+    card_height = sizes.card_head + badge_rows * (BADGE_HEIGHT + 0.05) + 0.06
     homes = _homes(topology)
-    x, sites, placed_in = left, [], {}
+    x, sites, placed_in = sizes.pad + indent, [], {}
     tallest = 0.0
     for site in topology.sites:
-        layout, placed = _site(topology, site.name, x, card_height, homes)
+        layout, placed = _site(topology, site.name, x, card_height, homes, sizes)
         sites.append(layout)
         placed_in[site.name] = placed
         tallest = max(tallest, layout.box.height)
-        x = layout.box.right + WAN_GAP
+        x = layout.box.right + sizes.wan_gap
     cards: dict[str, Box] = {}
     for layout in sites:
         cards.update(_spread(layout, placed_in[layout.name], tallest))
         layout.box = Box(layout.box.x, layout.box.y, layout.box.width, tallest)
         for step, group in enumerate(reversed([g for g, home in homes.items() if home == layout.name])):
             layout.rails[group] = layout.box.bottom - 0.22 - step * RAIL_STEP
-    width, needed = x - WAN_GAP + PAD, _least_width(topology)
-    if left == PAD and width < needed:
-        return lay_out(topology, badge_rows, services, PAD + (needed - width) / 2)
+    width, needed = x - sizes.wan_gap + sizes.pad, _least_width(topology, sizes)
+    if not indent and width < needed:
+        return lay_out(topology, badge_rows, services, sizes, (needed - width) / 2)
     width = max(width, needed)
-    y = TOP + tallest + 0.10
+    y = sizes.top + tallest + 0.10
     rails = {}
     for group in (g for g, home in homes.items() if not home):
         y += RAIL_STEP
@@ -113,16 +147,16 @@ def lay_out(topology: Topology, badge_rows: int, services: int, left: float = PA
             y += 0.42
             far[one.name, other.name] = y
     y += 0.30 if rails or far else 0.12
-    per_row = max(1, min(services, int((width - 1.3) / SERVICE_WIDTH)))
+    per_row = max(1, min(services, int((width - sizes.service_indent - 0.2) / sizes.service_width)))
     lines = math.ceil(services / per_row)
     height = y + (0.18 + lines * 0.27 if lines else 0.10)
-    return Layout(width, height, sites, cards, rails, far, y, per_row)
+    return Layout(width, height, sites, cards, rails, far, y, per_row, sizes)
 
 
-def _least_width(topology: Topology) -> float:
+def _least_width(topology: Topology, sizes: Sizes) -> float:
     """Room for Omni and the discovery service side by side, and for the title."""
     above = sum(part is not None for part in (topology.orchestrator, topology.discovery))
-    return max(above * 3.25 + 0.2, 3.8)
+    return max(above * (sizes.provider_width + 0.5) + 0.2, 3.8)
 
 
 def _homes(topology: Topology) -> dict[str, str]:
@@ -135,11 +169,11 @@ def _homes(topology: Topology) -> dict[str, str]:
 
 
 def _site(
-    topology: Topology, name: str, x: float, card_height: float, homes: dict[str, str]
+    topology: Topology, name: str, x: float, card_height: float, homes: dict[str, str], sizes: Sizes
 ) -> tuple[SiteLayout, dict[str, Box]]:
     """A site's frame; its zones one below the other, each with its cards side by side."""
-    layout = SiteLayout(name, Box(x, TOP, 0, 0))
-    layout.bus = TOP + SITE_HEAD + 0.10
+    layout = SiteLayout(name, Box(x, sizes.top, 0, 0))
+    layout.bus = sizes.top + SITE_HEAD + 0.10
     zones = [zone.name for zone in topology.zones if zone.site == name]
     places = zones or [name]
     here = {
@@ -150,22 +184,23 @@ def _site(
     columns = _columns(most, 2 if zones else 4)
     voters = {voter for group in topology.raft_groups for voter in group.voters}
     lanes = GUTTER if any(m.name in voters for machines in here.values() for m in machines) else GUTTER / 2
-    step = lanes + CARD_WIDTH + GUTTER / 2
-    width = max(2 * PAD + columns * step, 2.9)
+    step = lanes + sizes.card_width + GUTTER / 2
+    width = max(2 * sizes.pad + columns * step, sizes.min_site_width)
     layout.columns = [x + (width - columns * step) / 2 + lanes + i * step for i in range(columns)]
     y, cards = layout.bus + 0.16, {}
     for place in places:
         top = y + (ZONE_HEAD if zones else 0.0)
-        placed = _stack(here[place], layout.columns, top, card_height)
+        placed = _stack(here[place], layout.columns, top, sizes.card_width, card_height)
         cards.update(placed.cards)
         if placed.more:
             layout.more[place] = placed.more
         bottom = top + placed.rows * (card_height + BETWEEN)
         if zones:
-            layout.zones[place] = Box(x + PAD - 0.10, y, width - 2 * PAD + 0.20, bottom - y)
+            inset = max(0.05, sizes.pad - 0.10)
+            layout.zones[place] = Box(x + inset, y, width - 2 * inset, bottom - y)
         y = bottom + 0.10
     rails = sum(home == name for home in homes.values())
-    layout.box = Box(x, TOP, width, y - TOP + 0.04 + rails * RAIL_STEP)
+    layout.box = Box(x, sizes.top, width, y - sizes.top + 0.04 + rails * RAIL_STEP)
     return layout, cards
 
 
@@ -181,11 +216,11 @@ class _Stack:
     more: tuple[Box, tuple[str, ...]] | None
 
 
-def _stack(here: list[Machine], columns: list[float], top: float, height: float) -> _Stack:
+def _stack(here: list[Machine], columns: list[float], top: float, width: float, height: float) -> _Stack:
     """Cards row by row over the columns; what is too much is left to one last card."""
     shown = here if len(here) <= MOST_CARDS else here[: MOST_CARDS - 1]
     boxes = [
-        Box(columns[i % len(columns)], top + (i // len(columns)) * (height + BETWEEN), CARD_WIDTH, height)
+        Box(columns[i % len(columns)], top + (i // len(columns)) * (height + BETWEEN), width, height)
         for i in range(len(shown) + (len(shown) < len(here)))
     ]
     cards = {machine.name: box for machine, box in zip(shown, boxes, strict=False)}

@@ -78,12 +78,11 @@ def _bundle(sheet: Sheet, left: SiteLayout, right: SiteLayout) -> None:
     sheet.line(ends, style.MESH, 6.5, alpha=0.30, z=1.6)
     sheet.line(ends, style.MESH, 1.3, alpha=0.9, z=1.7, dash="--" if broken else "-")
     middle = (left.box.right + right.box.x) / 2
-    overlay = sheet.topology.overlay
-    if overlay is not None:
-        sheet.text(middle, y - 0.33, "KubeSpan (WireGuard)", 7.5, ha="center", colour="#2c7a72", bold=True)
-    sheet.text(
-        middle, y - 0.15, f"{ours} × {theirs} = {ours * theirs} tunnels", 7, ha="center", colour="#2c7a72"
-    )
+    name, tunnels = "KubeSpan", f"{ours * theirs} tunnels"
+    if not sheet.layout.compact:
+        name, tunnels = f"{name} (WireGuard)", f"{ours} × {theirs} = {tunnels}"
+    sheet.text(middle, y - 0.33, name, 7.5, ha="center", colour="#2c7a72", bold=True)
+    sheet.text(middle, y - 0.15, tunnels, 7, ha="center", colour="#2c7a72")
     if state is not None and state is not State.UP:
         width = text_width(str(state), 6.5) + 0.13
         sheet.chip(middle + width / 2, y + 0.18, state)
@@ -98,6 +97,8 @@ def _wan(sheet: Sheet, link: Link, x0: float, x1: float, y: float) -> None:
         sheet.line([(x, y - 0.08), (x, y + 0.08)], style.INK, 2.2, z=2.1)
     middle = (x0 + x1) / 2
     texts = _link_text(link)
+    if sheet.layout.compact:
+        texts[:1] = [texts[0].removesuffix(" one way"), "one way"]
     sheet.text(middle, y - 0.15, texts[0], 8, ha="center", bold=True)
     for k, text in enumerate(texts[1:]):
         sheet.text(middle, y + 0.16 + 0.17 * k, text, 7, ha="center", colour=style.MUTED)

@@ -28,9 +28,11 @@ class Badge:
         return text_width(self.text, 7.0) + 0.14
 
 
-def badge_rows(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[list[Badge]]:
+def badge_rows(
+    topology: Topology, machine: Machine, states: Mapping[str, State], card_width: float
+) -> list[list[Badge]]:
     """Gives a machine's badges, in rows that fit its card."""
-    return _in_rows(_badges(topology, machine, states))
+    return _in_rows(_badges(topology, machine, states), card_width - 0.22)
 
 
 def _badges(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[Badge]:
@@ -55,13 +57,13 @@ def _badges(topology: Topology, machine: Machine, states: Mapping[str, State]) -
     return found
 
 
-def _in_rows(badges: list[Badge]) -> list[list[Badge]]:
+def _in_rows(badges: list[Badge], width: float) -> list[list[Badge]]:
     rows: list[list[Badge]] = []
     left = 0.0
     for badge in badges:
         if not rows or badge.width > left:
             rows.append([])
-            left = 1.90
+            left = width
         rows[-1].append(badge)
         left -= badge.width + 0.06
     return rows
@@ -79,7 +81,18 @@ def draw_card(sheet: Sheet, machine: Machine, box: Box, rows: list[list[Badge]])
         strip = Box(box.x + 0.015, box.y + 0.05, 0.085, box.height - 0.10)
         sheet.box(strip, fill=look.colour, edge=style.PAPER, hatch=look.hatch, line=0.3, radius=0.02, z=3.5)
     left = box.x + 0.14
-    begin = sheet.chip(box.right - 0.07, box.y + 0.16, state if state is not State.UP else None)
+    flagged = state if state is not State.UP else None
+    if sheet.layout.compact:
+        sheet.text(left, box.y + 0.16, short(machine.name, box.width - 0.2, 9.5), 8.5, bold=True)
+        begin = sheet.chip(box.right - 0.07, box.y + 0.35, flagged)
+        sheet.text(left, box.y + 0.36, short(machine.address, begin - left, 7), 7, colour=style.MUTED)
+    else:
+        _full_head(sheet, machine, box, left, flagged)
+    _draw_badges(sheet, rows, left, box.y + sheet.layout.sizes.card_head - 0.01)
+
+
+def _full_head(sheet: Sheet, machine: Machine, box: Box, left: float, state: State | None) -> None:
+    begin = sheet.chip(box.right - 0.07, box.y + 0.16, state)
     sheet.text(left, box.y + 0.16, short(machine.name, begin - left - 0.05, 10), 8.5, bold=True)
     parts = [
         machine.instance_type or (f"{machine.cores} cores" if machine.cores else ""),
@@ -89,7 +102,9 @@ def draw_card(sheet: Sheet, machine: Machine, box: Box, rows: list[list[Badge]])
     about = " · ".join(filter(None, parts))
     sheet.text(left, box.y + 0.36, short(about, box.width - 0.2, 7), 7, colour=style.MUTED)
     sheet.text(left, box.y + 0.52, short(where, box.width - 0.2, 7), 7, colour=style.MUTED)
-    y = box.y + 0.65
+
+
+def _draw_badges(sheet: Sheet, rows: list[list[Badge]], left: float, y: float) -> None:
     for row in rows:
         x = left
         for badge in row:

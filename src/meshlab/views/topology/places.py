@@ -32,10 +32,13 @@ def draw_site(sheet: Sheet, site: SiteLayout) -> None:
     kinds = {"aws-region": "AWS region", "cloud": f"{component.provider} region".strip()}
     kind = kinds.get(component.place, "data centre")
     full = f"{kind} · {component.network}" if component.network else kind
-    room = begin - site.box.x - 0.45 - text_width(name, 12)
-    kind = full if text_width(full, 7.5) <= room else short(kind, room, 7.5)
-    sheet.text(begin - 0.08, y, kind, 7.5, colour=style.MUTED, ha="right")
-    note = _site_note(sheet, site.name)
+    if sheet.layout.compact:
+        note = full
+    else:
+        room = begin - site.box.x - 0.45 - text_width(name, 12)
+        kind = full if text_width(full, 7.5) <= room else short(kind, room, 7.5)
+        sheet.text(begin - 0.08, y, kind, 7.5, colour=style.MUTED, ha="right")
+        note = _site_note(sheet, site.name)
     sheet.text(site.box.x + 0.22, y + 0.22, short(note, site.box.width - 0.4, 7), 7, colour=style.MUTED)
     for zone, box in site.zones.items():
         _zone(sheet, zone, box, edge)
@@ -84,7 +87,7 @@ def draw_above(sheet: Sheet) -> None:
     if discovery:
         within = f"within {discovery.within}" if discovery.within else "introduces the peers to each other"
         parts.append((discovery.name, "Discovery service", within))
-    width, height, y = 2.75, 0.56, 0.50
+    width, height, y = sheet.layout.sizes.provider_width, sheet.layout.sizes.provider_height, 0.50
     gap = 0.5
     x = (sheet.layout.width - len(parts) * width - (len(parts) - 1) * gap) / 2
     for k, (name, title, about) in enumerate(parts):
@@ -109,5 +112,6 @@ def draw_above(sheet: Sheet) -> None:
         )
         begin = sheet.chip(box.right - 0.08, y + 0.18, state if state is not State.UP else None)
         sheet.text(x + 0.14, y + 0.18, short(title, begin - x - 0.2, 9), 9, bold=True)
-        sheet.text(x + 0.14, y + 0.40, short(about, width - 0.24, 7), 7, colour=style.MUTED)
+        if not sheet.layout.compact:
+            sheet.text(x + 0.14, y + 0.40, short(about, width - 0.24, 7), 7, colour=style.MUTED)
         x += width + gap

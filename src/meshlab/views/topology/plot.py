@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.views import style
-from meshlab.views.topology.layout import lay_out
+from meshlab.views.topology.layout import COMPACT, FULL, lay_out
 from meshlab.views.topology.links import draw_between_sites, draw_mesh_inside
 from meshlab.views.topology.machines import badge_rows, draw_card, draw_more
 from meshlab.views.topology.places import draw_above, draw_site, draw_title
@@ -27,6 +27,7 @@ def plot_topology(
     *,
     timeline_state: Mapping[str, State] | None = None,
     ax: Axes | None = None,
+    compact: bool = False,
 ) -> Figure:
     """Gives the picture of a topology, and of the state that it is in at one moment.
 
@@ -37,13 +38,16 @@ def plot_topology(
         A state is told by colour, hatch and its word.
     ax
         Axes to draw on; a figure of the right size is made where there are none.
+    compact
+        Omit hardware details so that the diagram fits beside a panel's controls at the same text size.
     """
     from matplotlib.figure import Figure
 
     states = dict(timeline_state or {})
-    badges = {m.name: badge_rows(topology, m, states) for m in topology.machines}
+    sizes = COMPACT if compact else FULL
+    badges = {m.name: badge_rows(topology, m, states, sizes.card_width) for m in topology.machines}
     fullest = max((len(rows) for rows in badges.values()), default=1)
-    layout = lay_out(topology, max(1, fullest), sum(name in topology.service_names for name in states))
+    layout = lay_out(topology, max(1, fullest), sum(name in topology.service_names for name in states), sizes)
     if ax is None:
         scale = min(1.0, _WIDEST / layout.width)
         figure = Figure(figsize=(layout.width * scale, layout.height * scale), dpi=100, facecolor=style.PAPER)

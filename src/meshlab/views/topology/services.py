@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.model import RaftGroup
 from meshlab.views import style
-from meshlab.views.topology.layout import SERVICE_WIDTH, SiteLayout
+from meshlab.views.topology.layout import SiteLayout
 from meshlab.views.topology.sheet import Sheet, text_width
 
 
@@ -51,7 +51,7 @@ def draw_rails(sheet: Sheet) -> None:
         sheet.line([(max(lanes), y), (x - 0.07, y)], colour, 1.8, z=2.5)
         sheet.text(x, y, word, 7.5, colour=colour, bold=True)
         state = sheet.states.get(group.name)
-        if state is not None:
+        if state is not None and not sheet.layout.compact:
             begin = x + text_width(word, 7.5) * 1.08 + 0.1
             sheet.chip(begin + text_width(str(state), 6.5) + 0.13, y, state)
 
@@ -73,11 +73,12 @@ def draw_services(sheet: Sheet) -> None:
     """A row with the state of each service that one is known of."""
     known = [name for name in sheet.topology.service_names if name in sheet.states]
     y = sheet.layout.services + 0.16
-    if known:
+    sizes = sheet.layout.sizes
+    if known and not sheet.layout.compact:
         sheet.text(0.24, y, "Services", 8, bold=True)
     for i, name in enumerate(known):
         row, column = divmod(i, sheet.layout.services_per_row)
-        x, line = 1.10 + column * SERVICE_WIDTH, y + row * 0.27
+        x, line = sizes.service_indent + column * sizes.service_width, y + row * 0.27
         sheet.text(x, line, name, 7.5)
         state = sheet.states[name]
         sheet.chip(x + text_width(name, 7.5) * 1.05 + 0.22 + text_width(str(state), 6.5), line, state)
