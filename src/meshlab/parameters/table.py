@@ -6,9 +6,11 @@ from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from difflib import get_close_matches
 from functools import cached_property, lru_cache
+from pathlib import Path
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from meshlab.aliases import replacement
 from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError, MeshlabError, Problem
 
@@ -113,6 +115,14 @@ class Parameters:
     def with_rows(self, rows: Iterable[Parameter]) -> Parameters:
         """Gives the table with rows added, or put in the place of those of the same name."""
         return Parameters({**self.rows, **{row.name: row for row in rows}})
+
+    def with_file(self, path: str | Path) -> Parameters:
+        """Return the table updated from a calibration or CSV file.
+
+        Deprecated: use ``meshlab.parameters.measured.with_file(parameters, path)``.
+        """
+        updated: Parameters = replacement("meshlab.parameters:Parameters.with_file")(self, path)
+        return updated
 
     @staticmethod
     def _concerns_a_part(name: str) -> bool:

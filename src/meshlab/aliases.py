@@ -1,0 +1,143 @@
+"""Old import paths of released modules and names. Each still works and emits a ``DeprecationWarning``.
+
+To move something, add a row to `MOVED`; no file stays at the old location. ``import meshlab`` loads this module, so
+it uses only the standard library.
+"""
+
+from __future__ import annotations
+
+import sys
+import warnings
+from collections.abc import Sequence
+from importlib import import_module
+from importlib.machinery import ModuleSpec, PathFinder, SourceFileLoader
+from types import CodeType, ModuleType
+from typing import Any
+
+MOVED = {
+    "meshlab.incident.observed": "meshlab.incident.observe.observed",
+    "meshlab.incident.observer": "meshlab.incident.observe.observer",
+    "meshlab.incident.replay": "meshlab.incident.explain.replay",
+    "meshlab.incident.samples": "meshlab.incident.observe.samples",
+    "meshlab.parameters:Parameters.with_file": "meshlab.parameters.measured:with_file",
+    "meshlab.planning.cost:PRICED_REGION": "meshlab.planning.tables:PRICED_REGION",
+    "meshlab.provision.attach": "meshlab.provision.run.attach",
+    "meshlab.provision.preview": "meshlab.provision.plan.preview",
+    "meshlab.provision.step": "meshlab.provision.plan.step",
+    "meshlab.views.break_panel": "meshlab.views.panels.breaking",
+    "meshlab.views.bringup_panel": "meshlab.views.panels.bringup",
+    "meshlab.views.failure_panel": "meshlab.views.panels.failures",
+    "meshlab.views.front_plot": "meshlab.views.plots.front",
+    "meshlab.views.incident_panel": "meshlab.views.panels.incident",
+    "meshlab.views.plan_figures": "meshlab.views.plots.plan_figures",
+    "meshlab.views.plan_files": "meshlab.views.plots.plan_files",
+    "meshlab.views.report_figures": "meshlab.views.plots.report_figures",
+    "meshlab.views.scenario_panel": "meshlab.views.panels.scenarios",
+    "meshlab.views.timeline_plot": "meshlab.views.plots.timeline",
+    "meshlab.views.topology_plot": "meshlab.views.topology.plot",
+    "meshlab.views.validation_panel": "meshlab.views.panels.validation",
+    "meshlab.views.whatif_panel": "meshlab.views.panels.whatif",
+}
+"""Old location to new location, as ``module`` or ``module:name``.
+
+A package's row covers its submodules, and the longest match wins. Rows may form a chain, so a second move does not
+change earlier rows. A method (``module:Class.method``) also needs a body that calls `replacement`.
+"""
+
+
+def install() -> None:
+    """Make the old locations in `MOVED` importable. Calling it again has no effect."""
+    if any(isinstance(finder, _Finder) for finder in sys.meta_path):
+        return
+    # First in line: the default finder would execute a moved package's submodules again under their old names.
+    sys.meta_path.insert(0, _Finder())
+    for name in _moved_names().keys() & sys.modules.keys():
+        _forward_names(sys.modules[name])
+
+
+def replacement(old: str) -> Any:
+    """Return the object that replaces an old location, with a warning attributed to the caller's caller."""
+    new = _current(old)
+    message = f"{old} is deprecated; use {new} instead".replace(":", ".")
+    warnings.warn(message, DeprecationWarning, stacklevel=3)
+    module, _, name = new.partition(":")
+    return getattr(import_module(module), name) if name else import_module(module)
+
+
+def _current(location: str) -> str:
+    """Follow `MOVED` to where a module or name is now."""
+    if location in MOVED:
+        return _current(MOVED[location])
+    parent = location.partition(":")[0]
+    while parent:
+        if parent in MOVED:
+            return _current(MOVED[parent] + location.removeprefix(parent))
+        parent = parent.rpartition(".")[0]
+    return location
+
+
+def _moved_names() -> dict[str, dict[str, str]]:
+    """Return the keys of `MOVED` that are module attributes, by current module and attribute."""
+    found: dict[str, dict[str, str]] = {}
+    for old in MOVED:
+        module, _, name = old.partition(":")
+        if name.isidentifier():
+            found.setdefault(_current(module), {})[name] = old
+    return found
+
+
+def _forward_names(module: ModuleType) -> None:
+    names = _moved_names()[module.__name__]
+    fallback = vars(module).get("__getattr__")
+
+    def lookup(name: str) -> Any:
+        if name in names:
+            return replacement(names[name])
+        if fallback is not None:
+            return fallback(name)
+        raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+
+    vars(module)["__getattr__"] = lookup
+
+
+class _Finder:
+    def find_spec(
+        self, name: str, path: Sequence[str] | None = None, target: ModuleType | None = None
+    ) -> ModuleSpec | None:
+        if not name.startswith("meshlab."):
+            return None
+        if (new := _current(name)) != name:
+            from importlib.util import find_spec
+
+            spec = find_spec(new)
+            return spec and ModuleSpec(name, _AliasLoader(new, spec.origin or ""), origin=spec.origin)
+        if name in _moved_names() and (spec := PathFinder.find_spec(name, path)):
+            if isinstance(spec.loader, SourceFileLoader):
+                spec.loader = _ForwardingLoader(name, spec.loader.path)
+            return spec
+        return None
+
+
+class _AliasLoader(SourceFileLoader):
+    """Binds an old name to the new module itself, so classes, patches and pickles are shared."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        old = module.__name__
+        sys.modules[old] = replacement(old)
+        # Importing a submodule by its old name would overwrite a function of the same name in the package.
+        for name, loaded in list(sys.modules.items()):
+            alias = old + name.removeprefix(self.name)
+            if name.startswith(f"{self.name}.") and _current(alias) == name:
+                sys.modules.setdefault(alias, loaded)
+
+    def get_code(self, fullname: str) -> CodeType | None:
+        """Support ``python -m OLD_NAME``."""
+        return super().get_code(self.name)
+
+
+class _ForwardingLoader(SourceFileLoader):
+    """Loads a module normally, then adds the names that have moved out of it."""
+
+    def exec_module(self, module: ModuleType) -> None:
+        super().exec_module(module)
+        _forward_names(module)
