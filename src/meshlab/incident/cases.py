@@ -21,6 +21,7 @@ from meshlab.incident.gathered import gather, gathered_in, read_incident
 from meshlab.incident.loading import stored_options
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
+from meshlab.model.formats import check_document
 from meshlab.model.near import near_names
 from meshlab.model.reading import read_json
 from meshlab.parameters import Parameters
@@ -214,6 +215,7 @@ def noted(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
     """Gives the causes that were noted of an incident, and where they stood then; raises `InputError` without any."""
     again = "keep it again: meshlab incident keep"
     said = read_json(folder / CASE, again)
+    check_document("case", said, folder / CASE)
     try:
         rank = None if said["rank"] is None else int(said["rank"])
         judged = Judged(

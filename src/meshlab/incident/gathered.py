@@ -26,6 +26,7 @@ from meshlab.incident.observe.samples import Samples, is_of_samples, read_sample
 from meshlab.incident.record import ABOUT, SAMPLES, TOPOLOGY, Incident, begin, head
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.errors import Problem
+from meshlab.model.formats import check_document
 from meshlab.model.reading import read_json
 from meshlab.model.spec import load
 
@@ -294,6 +295,7 @@ def gathered_in(folder: Path) -> dict[str, Any] | None:
     if not _about(head(folder)).keys() & {"gathered", "read"} and not (folder / LIST).exists():
         return None
     found = read_json(folder / GATHERED, _AGAIN)
+    check_document("gathered", found, folder / GATHERED)
     if not isinstance(found, dict) or found.get("format") != FORMAT:
         raise InputError.single(folder / GATHERED, f"its format must be {FORMAT!r}", _AGAIN)
     wrong = [name for name, kind in _PARTS.items() if not isinstance(found.get(name), kind)]

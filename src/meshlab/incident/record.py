@@ -15,6 +15,7 @@ from meshlab.incident.facts import facts
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.observe.samples import Samples
 from meshlab.model import InputError, Timeline, Topology
+from meshlab.model.formats import check_document
 from meshlab.model.reading import read_json, read_text
 from meshlab.model.spec import dump, load
 
@@ -153,7 +154,9 @@ def head(folder: Path) -> dict[str, Any]:
             "has samples, but not what was watched: the watch was cut short",
             "say the design: meshlab incident FOLDER --spec SPEC",
         )
-    return _json(folder / ABOUT)
+    about = _json(folder / ABOUT)
+    check_document("incident", about, folder / ABOUT)
+    return about
 
 
 def from_samples(samples: Samples, topology: Topology, name: str, *, notes: str = "") -> Incident:

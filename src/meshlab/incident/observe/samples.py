@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import IO, Any, Literal, get_args
 
 from meshlab.model import InputError
+from meshlab.model.formats import check_document
 from meshlab.model.reading import json_lines
 
 Outcome = Literal["answered", "refused", "silent", "no-path"]
@@ -164,7 +165,7 @@ class SampleLog:
 def is_of_samples(path: Path) -> bool:
     """Says whether a file begins as a watch writes it."""
     with path.open("rb") as file:
-        return FORMAT.encode() in file.readline(200)
+        return b"meshlab-samples-" in file.readline(200)
 
 
 def read_samples(path: Path, source: str = "") -> Samples:
@@ -176,6 +177,8 @@ def read_samples(path: Path, source: str = "") -> Samples:
         The file is not one of samples, or a line before the last is damaged; names the line.
     """
     rows = list(json_lines(path, "remove the line", torn=True))
+    if rows:
+        check_document("samples", rows[0][1], path)
     if not rows or rows[0][1].get("format") != FORMAT:
         raise InputError.single(
             path, "this is not a file of samples", f"its first line must carry format {FORMAT!r}", 1

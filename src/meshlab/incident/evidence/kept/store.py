@@ -14,6 +14,7 @@ import orjson
 from meshlab.incident.evidence.pieces import Piece, Run
 from meshlab.incident.evidence.readers.interface import Said
 from meshlab.model import InputError
+from meshlab.model.formats import check_format, marker
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -184,6 +185,7 @@ class Writer(Generic[T]):
             write_statistics=["line"],
             store_schema=False,  # words are read as plain texts
         )
+        self._file.add_key_value_metadata({"format": marker("evidence")})
         self._beside = ThreadPoolExecutor(1, "meshlab-writes")
         self._writing: Future[None] | None = None
         self._rows: list[T] = []
@@ -282,11 +284,13 @@ def table(path: Path, names: Sequence[str]) -> pa.Table:
 @contextmanager
 def _readable(path: Path) -> Iterator[None]:
     import pyarrow as pa
+    import pyarrow.parquet as parquet
 
     if not path.exists():
         hint = "meshlab incident ingest PATH… makes a folder that has"
         raise InputError.single(path.parent, "is no folder of an incident that was made of files", hint)
     try:
+        check_format("evidence", (parquet.read_metadata(path).metadata or {}).get(b"format"), path)
         yield
     except (OSError, KeyError, pa.ArrowException) as error:
         raise InputError.single(

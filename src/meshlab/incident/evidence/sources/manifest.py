@@ -10,9 +10,10 @@ import orjson
 
 from meshlab.incident.evidence.sources.names import shown
 from meshlab.incident.evidence.sources.source import NotRead
+from meshlab.model.formats import check_document
 
 FORMAT = "meshlab-collection-1"
-BEGINS = re.compile(rb'\s*\{\s*"format":\s*"' + FORMAT.encode() + b'"')
+BEGINS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-collection-\d+"')
 LARGEST = 16 << 20
 """Bytes: a piece takes 200, and a machine has some fifty."""
 _LACKING = {"silent": "was silent", "refused": "refused", "cut short": "was cut short"}
@@ -27,7 +28,9 @@ def lacking(name: str, parts: Iterable[bytes]) -> list[NotRead]:
             return [NotRead(name, "is too large for the manifest of a collection")]
     asked: dict[tuple[str, str, str], list[str]] = defaultdict(list)
     try:
-        for piece in orjson.loads(text)["pieces"]:
+        manifest = orjson.loads(text)
+        check_document("collection", manifest, name)
+        for piece in manifest["pieces"]:
             if how := _LACKING.get(piece["outcome"]):
                 asked[str(piece["holder"]), how, str(piece["why"])].append(str(piece["what"]))
     except (ValueError, KeyError, TypeError):

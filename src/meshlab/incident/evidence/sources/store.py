@@ -21,6 +21,7 @@ from meshlab.incident.evidence.sources.known import OURS
 from meshlab.incident.evidence.sources.names import Names, safe
 from meshlab.incident.evidence.sources.source import NotRead, Over, Source
 from meshlab.model import InputError
+from meshlab.model.formats import check_document
 from meshlab.model.reading import STDIN, Limits, read_json
 from meshlab.model.units import size as told
 
@@ -80,6 +81,7 @@ class Store:
         if there and (not is_ours(self.folder) or (SOURCES in there and LIST not in there)):
             message = "holds files that meshlab did not write"
             raise InputError.single(self.folder, message, "name a folder that is not there yet")
+        _check_formats(self.folder)
         if LIST in there:
             # One that was spoiled remembers nothing.
             with suppress(InputError, AttributeError, KeyError, TypeError):
@@ -234,11 +236,22 @@ def changed(folder: Path) -> list[str]:
         The list cannot be read.
     """
     again = "read the files again: meshlab incident ingest"
+    _check_formats(folder)
     try:
         listed = {row["name"]: row["sha256"] for row in read_json(folder / LIST, again)["sources"]}
         return [name for name, digest in listed.items() if _digest(folder / SOURCES / safe(name)) != digest]
     except (KeyError, TypeError, AttributeError):
         raise InputError.single(folder / LIST, "is no list of sources", again) from None
+
+
+def _check_formats(folder: Path) -> None:
+    """Refuse a folder written by a newer release. Missing or damaged files are left to their readers."""
+    for name in OWN_FILES:
+        try:
+            document = read_json(folder / name)
+        except InputError:
+            continue
+        check_document(Path(name).stem, document, folder / name)
 
 
 def _digest(path: Path) -> str:
