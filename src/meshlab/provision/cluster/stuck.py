@@ -6,6 +6,7 @@ half-written row, and what was begun on the live systems is found out as after a
 
 from __future__ import annotations
 
+import atexit
 import fcntl
 import os
 import signal
@@ -20,6 +21,18 @@ _WRITE_LOCK = 120
 _SAMPLES, _PAUSE_S = 100, 0.01
 
 
+def protect_this_process(journal: Path) -> None:
+    """Exempt this process from `end_who_blocks`: it is the user's own, such as a notebook kernel."""
+    marker = _protection(journal, os.getpid())
+    if not marker.exists():
+        marker.touch(mode=0o600)
+        atexit.register(marker.unlink, missing_ok=True)
+
+
+def _protection(journal: Path, pid: int) -> Path:
+    return journal.with_name(f".user-process-{pid}")
+
+
 def end_who_blocks(journal: Path) -> bool:
     """Ends the process that writes the journal all the while we look, for a second; says whether there was one."""
     try:
@@ -28,6 +41,8 @@ def end_who_blocks(journal: Path) -> bool:
     except OSError:
         return False
     writer = _writer(descriptor)
+    if _protection(journal, writer).exists():
+        return False
     for _ in range(_SAMPLES):
         if not writer or _writer(descriptor) != writer:
             return False

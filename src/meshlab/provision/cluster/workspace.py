@@ -9,8 +9,18 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from meshlab.live.target import Target
-from meshlab.model.errors import InputError
+from meshlab.model.errors import InputError, MeshlabError
 from meshlab.provision.cluster.durable import make_folder, sync, write_durably
+
+
+class ClientsRequired(MeshlabError):
+    """The run uses the user's own clients and must not continue with other credentials."""
+
+    def __init__(self, run: str) -> None:
+        super().__init__(
+            f"run {run} uses clients passed to cluster.bind() and cannot continue with other credentials:"
+            " bind them again in Python, create the same plan and call plan.run.resume()"
+        )
 
 
 def keys_root() -> Path:
@@ -125,3 +135,17 @@ class RunDirectory:
     @property
     def log(self) -> Path:
         return self.path / "runner.log"
+
+    @property
+    def stops(self) -> Path:
+        return self.path / "stops.json"
+
+    @property
+    def in_process(self) -> Path:
+        """Exists if the run uses client objects of the user's process."""
+        return self.path / "in-process"
+
+    @property
+    def end_request(self) -> Path:
+        """Created to stop an in-process runner."""
+        return self.path / "end-request"

@@ -13,22 +13,26 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.provision.cluster.approval import Approval, consume
+from meshlab.provision.cluster.approval import Approval, NotApproved, consume, phrase
 from meshlab.provision.cluster.durable import make_folder, sync
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.lease import Busy, runner_alive, runner_hangs
 from meshlab.provision.cluster.records import Kind, Outcome, Record
 from meshlab.provision.cluster.seal import seal, verify
 from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.cluster.workspace import RunDirectory, Workspace
+from meshlab.provision.cluster.stuck import protect_this_process
+from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.guard.observed import live_guard
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
 from meshlab.provision.run.histories import executed
-from meshlab.provision.run.standing import stands
+from meshlab.provision.run.standing import Standing, stands
+from meshlab.provision.run.stops import Stops, check_stop, next_steps, update_stops
+from meshlab.provision.run.threaded import RunnerThread, require_clients
 
 RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
@@ -63,10 +67,14 @@ def start_or_attach(
     *,
     override: Approval | None = None,
     runner: Sequence[str] = RUNNER,
+    until: str | None = None,
+    step: bool = False,
+    pause_before_irreversible: bool = False,
 ) -> Attached:
     """Starts the one run of a plan, or attaches to it if it was started before. It never applies twice.
 
-    A run that was interrupted goes on (its approval was given); a finished one is only looked at.
+    A run that was interrupted goes on (its approval was given); a finished one is only looked at. Repeating a call
+    never passes a stop point: only a new `until` moves it, or the methods of `Attached`.
 
     Parameters
     ----------
@@ -75,13 +83,26 @@ def start_or_attach(
     override
         The person's word against the guard's refusals, bound to the same hash; also for a run that was refused on
         its way and is to go on.
+    until
+        Run the steps up to and including this one, in plan order, then pause.
+    step
+        Run only the first step of a new run, then pause.
+    pause_before_irreversible
+        Pause before each step that cannot be undone.
 
     Raises
     ------
-    NotApproved, Refused, RunStillOpen
+    InputError
+        The run cannot pause at `until`. The approval is not consumed.
+    NotApproved, Refused, RunStillOpen, ClientsRequired
     JournalDamaged
         The journal is not as it was written, or not the one that was sealed; the text names the first entry.
     """
+    check_stop(plan, until, step)
+    stops = Stops(until, pause_before_irreversible, requested=(until,) if until else ())
+    if step and (first := next_steps(plan, ())):
+        stops = replace(stops, until=first[-1].id, confirmed=(first[0].id,))
+    attached = Attached(plan, topology, target, runner)
     workspace = Workspace.of(target, plan.cluster)
     with Journal(workspace.journal) as journal:
         known = journal.run(plan.run)
@@ -97,12 +118,16 @@ def start_or_attach(
                 consume(approval, plan, journal, plan.run)
                 seal(journal, strongbox)
             _lay_out(workspace.run(plan.run), plan, topology, target)
+            update_stops(workspace.run(plan.run), plan, lambda _: stops)
             journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         if override is not None:
             consume(override, plan, journal, plan.run)
-    attached = Attached(plan, topology, target, runner)
-    if known is None or known.outcome not in (Outcome.DONE, Outcome.SUPERSEDED):
+    if known is not None and known.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
+        return attached
+    if known is None or stops == Stops():
         attached.go_on()
+    else:
+        attached.reattach(until, pause_before_irreversible)
     return attached
 
 
@@ -117,6 +142,44 @@ class Attached:
         self._runner = tuple(runner)
         self._workspace = Workspace.of(target, plan.cluster)
         self._directory = self._workspace.run(plan.run)
+        self.target = target
+        if target.clients is not None:
+            protect_this_process(self._workspace.journal)
+
+    def standing(self) -> Standing:
+        """Return a snapshot of the run: its state, steps, stop point and next step."""
+        return Standing.read(self._workspace, self.plan)
+
+    @property
+    def paused(self) -> bool:
+        """Whether no step is in flight and none will start until the run is continued."""
+        return self.outcome is Outcome.HELD and self.standing().paused
+
+    @property
+    def next_step(self) -> Step | None:
+        """The first unfinished step in plan order; None once the run is closed."""
+        return self.standing().next_step
+
+    @property
+    def next_steps(self) -> tuple[Step, ...]:
+        """What `step` runs: the next step, or a whole time-critical sequence."""
+        return next_steps(self.plan, self.results())
+
+    @property
+    def in_process(self) -> bool:
+        """Whether the run uses the user's clients in a thread instead of a detached runner."""
+        return self._directory.in_process.exists()
+
+    @property
+    def pause_before_irreversible(self) -> bool:
+        """Whether the run pauses before each irreversible step. Changing it never ends a pause."""
+        return Stops.load(self._directory, self.plan).before_irreversible
+
+    @pause_before_irreversible.setter
+    def pause_before_irreversible(self, enabled: bool) -> None:
+        if not enabled and self.standing().pause_reason == "irreversible":
+            self.hold()
+        update_stops(self._directory, self.plan, lambda stops: replace(stops, before_irreversible=enabled))
 
     @property
     def alive(self) -> bool:
@@ -125,7 +188,7 @@ class Attached:
 
     @property
     def runner_pid(self) -> int | None:
-        """The process that carries the run, as it wrote it down; None before there was one."""
+        """The process that carries the run, as it wrote it down; None before there was one, or in-process."""
         try:
             return int(self._directory.pid.read_text())
         except (OSError, ValueError):
@@ -144,20 +207,103 @@ class Attached:
             run = journal.run(self.plan.run)
         return run.text if run else ""
 
+    def step(self) -> None:
+        """Start `next_steps` and pause afterwards. Calling it again while they are running adds nothing."""
+        steps = self.next_steps
+        self._advance(steps[-1].id if steps else None, single=True)
+
+    def run_to(self, step_id: str) -> None:
+        """Start the steps up to and including this one, in plan order, and pause afterwards.
+
+        Raises
+        ------
+        InputError
+            The step is unknown or inside a time-critical sequence.
+        """
+        check_stop(self.plan, str(step_id), where="run_to")
+        self._advance(step_id)
+
+    def resume(self) -> None:
+        """Remove the stop point and start the remaining steps; `pause_before_irreversible` still applies."""
+        self._advance(None)
+
+    def reattach(self, until: str | None = None, pause_before_irreversible: bool = False) -> None:
+        """Restart an interrupted run up to its stop point. Only an `until` not seen before ends a pause."""
+        check_stop(self.plan, until)
+        now = self.standing()
+        if pause_before_irreversible:
+            self.pause_before_irreversible = True
+        if until is not None and until not in now.stops.requested:
+            self._advance(until)
+            update_stops(self._directory, self.plan, lambda s: replace(s, requested=(*s.requested, until)))
+        elif now.open and not (now.held or now.paused):
+            self._carry()
+
+    def _advance(self, until: str | None, *, single: bool = False) -> None:
+        now = self.standing()
+        if now.outcome is Outcome.DONE:
+            return
+        if now.outcome is Outcome.SUPERSEDED:
+            raise NotApproved(
+                f"run {self.plan.run} was superseded ({now.text}): create and approve a new plan"
+            )
+        with self._journal() as journal:
+            if journal.run(self.plan.run) is None:
+                raise NotApproved(f"the plan has not been applied: approve it with `{phrase(self.plan)}`")
+            verify(journal, Strongbox.of(self._workspace))
+        self._check_clients()
+        if now.paused and self.target.clients and not RunnerThread.running(self._directory, self.target):
+            self.end()  # the waiting runner has other credentials than the ones bound now
+        # Continuing confirms only the step that the run has stopped in front of.
+        confirmed: set[str] = set()
+        if now.next_step and (now.paused or (single and not now.alive)):
+            confirmed = {now.next_step.id} & now.stops.unconfirmed(self.plan)
+            confirmed &= Stops(until).allowed(self.plan, now.settled)
+        update_stops(
+            self._directory,
+            self.plan,
+            lambda stops: replace(stops, until=until, confirmed=(*stops.confirmed, *confirmed)),
+        )
+        self.go_on()
+
     def go_on(self) -> None:
-        """Starts a runner for the run unless one is at work; clears the hold flag first."""
+        """Clear the hold flag and start a runner unless one is active. The stop point is kept."""
+        self._check_clients()
         with self._journal() as journal:
             journal.hold(False)
             run = journal.run(self.plan.run)
         if run is None or run.outcome is not Outcome.DONE:
             self._carry()
 
-    resume = go_on
+    def _check_clients(self) -> None:
+        if self.in_process and self.target.clients is None:
+            raise ClientsRequired(self.plan.run)
 
     def _carry(self) -> None:
         """Starts a runner unless one is at work; one that hangs is not."""
+        self._check_clients()
+        deadline = time.monotonic() + START_S
+        # A runner that has just recorded a failure still holds the lease, but will start nothing more.
+        while self._failed() and self.alive and time.monotonic() < deadline:
+            time.sleep(POLL_S / 5)
         if self.alive:
             return
+        runner = self._start_process() if self.target.clients is None else self._start_thread()
+        while (not self.alive or self._failed()) and runner.is_alive() and time.monotonic() < deadline:
+            time.sleep(POLL_S / 5)
+
+    def _failed(self) -> bool:
+        outcome = self.outcome
+        return outcome.final and outcome not in (Outcome.DONE, Outcome.SUPERSEDED)
+
+    def _start_thread(self) -> threading.Thread:
+        require_clients(self._directory)
+        thread = RunnerThread(self._directory, self.target)
+        thread.start()
+        return thread
+
+    def _start_process(self) -> threading.Thread:
+        """Start a detached runner and return a thread that lives as long as it does."""
         with self._directory.log.open("ab") as log:
             process = subprocess.Popen(
                 [*self._runner, str(self._directory.path)],
@@ -168,15 +314,19 @@ class Attached:
                 env=dict(os.environ),
             )
         # Reaped when it ends, whether or not this viewer is still looked at by then.
-        threading.Thread(target=process.wait, name="reap-runner", daemon=True).start()
-        deadline = time.monotonic() + START_S
-        while not self.alive and process.poll() is None and time.monotonic() < deadline:
-            time.sleep(POLL_S / 5)
+        reaper = threading.Thread(target=process.wait, name="reap-runner", daemon=True)
+        reaper.start()
+        return reaper
 
     def hold(self) -> None:
-        """Asks the runner to start nothing more; what is in flight finishes. Durable: it outlives both."""
+        """Start no more steps; those in flight finish, as does a time-critical sequence. The flag is durable."""
         with self._journal() as journal:
             journal.hold(True, by=getpass.getuser())
+
+    def pause(self) -> None:
+        """`hold` the run unless it is closed: the flag is per cluster and would pause a later run."""
+        if self.outcome not in (Outcome.DONE, Outcome.SUPERSEDED):
+            self.hold()
 
     def end(self) -> bool:
         """Ends the runner in order: what it waits for is given up, what it does is done. The run can be gone on with.
@@ -188,18 +338,29 @@ class Attached:
         """
         deadline = time.monotonic() + START_S
         while self.alive and time.monotonic() < deadline:
-            if (pid := self.runner_pid) is not None:
+            if self.in_process:
+                self._directory.end_request.touch()
+            elif (pid := self.runner_pid) is not None:
                 with suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGTERM)
             time.sleep(POLL_S)
         return not self.alive
 
-    def follow(self, after: int = 0) -> Iterator[Progress]:
-        """Gives what happens in the run, from row `after` on, until it is over or no runner is left.
+    def follow(
+        self, after: int = 0, *, stop_on_hold: bool = False, timeout_s: float | None = None
+    ) -> Iterator[Progress]:
+        """Yield the run's events from row `after` on, until it ends, reaches a stop point or has no runner.
 
         A runner that hangs is replaced once, when its lease has run out.
+
+        Parameters
+        ----------
+        stop_on_hold
+            Also return when the run is paused by the hold flag, instead of waiting for its release.
+        timeout_s
+            Raise `TimeoutError` after this many seconds. The run is not affected.
         """
-        replaced = False
+        replaced, started = False, time.monotonic()
         while True:
             # The order matters: who looks for the end first misses no row written before it, and a lease that runs out
             # after this look is seen at the next one.
@@ -208,21 +369,33 @@ class Attached:
                 replaced = True
                 self._carry()
                 continue
+            over = over or self._at_rest(stop_on_hold)
             records = self.records(after)
             for record in records:
                 after = record.seq
                 yield Progress.of(record)
             if over and not records:
                 return
+            if not over and timeout_s is not None and time.monotonic() - started >= timeout_s:
+                raise TimeoutError(f"run {self.plan.run} is still running after {timeout_s:g} s")
             if not records:
                 time.sleep(POLL_S)
 
+    def _at_rest(self, stop_on_hold: bool) -> bool:
+        """Return whether nothing more will happen in this run although the cluster has a runner."""
+        with self._journal() as journal:
+            runs, held = journal.runs(), journal.held
+        closed = {run.run for run in runs if run.outcome in (Outcome.DONE, Outcome.SUPERSEDED)}
+        if self.plan.run in closed:
+            return len(closed) < len(runs)  # the runner belongs to another run
+        return (stop_on_hold or not held) and self.paused
+
     def wait(self) -> Outcome:
-        """Waits until the run is over and gives how it stands. A dead runner's run stands as interrupted (failed)."""
+        """Wait until the run ends or reaches a stop point (held). A run whose runner died counts as failed."""
         for _ in self.follow():
             pass
         outcome = self.outcome
-        return outcome if outcome.final else Outcome.FAILED
+        return outcome if outcome.final or self.paused else Outcome.FAILED
 
     def records(self, after: int = 0) -> list[Record]:
         """Gives the journal rows of the run."""
@@ -293,6 +466,11 @@ def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
         if run.run == own or run.outcome in (Outcome.DONE, Outcome.SUPERSEDED):
             continue
         if runner_alive(workspace):
+            if run.outcome is Outcome.HELD:
+                raise RunStillOpen(
+                    f"run {run.run} is paused and holds this cluster's lease: resume it, or end it with"
+                    " `meshlab hold SPEC --end` (in Python, apply the new plan with replace=True)"
+                )
             raise RunStillOpen(
                 f"the run {run.run} is at work on this cluster: wait for it, or end it (`meshlab hold` with --end)"
             )
@@ -308,8 +486,11 @@ def _lay_out(directory: RunDirectory, plan: Plan, topology: Topology, target: Ta
     make_folder(scratch.path)
     plan.save(scratch.plan)
     scratch.topology.write_text(dump(topology))
-    target.save(scratch.target)
-    for written in (scratch.plan, scratch.topology, scratch.target, scratch.path):
+    if target.clients is None:
+        target.save(scratch.target)
+    else:
+        require_clients(scratch)
+    for written in (*scratch.path.iterdir(), scratch.path):
         sync(written)
     try:
         scratch.path.rename(directory.path)

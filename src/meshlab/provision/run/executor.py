@@ -18,12 +18,15 @@ from meshlab.provision.guard.guard import Guard
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attempt import Attempt, Boundary, ClaimsFailed
+from meshlab.provision.run.stops import Stops
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Result, StepFailed
 
 HOLD_POLL_S = 0.2
+STOPS_POLL_S = 1.0
+"""How soon a moved stop point is noticed while a long step is running."""
 
 
 def nowhere(boundary: str, step: str) -> None:
@@ -43,6 +46,10 @@ class Executor:
         Whether to wait while the hold flag is set (the runner) or to return (a test).
     permit
         Asked before each request to a live system and while the run is held; raises where this runner may not act.
+    stops
+        Reads the current stop points; called before each step starts.
+    on_pause
+        Called when the run pauses, with no step in flight.
     """
 
     def __init__(
@@ -57,20 +64,18 @@ class Executor:
         boundary: Boundary = nowhere,
         waits_on_hold: bool = False,
         permit: Callable[[], None] = lambda: None,
+        stops: Callable[[], Stops] = Stops,
+        on_pause: Callable[[], None] = lambda: None,
     ) -> None:
         self._plan = plan
         self._context = context
         self._journal = journal
         self._workers = workers
-        self._gate: Gate | None = None
-        if guard is not None and topology is not None:
-            self._gate = Gate(
-                plan,
-                topology,
-                guard,
-                done=lambda: list(self._results),
-                overridden=lambda: journal.overrides(plan.hash, plan.run),
-            )
+        self._topology = topology
+        self._guard = guard
+        self._gate = self._new_gate()
+        self._stops = stops
+        self._on_pause = on_pause
         self._boundary = boundary
         self._waits_on_hold = waits_on_hold
         self._permit = permit
@@ -110,36 +115,60 @@ class Executor:
     def _feed(self, pool: ThreadPoolExecutor) -> bool:
         """Starts what may start now. True where something is left that may still start later."""
         while not self._halted and len(self._flying) < self._workers:
-            if self._journal.held and not self._hold():
-                return bool(self._flying)
             step = self._next()
-            if step is None:
+            if step is not None:
+                self._flying[pool.submit(self._work, step)] = step
+            elif self._flying or not self._ready() or (self._failed and not self._journal.held):
                 break
-            self._flying[pool.submit(self._work, step)] = step
+            else:
+                self._pause()
         return bool(self._flying)
 
-    def _hold(self) -> bool:
-        """Lets what is in flight finish, then waits for the flag to be cleared. False: give up and return."""
-        if self._flying:
-            return False
+    def _pause(self) -> None:
+        """Wait, keeping the lease, until a step may start; halt if the runner is stopped first."""
         if not self._waits_on_hold:
             self._halt(Outcome.HELD, "held")
-            return False
-        self._journal.set_outcome(self._plan.run, Outcome.HELD, "held by a person; nothing is in flight")
-        while self._journal.held:
+            return
+        held = self._journal.held
+        text = "held by a person; nothing is in flight" if held else f"paused before {self._ready()[0].id}"
+        self._on_pause()
+        self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
+        while self._next() is None and (self._journal.held or not self._failed):
             self._permit()
             if self._context.stop.wait(HOLD_POLL_S):
-                self._halt(Outcome.FAILED, "the runner was stopped while the run was held")
-                return False
+                if held:
+                    self._halt(Outcome.FAILED, "the runner was stopped while the run was held")
+                else:
+                    self._halt(Outcome.HELD, text)
+                return
+        if self._plan.purpose != "bring-up":
+            # A voter lost during the pause must cause a refusal, not be awaited as if this run had restarted it.
+            # A bring-up has no wait steps between its reboots and relies on the gate to wait.
+            self._gate = self._new_gate()
         self._journal.set_outcome(self._plan.run, Outcome.RUNNING)
-        return True
+
+    def _new_gate(self) -> Gate | None:
+        if self._guard is None or self._topology is None:
+            return None
+        return Gate(
+            self._plan,
+            self._topology,
+            self._guard,
+            done=lambda: list(self._results),
+            overridden=lambda: self._journal.overrides(self._plan.hash, self._plan.run),
+        )
 
     def _next(self) -> Step | None:
+        # The flag is read first: viewers move the stop point before they clear it.
+        held = self._journal.held
+        if held and self._context.stop.is_set():
+            return None
+        allowed = self._stops().allowed(self._plan, self._results, held=held)
+        return next((step for step in self._ready() if step.id in allowed), None)
+
+    def _ready(self) -> list[Step]:
         taken = {*self._results, *self._failed, *(step.id for step in self._flying.values())}
-        for step in self._plan:
-            if step.id not in taken and (self._its_turn(step) or self._early(step)):
-                return step
-        return None
+        return [s for s in self._plan if s.id not in taken and (self._its_turn(s) or self._early(s))]
 
     def _its_turn(self, step: Step) -> bool:
         return all(need in self._results for need in step.needs)
@@ -162,7 +191,7 @@ class Executor:
     def _collect(self) -> None:
         if not self._flying:
             return
-        done, _ = wait(self._flying, return_when=FIRST_COMPLETED)
+        done, _ = wait(self._flying, STOPS_POLL_S, return_when=FIRST_COMPLETED)
         for future in done:
             step = self._flying.pop(future)
             try:

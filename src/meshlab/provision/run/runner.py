@@ -22,7 +22,7 @@ from meshlab.provision.cluster.lease import Busy, Lease
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.seal import seal
 from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
-from meshlab.provision.cluster.workspace import RunDirectory, Workspace
+from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.guard.observed import guard_of
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import Boundary
@@ -36,6 +36,7 @@ from meshlab.provision.run.keepers import (
     works_on_aws,
 )
 from meshlab.provision.run.standing import for_others
+from meshlab.provision.run.stops import Stops
 from meshlab.provision.run.turn import Turn
 from meshlab.provision.systems.context import Context
 
@@ -66,18 +67,31 @@ def carry(
     directory: RunDirectory,
     stop: threading.Event,
     boundary: Boundary = nowhere,
+    *,
+    target: Target | None = None,
 ) -> Outcome:
     """Carries a run to its end, its first failure or its loss to another runner; the lease is held meanwhile.
 
+    Parameters
+    ----------
+    target
+        The target with the user's clients, for an in-process run; by default the one saved with the run.
+
     Raises
     ------
+    ClientsRequired
+        The run is an in-process one, and no target was passed.
     Busy
         Another runner has this cluster.
     Fenced
         Another runner has taken over.
     """
     plan = Plan.load(directory.plan)
-    target = Target.load(directory.target)
+    if target is None:
+        if directory.in_process.exists():
+            raise ClientsRequired(plan.run)
+        target = Target.load(directory.target)
+    has_stops = directory.stops.exists()
     topology = _topology(directory)
     workspace = directory.workspace
     lease = Lease(workspace)
@@ -86,7 +100,8 @@ def carry(
         if known is not None and known.outcome in (Outcome.SUPERSEDED, Outcome.DONE):
             # While this process started, another plan was approved or another runner finished.
             return known.outcome
-        directory.pid.write_text(str(os.getpid()))
+        if target.clients is None:
+            directory.pid.write_text(str(os.getpid()))
         strongbox = Strongbox.of(workspace)
         with Connections(target, plan.cluster, strongbox) as connections:
             context = Context(target, plan.cluster, strongbox, connections, journal, stop=stop)
@@ -97,6 +112,11 @@ def carry(
                 for turn in turns:
                     turn.insist()
 
+            def seal_journal() -> None:
+                # On failure the previous seal remains, and the next approval is verified against it.
+                with suppress(StrongboxError, JournalDamaged):
+                    seal(journal, strongbox)
+
             executor = Executor(
                 plan,
                 context,
@@ -106,15 +126,15 @@ def carry(
                 boundary=boundary,
                 waits_on_hold=True,
                 permit=permit,
+                stops=lambda: Stops.load(directory, plan, required=has_stops),
+                on_pause=seal_journal,
             )
             try:
                 with ExitStack() as held:
                     for turn in turns:
                         held.enter_context(turn)
                     outcome = executor.run()
-                # The run has ended as the journal says. The older seal stays, and the next approval is held against it.
-                with suppress(StrongboxError, JournalDamaged):
-                    seal(journal, strongbox)
+                seal_journal()
                 return outcome
             except (Busy, Fenced) as error:
                 if not lease.lost.is_set():  # it is somebody at another computer

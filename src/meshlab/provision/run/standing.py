@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.live.target import Target
@@ -12,6 +12,8 @@ from meshlab.provision.cluster.lease import runner_alive
 from meshlab.provision.cluster.records import Kind, Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Step
+from meshlab.provision.run.stops import Stops, is_irreversible, next_steps, pause_warnings
 
 CLOSED = (Outcome.DONE, Outcome.SUPERSEDED)
 SETTLED_WORDS = ("done", "adopted")
@@ -41,6 +43,10 @@ class Standing:
         Whether a runner is at work on the cluster.
     held, held_by
         Whether nothing more is to be started, and who said so; "" where that is not known.
+    stops
+        Where the run pauses.
+    in_process
+        Whether it uses the user's own clients, and so can only be continued from Python.
     """
 
     plan: Plan
@@ -50,6 +56,68 @@ class Standing:
     alive: bool
     held: bool
     held_by: str
+    stops: Stops = field(default_factory=Stops)
+    in_process: bool = False
+
+    @classmethod
+    def read(cls, workspace: Workspace, plan: Plan) -> Standing:
+        """Read the current state of a plan's run."""
+        # The outcome is read last, so that a stale "held" or "running" is never paired with newer facts.
+        directory, alive = workspace.run(plan.run), runner_alive(workspace)
+        with Journal(workspace.journal) as journal:
+            held, held_by, stops = journal.held, journal.held_by, Stops.load(directory, plan)
+            steps = stands(plan, journal.records(plan.run))
+            run = journal.run(plan.run)
+        outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
+        return cls(plan, outcome, steps, text, alive, held, held_by, stops, directory.in_process.exists())
+
+    @property
+    def next_step(self) -> Step | None:
+        """The first unfinished step in plan order; None once the run is closed."""
+        return next(iter(next_steps(self.plan, self.settled)), None) if self.open else None
+
+    @property
+    def paused(self) -> bool:
+        """Whether no step is in flight and none will start until the user continues the run."""
+        if self.outcome is not Outcome.HELD or self.next_step is None:
+            return False
+        return not self.stops.allowed(self.plan, self.settled, held=self.held)
+
+    @property
+    def pause_reason(self) -> str:
+        """``irreversible``, ``requested`` or ``stop-point``; empty unless the run is paused."""
+        if not self.paused or self.next_step is None:
+            return ""
+        if self.next_step.id in self.stops.unconfirmed(self.plan):
+            return "irreversible"
+        return "requested" if self.held else "stop-point"
+
+    @property
+    def state(self) -> str:
+        """``running``, ``pausing``, ``paused``, ``interrupted`` (no runner), or the final outcome."""
+        if self.outcome.final:
+            return self.outcome.value
+        if self.paused:
+            return "paused"
+        if not self.alive:
+            return "interrupted"
+        return "pausing" if self.held else "running"
+
+    @property
+    def warnings(self) -> list[str]:
+        """What stays degraded or exposed during the current pause."""
+        return pause_warnings(self.plan, self.settled) if self.paused else []
+
+    def pause_notes(self) -> list[str]:
+        """Describe the next step and the warnings of a paused run, one line each."""
+        if not self.paused:
+            return []
+        first, *rest = next_steps(self.plan, self.settled)
+        irreversible = is_irreversible(self.plan, first)
+        line = f"next step: {first.id} ({first.title})" + (", irreversible" if irreversible else "")
+        if rest:
+            line += f"; time-critical, continues without a pause through {rest[-1].id}"
+        return [line, *(f"warning: {text}" for text in self.warnings)]
 
     @property
     def open(self) -> bool:
@@ -73,6 +141,8 @@ class Standing:
         if self.held:
             carried = "its runner waits" if self.alive else "no runner is at work"
             return f"{run} is held at {self.place}{by}; {carried}"
+        if self.paused:
+            return f"{run} is paused after {self.place} steps"
         if self.alive:
             now = [self.plan[step].title for step, word in self.steps.items() if word == "working"]
             return f"{run} is at work, {self.place} done" + (f"; now: {', '.join(now)}" if now else "")
@@ -93,6 +163,12 @@ class Standing:
             "runner_alive": self.alive,
             "text": self.text,
             "steps": self.steps,
+            "state": self.state,
+            "paused": self.paused,
+            "pause_reason": self.pause_reason or None,
+            "until": self.stops.until,
+            "next_step": self.next_step.id if self.next_step else None,
+            "warnings": self.warnings,
         }
 
 
@@ -111,7 +187,8 @@ def for_others(plan: Plan, journal: Journal) -> str:
     told = f"{plan.name} ({sum(word in SETTLED_WORDS for word in steps.values())} of {len(plan)} steps)"
     titles = [plan[step].title for step, word in steps.items() if word not in (*SETTLED_WORDS, "waiting")]
     more = f" and {len(titles) - MOST_TOLD} more" if len(titles) > MOST_TOLD else ""
-    how = "held" if journal.held else str(run.outcome) if run and run.outcome.final else ""
+    held = journal.held or (run is not None and run.outcome is Outcome.HELD)
+    how = "held" if held else str(run.outcome) if run and run.outcome.final else ""
     at = f"at: {' / '.join(titles[:MOST_TOLD])}{more}" if titles else ""
     return ", ".join(filter(None, (told, how, at)))
 
@@ -126,8 +203,4 @@ def standing(target: Target, cluster: str) -> Standing | None:
         if not runs:
             return None
         run = next((one for one in reversed(runs) if one.outcome not in CLOSED), runs[-1])
-        plan = Plan.load(workspace.run(run.run).plan)
-        steps = stands(plan, journal.records(run.run))
-        return Standing(
-            plan, run.outcome, steps, run.text, runner_alive(workspace), journal.held, journal.held_by
-        )
+    return Standing.read(workspace, Plan.load(workspace.run(run.run).plan))

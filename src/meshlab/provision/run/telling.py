@@ -7,8 +7,12 @@ from collections.abc import Callable, Collection
 from meshlab.provision.cluster.records import Kind
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import seconds
+from meshlab.provision.plan.step import Step
 from meshlab.provision.run.attach import Progress
 from meshlab.provision.run.histories import left
+from meshlab.provision.run.standing import SETTLED_WORDS
+from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.verify import HOLDS
 
 _LOUD = {Kind.FAILED: "failed", Kind.REFUSED: "refused", Kind.NEEDS_YOU: "needs you"}
@@ -32,7 +36,7 @@ class Telling:
         self._plan = plan
         self._settled = set(settled)
         self._say = say
-        self._found: list[str] = []
+        self._found: list[Step] = []
         self._said = ""
         self._waits: set[tuple[str, str]] = set()
 
@@ -40,20 +44,21 @@ class Telling:
         """Takes one thing that happened."""
         known = {step.id: step.title for step in self._plan}
         title = known.get(event.step, event.step)
-        if event.kind in (Kind.RESULT, Kind.ADOPTED) and event.step in known:
-            self._settled.add(event.step)
-        if event.kind is Kind.ADOPTED:
-            self._found.append(title)
-            return
         if event.kind is Kind.RESULT:
             self.flush()
-            self._say(f"{self.place}  {_with(title, event.text)}{self._rest()}")
+        if event.kind in (Kind.RESULT, Kind.ADOPTED) and event.step in known:
+            self._settled.add(event.step)
+        if event.kind is Kind.ADOPTED and event.step in known:
+            self._found.append(self._plan[event.step])
+            return
+        if event.kind is Kind.RESULT:
+            self._say(f"{self.place}  {titled(title, event.text)}{self._rest()}")
         elif event.kind in _LOUD:
             self.flush()
-            self._say(f"{self.place}  {_LOUD[event.kind]}: {_with(title, event.text)}")
+            self._say(f"{self.place}  {_LOUD[event.kind]}: {titled(title, event.text)}")
         elif self._is_news(event):
             self.flush()
-            self._say(f"{' ' * len(self.place)}  {_with(title, event.text)}")
+            self._say(f"{' ' * len(self.place)}  {titled(title, event.text)}")
 
     def _is_news(self, event: Progress) -> bool:
         if event.kind is not Kind.PROGRESS or event.text.startswith(HOLDS):
@@ -65,10 +70,19 @@ class Telling:
     def flush(self) -> None:
         """Tells what was found done since the last line."""
         found, self._found = self._found, []
+        if not found:
+            return
+        checks = sum(map(_is_check, found))
+        others = len(found) - checks
+        there = "gone" if any(step.intent == "remove" for step in found) else "there"
         if len(found) == 1:
-            self._say(f"{self.place}  {found[0]}: it is there already")
-        elif found:
-            self._say(f"{self.place}  {len(found)} steps were there already")
+            parts = [f"{found[0].title}: " + ("passed" if checks else f"it is {there} already")]
+        else:
+            parts = (
+                [f"{others} {'step was' if others == 1 else 'steps were'} {there} already"] if others else []
+            )
+            parts += [f"{checks} check{'' if checks == 1 else 's'} passed"] if checks else []
+        self._say(f"{self.place}  {', '.join(parts)}")
 
     @property
     def place(self) -> str:
@@ -83,6 +97,19 @@ class Telling:
         return self._said if self._said != said else ""
 
 
-def _with(title: str, text: str) -> str:
-    text = text.removeprefix(f"{title}: ")
+def titled(title: str, text: str) -> str:
+    """Join a step's title and a message about it, without repeating the title."""
+    while text.startswith(f"{title}: "):
+        text = text.removeprefix(f"{title}: ")
+    if text == title or text.startswith(f"{title} "):
+        return text
     return f"{title}: {text}" if text else title
+
+
+def status_label(step: Step, status: str) -> str:
+    """Return a step's status for display: a finished check or wait has "passed"."""
+    return "passed" if status in SETTLED_WORDS and _is_check(step) else status
+
+
+def _is_check(step: Step) -> bool:
+    return step.intent == "check" or (step.intent == "ensure" and isinstance(operation_for(step), Waiting))

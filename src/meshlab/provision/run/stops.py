@@ -1,0 +1,228 @@
+"""Stop points: how far an approved run may proceed. They are stored with the run, so every runner obeys them."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+from collections.abc import Callable, Collection
+from dataclasses import asdict, dataclass
+
+from meshlab.model import InputError
+from meshlab.model.near import near_names
+from meshlab.model.reading import read_json
+from meshlab.provision.cluster.durable import replace_durably
+from meshlab.provision.cluster.workspace import RunDirectory
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.plan.step import Step
+
+FORMAT = 1
+_DESTRUCTIVE = frozenset(
+    {
+        ("ensure", "talos.empty"),
+        ("ensure", "talos.empty-etcd"),
+        ("ensure", "talos.rejoin"),
+        ("ensure", "vault.rekey"),
+        ("ensure", "vault.restore"),
+        ("ensure", "vault.revoke-root"),
+        ("remove", "aws.instance"),
+        ("remove", "omni.member"),
+        ("remove", "talos.config"),
+        ("remove", "talos.member"),
+    }
+)
+"""Operations that discard data or keys. `Step.irreversible` marks only those that must also never be repeated."""
+
+
+@dataclass(frozen=True)
+class Stops:
+    """Where a run pauses.
+
+    Parameters
+    ----------
+    until
+        The last step that may run, in plan order; None for the whole plan.
+    before_irreversible
+        Whether to pause before each of `irreversible_steps`.
+    confirmed
+        The irreversible steps that the user has allowed to run.
+    requested
+        The `until` values the run has been started with, to recognize a notebook cell that is run again.
+    """
+
+    until: str | None = None
+    before_irreversible: bool = False
+    confirmed: tuple[str, ...] = ()
+    requested: tuple[str, ...] = ()
+
+    def allowed(self, plan: Plan, settled: Collection[str], *, held: bool = False) -> set[str]:
+        """Return the unfinished steps that may run before the next pause."""
+        allowed: set[str] = set()
+        for sequence in critical_sequences(plan):
+            if sequence.steps[0] in settled:
+                allowed.update(sequence.steps)
+        unconfirmed = self.unconfirmed(plan).difference(settled)
+        for step in plan:
+            if held or step.id in unconfirmed:
+                break
+            allowed.add(step.id)
+            if step.id == self.until:
+                break
+        return allowed.difference(settled)
+
+    def unconfirmed(self, plan: Plan) -> frozenset[str]:
+        """Return the irreversible steps that the run has to pause before."""
+        if not self.before_irreversible:
+            return frozenset()
+        return irreversible_steps(plan).difference(self.confirmed)
+
+    def save(self, directory: RunDirectory) -> None:
+        """Write the stop points atomically and durably."""
+        replace_durably(directory.stops, json.dumps({"format": FORMAT, **asdict(self)}).encode())
+
+    @classmethod
+    def load(cls, directory: RunDirectory, plan: Plan, *, required: bool = False) -> Stops:
+        """Read a run's stop points. Runs from earlier releases have no file, and therefore no stop points.
+
+        Raises
+        ------
+        InputError
+            The file is damaged, has a newer format, or is missing although `required`.
+        """
+        if not required and not directory.stops.exists():
+            return cls()
+        hint = "delete the file, then continue the run with a new stop point (--until or --step)"
+        match read_json(directory.stops, hint):
+            case {"format": int(version)} if version > FORMAT:
+                raise InputError.single(directory.stops, "written by a newer release", "upgrade meshlab")
+            case {
+                "until": until,
+                "before_irreversible": bool(before),
+                "confirmed": list(confirmed),
+                "requested": list(requested),
+            }:
+                known = [None, *(step.id for step in plan)]
+                if all(name in known for name in (until, *confirmed, *requested)):
+                    return cls(until, before, tuple(confirmed), tuple(requested))
+        raise InputError.single(directory.stops, "the run's stop points are damaged", hint)
+
+
+def update_stops(directory: RunDirectory, plan: Plan, change: Callable[[Stops], Stops]) -> None:
+    """Change a run's stop points under a lock: a terminal and a notebook may control the same run."""
+    with directory.stops.with_suffix(".lock").open("ab") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        change(Stops.load(directory, plan)).save(directory)
+
+
+@dataclass(frozen=True)
+class CriticalSequence:
+    """Consecutive steps between which a pause would endanger the cluster, and why."""
+
+    steps: tuple[str, ...]
+    reason: str
+
+
+_CRITICAL = (
+    (
+        "omni/talos-version",
+        "vault/kept-unsealed",
+        "Omni keeps rebooting machines, and each Vault pod must be unsealed as it returns",
+    ),
+    (
+        "omni/kubernetes-authority",
+        None,
+        "Omni keeps rotating the CA, and pods cannot reach the Kubernetes API until they are restarted",
+    ),
+    (
+        "kubernetes/vault-peers",
+        "kubernetes/vault-peers-gone",
+        "while peers.json is in place, any Vault pod that restarts resets the Raft membership",
+    ),
+)
+"""First step, last step (None: the end of the plan) and reason. A field of `Step` would change plan hashes."""
+
+
+def critical_sequences(plan: Plan) -> list[CriticalSequence]:
+    """Return the parts of a plan that run without a pause once their first step is done."""
+    ids = tuple(step.id for step in plan)
+    return [
+        CriticalSequence(ids[ids.index(first) : ids.index(last) + 1 if last else None], reason)
+        for first, last, reason in _CRITICAL
+        if first in ids and (last is None or last in ids)
+    ]
+
+
+def irreversible_steps(plan: Plan) -> frozenset[str]:
+    """Return the pending changes that cannot be undone. For a destroy plan, that is its first deletion."""
+    if plan.purpose == "destroy":
+        return frozenset([step.id for step in plan.changes if step.intent == "remove"][:1])
+    return frozenset(step.id for step in plan.changes if is_irreversible(plan, step))
+
+
+def is_irreversible(plan: Plan, step: Step) -> bool:
+    """Return whether a step's effect cannot be undone."""
+    if plan.purpose == "destroy":
+        return step.intent == "remove"
+    if step.operation == "omni.cluster":  # on creation, Omni installs Talos to disk and bootstraps etcd
+        return plan.actions.get(step.id) is not Action.CHANGE
+    return step.irreversible or (step.intent, step.operation) in _DESTRUCTIVE
+
+
+def next_steps(plan: Plan, settled: Collection[str]) -> tuple[Step, ...]:
+    """Return the first unfinished step, with the rest of its time-critical sequence if it is part of one."""
+    remaining = [step for step in plan if step.id not in settled]
+    for sequence in critical_sequences(plan):
+        if remaining and remaining[0].id in sequence.steps:
+            return tuple(step for step in remaining if step.id in sequence.steps)
+    return tuple(remaining[:1])
+
+
+def find_step(plan: Plan, name: str, where: str = "step") -> Step:
+    """Return the step with this id, or raise an `InputError` that suggests the nearest one."""
+    ids = [step.id for step in plan]
+    if name in ids:
+        return plan[name]
+    text = str(name)
+    near = [one for one in ids if one.endswith(f"/{text}") or plan[one].title == text] or near_names(
+        text, ids
+    )
+    hint = (
+        f"did you mean {near[0]!r}?" if near else "`meshlab plan --all` and plan.to_frame() list the step ids"
+    )
+    raise InputError.single(where, f"the plan has no step {text[:80]!r}", hint)
+
+
+def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "until") -> None:
+    """Raise an `InputError` unless the run can pause where requested."""
+    if until is None:
+        return
+    if step:
+        raise InputError.single(where, "cannot be combined with running a single step", "use one of the two")
+    find_step(plan, until, where)
+    for sequence in critical_sequences(plan):
+        if until in sequence.steps[:-1]:
+            raise InputError.single(
+                where,
+                f"the run cannot pause after {until}: {sequence.reason}",
+                f"stop before {sequence.steps[0]}, or at {sequence.steps[-1]}",
+            )
+
+
+def pause_warnings(plan: Plan, settled: Collection[str]) -> list[str]:
+    """Describe what stays degraded or exposed for as long as the run is paused here."""
+    pending = [step for step in plan if step.id not in settled]
+    warnings = [
+        f"{step.settings['node']} stays cordoned until {step.id} has run"
+        for step in pending
+        if step.operation == "kubernetes.uncordon" and f"kubernetes/drain-{step.settings['node']}" in settled
+    ]
+    for machine in dict.fromkeys(
+        effect.component for step in plan if step.id in settled for effect in step.effects if effect.disturbs
+    ):
+        unseal = [
+            s.id for s in pending if s.operation == "vault.unseal" and s.id.endswith(f"-after-{machine}")
+        ]
+        if unseal:
+            warnings.append(f"Vault on {machine} may be down or sealed until {unseal[-1]} has run")
+    if "omni/join-token" in settled and any(step.id == "omni/token-revoked" for step in pending):
+        warnings.append("the Omni join token stays valid until omni/token-revoked has run")
+    return warnings
