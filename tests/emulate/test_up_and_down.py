@@ -218,7 +218,7 @@ def test_the_control_port_needs_its_token(control: Control) -> None:
 
 def test_a_world_that_cannot_start_says_why_and_leaves_nothing(tmp_path: Path) -> None:
     spec, state = tmp_path / "wrong.yaml", tmp_path / "state"
-    spec.write_text(SPEC.replace(f"{RACKS}.0", "192.168.7"))
+    spec.write_text(SPEC.replace(f"{RACKS}.0", "203.0.113"))
     with pytest.raises(LiveError, match=r"10\.0\.0\.0/8"):
         lifecycle.up(spec, state=state)
     assert not state.exists()

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+from contextvars import ContextVar
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any
@@ -12,9 +14,7 @@ from meshlab.commands.output import Json, answer, say, table
 from meshlab.model.units import UnitError
 from meshlab.model.units import parse as parse_units
 
-app = typer.Typer(
-    help="The whole reference cluster on this machine: real etcd, real OpenBao, faults on demand."
-)
+app = typer.Typer(help="A whole cluster on this machine: real etcd, real OpenBao, faults on demand.")
 
 Place = Annotated[str, typer.Argument(help="a machine, zone or site; omni, discovery; or a program")]
 Other = Annotated[str, typer.Argument(help="a machine, zone or site")]
@@ -22,6 +22,20 @@ Master = Annotated[str, typer.Argument(help="a machine of the control plane")]
 OfMachine = Annotated[
     str | None, typer.Option("--machine", help="only the process that a component has on this machine")
 ]
+_WHICH = "name or state directory of the embedded cluster; needed only if several are running"
+Which = Annotated[str | None, typer.Argument(metavar="[NAME]", help=_WHICH)]
+_selected: ContextVar[str | None] = ContextVar("selected", default=None)
+
+
+@app.callback()
+def _select(name: Annotated[str | None, typer.Option("--name", metavar="NAME", help=_WHICH)] = None) -> None:
+    _selected.set(name)
+
+
+def _directory(which: str | None = None) -> Path:
+    from meshlab.emulate.running import select
+
+    return select(which or _selected.get())
 
 
 @app.command()
@@ -53,10 +67,11 @@ def up(
     from meshlab.emulate.lifecycle import up as start
     from meshlab.model.spec import data_file, load
 
+    if _selected.get():
+        raise typer.BadParameter("`up` takes the cluster name from the spec", param_hint="--name")
     path = spec or data_file("reference.yaml")
-    load(path)
     target = start(
-        path,
+        load(path),
         progress=say,
         reach="public" if public else "private",
         mode="omni" if omni else "direct",
@@ -67,20 +82,28 @@ def up(
 
         bring_up(path, target)
     said = f"the embedded world is up ({target.directory}); next: meshlab plan {path}"
-    answer({"up": True, **status()}, as_json, said)
+    answer({"up": True, **status(target.directory)}, as_json, said)
 
 
 @app.command()
-def status(as_json: Json = False) -> None:
+def status(as_json: Json = False, which: Which = None) -> None:
     """Says what is up, and which faults are in force. Example: `meshlab emulate status`"""
     from meshlab.emulate.control import NotUp
     from meshlab.emulate.lifecycle import status as look
+    from meshlab.emulate.running import emulators
 
-    try:
-        found = look()
-    except NotUp:
+    running = [] if which or _selected.get() else [one.directory for one in emulators()]
+    found = []
+    for directory in running or [_directory(which)]:
+        with suppress(NotUp):
+            found.append({**look(directory), "directory": str(directory)})
+    if not found:
         answer({"up": False}, as_json, "nothing is up; start it with `meshlab emulate up`")
         return
+    answer({"up": True, **found[0], "others": found[1:]}, as_json, "\n\n".join(map(_status_text, found)))
+
+
+def _status_text(found: dict[str, Any]) -> str:
     rows = [[m["name"], m["address"], m["stage"], ", ".join(m["running"])] for m in found["machines"]]
     faults = [fault["text"] for fault in found["faults"]]
     text = table("machines", ["machine", "address", "stage", "running"], rows)
@@ -88,7 +111,7 @@ def status(as_json: Json = False) -> None:
     managers = f"controller managers: {found['controller_manager']}; schedulers: {found['scheduler']}"
     programs = [_said(program) for program in found["programs"]]
     lines = [text, servers, managers, *programs, "faults: " + ("; ".join(faults) or "none")]
-    answer({"up": True, **found}, as_json, "\n".join(lines))
+    return "\n".join([f"cluster {found['spec']}, state directory {found['directory']}", *lines])
 
 
 def _said(program: dict[str, str]) -> str:
@@ -114,11 +137,11 @@ def etcd(
 
 
 @app.command()
-def down(as_json: Json = False) -> None:
+def down(as_json: Json = False, which: Which = None) -> None:
     """Ends it and removes everything of it, also after a crash. Example: `meshlab emulate down`"""
     from meshlab.emulate.lifecycle import down as end
 
-    was_up = end()
+    was_up = end(_directory(which))
     answer({"was_up": was_up}, as_json, "the embedded world is gone" if was_up else "nothing was up")
 
 
@@ -385,9 +408,8 @@ def heal(
 
 def _fault(body: dict[str, Any], as_json: bool) -> None:
     from meshlab.emulate.control import Control
-    from meshlab.emulate.lifecycle import state_dir
 
-    done = Control.of(state_dir()).call("/fault", body)
+    done = Control.of(_directory()).call("/fault", body)
     answer(done, as_json, done["text"])
 
 
@@ -406,7 +428,8 @@ def kubeconfig(
     from meshlab.emulate.lifecycle import status as look
     from meshlab.live.target import Target
 
-    found = look()
+    directory = _directory()
+    found = look(directory)
     servers = {m["name"]: m["address"] for m in found["machines"] if m["name"] in found["api_servers"]}
     name = machine or next(iter(servers), "")
     if name not in servers:
@@ -416,7 +439,7 @@ def kubeconfig(
         raise InputError.single(
             "emulate kubeconfig", f"no API server runs on {name or 'any machine'}", f"running: {up}"
         )
-    write_kubeconfig(Target.embedded(), found["spec"], output, servers[name])
+    write_kubeconfig(Target.embedded(directory), found["spec"], output, servers[name])
     answer(
         {"file": str(output), "machine": name},
         as_json,

@@ -230,6 +230,10 @@ def _named(name: str, topology: Topology) -> Target:
 
     from meshlab.live.target import ReachRule, Target
 
+    if name == "embedded":
+        from meshlab.emulate.running import target_for
+
+        return target_for(topology)
     cloud = [
         site for site in topology.sites if site.place == "aws-region" and site.region == topology.aws_region
     ]

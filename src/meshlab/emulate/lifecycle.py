@@ -7,7 +7,6 @@ import json
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -16,27 +15,50 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any, Literal
 
-from meshlab.emulate import own_loopback
+from meshlab.emulate import own_loopback, requirements, reservations, running
 from meshlab.emulate.control import CONTROL, Control, NotUp
-from meshlab.emulate.network.addresses import loopback
-from meshlab.live.target import Target, state_root
+from meshlab.emulate.reservations import TALOS_PORT as TALOS_PORT
+from meshlab.emulate.running import MADE_HERE as MADE_HERE
+from meshlab.emulate.running import SUPERVISOR as SUPERVISOR
+from meshlab.emulate.running import Emulator, EmulatorConflict
+from meshlab.emulate.running import supervisor_pid as supervisor_pid
+from meshlab.live.target import Target
 from meshlab.model import LiveError, MeshlabError, Topology
-from meshlab.model.spec import load
+from meshlab.model.spec import dump, load
 
-SUPERVISOR = "supervisor.json"
-MADE_HERE = "made-by-meshlab-emulate-up"
-"""In a state directory: says that ``up`` made it, so that ``down`` may remove it."""
-TALOS_PORT = 50000
 Progress = Callable[[str], None]
 
 
 def state_dir() -> Path:
-    """Gives where the embedded cluster of this user keeps its state."""
-    return state_root() / "embedded"
+    """The state directory of the first embedded cluster; `running.select` finds the others."""
+    return running.default_directory()
+
+
+def attach(topology: Topology, *, state: Path | None = None, mode: str | None = None) -> Target | None:
+    """The target of the running emulator of a cluster; None if there is none, or it is still starting.
+
+    Raises
+    ------
+    EmulatorConflict
+        The emulator was started with other machines or networks, or in another mode than the given one.
+    """
+    found = running.find(topology) if state is None else Emulator.at(state)
+    if found is None or not (found.directory / "target.json").exists():
+        return None
+    target = Target.embedded(found.directory)
+    differences = found.differences(topology)
+    if mode not in (None, target.mode or "direct"):
+        differences.append(f"it was started in {target.mode or 'direct'} mode, not {mode} mode")
+    if differences:
+        raise EmulatorConflict(
+            f"{found} is running, but does not match this cluster: {'; '.join(differences)}. "
+            f"Stop it with `{found.stop_command}`, which deletes its state, and start again"
+        )
+    return target
 
 
 def up(
-    spec: Path,
+    spec: Path | Topology,
     *,
     state: Path | None = None,
     progress: Progress | None = None,
@@ -52,6 +74,8 @@ def up(
 
     Parameters
     ----------
+    state
+        The state directory; by default the first free one in the state root.
     reach
         Where the EC2 machines answer callers from outside: at their own addresses, or at their public ones only.
     mode
@@ -67,11 +91,13 @@ def up(
     LiveError
         It did not come up; the message holds the end of its log, and nothing is left behind.
     """
-    folder = state or state_dir()
+    topology = spec if isinstance(spec, Topology) else load(spec)
+    requirements.check(topology)
+    folder = (state or running.directory_for(topology)).absolute()
     with _starting(folder):
         return _up(
             folder,
-            spec,
+            topology,
             progress or (lambda _: None),
             deadline,
             reach,
@@ -80,22 +106,27 @@ def up(
         )
 
 
-def _up(folder: Path, spec: Path, progress: Progress, deadline: float, *how: str) -> Target:
+def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *how: str) -> Target:
     if supervisor_pid(folder) is not None:
-        raise MeshlabError(
-            "an embedded cluster is up already; see `meshlab emulate status`, end it with `meshlab emulate down`"
-        )
+        found = Emulator.at(folder) or Emulator(folder, None)
+        raise EmulatorConflict(f"{found} is up already; stop it with `{found.stop_command}`")
     clean(folder)
-    topology = load(spec)
     own_loopback.insist(own_loopback.needed(topology))
-    _insist_on_free_addresses(topology)
-    _make(folder)
-    log = folder / "supervisor.log"
-    argv = [sys.executable, "-P", "-m", "meshlab.emulate.supervisor", str(folder), str(spec.resolve()), *how]
-    with log.open("ab") as output:
-        process = subprocess.Popen(
-            argv, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True, cwd=folder
-        )
+    log, spec = folder / "supervisor.log", folder / running.SPEC
+    argv = [sys.executable, "-P", "-m", running.SUPERVISOR_MODULE, str(folder), str(spec), *how]
+    with reservations.reserved(topology) as held:
+        _make(folder)
+        spec.write_text(dump(topology), encoding="utf-8")
+        with log.open("ab") as output:
+            process = subprocess.Popen(
+                argv,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                start_new_session=True,
+                cwd=folder,
+                pass_fds=held,
+            )
     _register(folder, process.pid)
     # Reaped when it ends, whether or not this process still looks at it by then.
     threading.Thread(target=process.wait, name="reap-supervisor", daemon=True).start()
@@ -162,29 +193,6 @@ def _is_ours(folder: Path) -> bool:
     return mark.is_file() and not mark.is_symlink()
 
 
-def _insist_on_free_addresses(topology: Topology) -> None:
-    """Refuses at once where another program serves the addresses of these machines.
-
-    Raises
-    ------
-    MeshlabError
-        One of them is taken; most likely by another embedded cluster.
-    """
-    for machine in topology.machines:
-        if not machine.address.startswith("10."):
-            continue  # the world refuses it, and says why
-        with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-            try:
-                probe.bind((loopback(machine.address), TALOS_PORT))
-            except OSError as error:
-                raise MeshlabError(
-                    f"{loopback(machine.address)}:{TALOS_PORT}, where {machine.name} would be, is not to be had "
-                    f"({error.strerror}); another embedded cluster may be up: end it with `meshlab emulate down` "
-                    "(with its MESHLAB_STATE)"
-                ) from None
-
-
 def _register(folder: Path, pid: int) -> None:
     import psutil
 
@@ -207,22 +215,9 @@ def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progr
         time.sleep(0.05)
 
 
-def supervisor_pid(folder: Path) -> int | None:
-    """Gives the pid of the supervisor that runs in a state directory; None where none does."""
-    import psutil
-
-    try:
-        record = json.loads((folder / SUPERVISOR).read_text())
-        process = psutil.Process(int(record["pid"]))
-        same = abs(process.create_time() - float(record["started"])) < 1.0
-        return process.pid if same and process.status() != psutil.STATUS_ZOMBIE else None
-    except (OSError, ValueError, KeyError, psutil.Error):
-        return None
-
-
 def status(state: Path | None = None) -> dict[str, Any]:
     """Gives what the supervisor says of its world."""
-    return Control.of(state or state_dir()).call("/status")
+    return Control.of(state or running.select()).call("/status")
 
 
 def down(state: Path | None = None, *, deadline: float = 30.0) -> bool:
@@ -235,7 +230,7 @@ def down(state: Path | None = None, *, deadline: float = 30.0) -> bool:
     MeshlabError
         The state directory is not one that ``up`` made: nothing of it is touched.
     """
-    folder = state or state_dir()
+    folder = state or running.select()
     if not folder.exists():
         return False
     _insist_it_is_ours(folder)

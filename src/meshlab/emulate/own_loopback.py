@@ -10,7 +10,7 @@ import socket
 import sys
 from collections.abc import Iterable
 
-from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.addresses import loopback, range_of
 from meshlab.emulate.pods.pod_spec import PodAddresses
 from meshlab.model import MeshlabError, Topology, Workload
 from meshlab.provision.manifests import chains, vault
@@ -18,9 +18,9 @@ from meshlab.provision.manifests import chains, vault
 
 def needed(topology: Topology) -> list[str]:
     """Gives the loopback address of every machine of the spec, and of every pod that its plan will start."""
-    machines = [loopback(m.address) for m in topology.machines if m.address.startswith("10.")]
-    given = PodAddresses(topology.networks.pods)
-    return machines + [loopback(given.of(pod)) for pod in _pods(topology)]
+    machines = [machine.address for machine in topology.machines if range_of(machine.address)]
+    given = PodAddresses(topology.networks.pods, machines)
+    return [loopback(address) for address in (*machines, *map(given.of, _pods(topology)))]
 
 
 def _pods(topology: Topology) -> list[str]:

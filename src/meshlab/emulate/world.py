@@ -11,10 +11,12 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from meshlab.emulate import requirements
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.instances import Instance, PowerHooks
 from meshlab.emulate.aws.settings import AwsSettings
 from meshlab.emulate.kubespan.discovery import DiscoveryService
+from meshlab.emulate.network.addresses import RANGES, loopback, range_of
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
 from meshlab.emulate.network.sources import users_are_told
 from meshlab.emulate.network.weather import Weather
@@ -23,7 +25,6 @@ from meshlab.emulate.omni.service import Omni
 from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.processes import ProcessTable
-from meshlab.emulate.published import INSTALLER, missing
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
 from meshlab.emulate.talos.hooks import ClusterHooks
 from meshlab.emulate.talos.machine import Machine
@@ -33,10 +34,9 @@ from meshlab.live import private_file
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
-from meshlab.live.talos.accepted.minors import minor
 from meshlab.live.target import DialRule, Patience, ReachRule, Target
 from meshlab.model import Machine as Planned
-from meshlab.model import MeshlabError, Topology
+from meshlab.model import Topology
 
 Progress = Callable[[str], None]
 PUBLIC, PUBLIC_HERE = "54.214.0.0/16", "127.214.0.0/16"
@@ -51,7 +51,7 @@ class World:
     Parameters
     ----------
     topology
-        What there is; machines need addresses in 10.0.0.0/8.
+        What there is; machines need private IPv4 addresses.
     state
         Directory for everything written; removed by whoever removes the embedded cluster.
     private
@@ -77,10 +77,8 @@ class World:
         self.topology = topology
         self.state = state
         self.timings = timings or Timings()
-        minor(topology.versions.talos)  # its machines are of that version, if there are any such
-        if why := missing(f"{INSTALLER}:{topology.versions.talos}"):
-            raise MeshlabError(f"no machine can be of Talos {topology.versions.talos}: {why}")
-        addresses = {m.name: _address(m) for m in topology.machines}
+        requirements.check(topology)
+        addresses = {m.name: m.address for m in topology.machines}
         self.private = private
         self.fabric = Fabric(addresses)
         self.processes = ProcessTable(state, self.fabric)
@@ -108,6 +106,7 @@ class World:
             reachable_by=self.reachable,
             switched_off=self._switched_off,
             join=join,
+            planned_addresses=tuple(addresses.values()),
         )
         self.weather = self.site.weather = Weather(weather)
         self.hooks.site = self.site
@@ -145,14 +144,15 @@ class World:
             etcd = await asyncio.to_thread(binaries.etcd)
             if etcd.concern:
                 progress(f"careful: {etcd}")
-        progress("starting the cloud (moto behind the strict layer)")
+        progress("starting the AWS emulator")
         await self.cloud.start()
         self.cloud.credentials.save(self.state)
         progress("starting Omni")
         await self.omni_up()
         private_file.write(self.state / KEY_FILE, self.account.environment_value().reveal())
-        racked = [m for m in self.topology.machines if not m.instance_type]
-        progress(f"powering on {len(racked)} racked machines")
+        regions = {site.name for site in self.topology.sites if site.place == "aws-region"}
+        racked = [m for m in self.topology.machines if m.site not in regions]
+        progress(f"powering on bare-metal machines: {len(racked)}")
         for planned in racked:
             await self._machine(planned).power_on()
         for planned in racked:
@@ -283,13 +283,15 @@ class World:
     def target(self) -> Target:
         """Gives where the live systems of this world are, for the live clients."""
         cloud = {site.network for site in self.topology.sites if site.place == "aws-region"}
+        used = {RANGES[0], *(range_of(machine.address) for machine in self.topology.machines)}
+        rules = [DialRule(cidr, loopback(cidr)) for cidr in RANGES if cidr in used]
         return Target(
             name="embedded",
             directory=self.state,
             real=False,
             region=self.cloud.settings.region,
             aws_endpoint=self.cloud.endpoint,
-            dial_rules=(DialRule("10.0.0.0/8", "127.0.0.0/8"), DialRule(PUBLIC, PUBLIC_HERE)),
+            dial_rules=(*rules, DialRule(PUBLIC, PUBLIC_HERE)),
             reach=() if self.private else tuple(ReachRule(network, "public") for network in sorted(cloud)),
             patience=Patience.short(),
             omni_endpoint=self.omni.url,
@@ -327,8 +329,6 @@ class World:
 
     def fabric_address(self, name: str) -> str:
         """Gives the loopback address at which a machine is served."""
-        from meshlab.emulate.network.addresses import loopback
-
         return loopback(self.topology.machine(name).address)
 
     async def stop(self) -> None:
@@ -340,15 +340,6 @@ class World:
         await self.cloud.stop()
         await self.processes.close(grace_s=3.0)
         await self.fabric.close()
-
-
-def _address(machine: Planned) -> str:
-    if not machine.address.startswith("10."):
-        raise MeshlabError(
-            f"{machine.name} has the address {machine.address or '(none)'}; "
-            "the embedded cluster serves addresses in 10.0.0.0/8"
-        )
-    return machine.address
 
 
 def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -> Hardware:
@@ -366,7 +357,7 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
         address=planned.address,
         uuid=str(uuid.UUID(bytes=digest[:16], version=4)),
         mac=":".join(f"{byte:02x}" for byte in (0x02, *digest[16:21])),
-        network=(zone.subnet if zone else "") or site.network or "10.0.0.0/8",
+        network=(zone.subnet if zone else "") or site.network or str(range_of(planned.address)),
         location=site.name,
         external_address=(instance.public_ip if instance else None),
         platform="aws" if instance else "metal",

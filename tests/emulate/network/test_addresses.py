@@ -10,7 +10,7 @@ def test_a_cluster_address_is_served_at_the_loopback_address_with_the_same_last_
     assert cluster_address("127.20.1.11") == "10.20.1.11"
 
 
-@pytest.mark.parametrize("address", ["192.168.0.1", "127.20.1.11", "10.20.1", "master-1", "fd00::1"])
+@pytest.mark.parametrize("address", ["203.0.113.1", "127.20.1.11", "10.20.1", "master-1", "fd00::1"])
 def test_what_is_no_cluster_address_has_no_loopback_address(address: str) -> None:
     with pytest.raises(ValueError, match="address"):
         loopback(address)

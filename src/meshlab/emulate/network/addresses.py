@@ -1,43 +1,49 @@
-"""Where a cluster address is served on this machine: the loopback rule of the embedded cluster.
+"""The mapping between cluster addresses and the loopback addresses at which the emulator serves them.
 
-A machine or pod of the emulated cluster keeps and publishes its cluster address (``10.a.b.c``); what listens
-for it is bound to ``127.a.b.c``. Clients outside dial through this rule, so only endpoints differ from a real
-cluster.
+A machine or pod keeps and publishes its private address (``10.a.b.c``, ``192.168.b.c``); its servers are bound to the
+same address with 127 as the first octet. Clients dial through this mapping, so only endpoints differ from a real
+cluster, and no packet goes to a host that really has the private address.
 """
 
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable
+
+RANGES = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10")
+"""The ranges that can be emulated: private (RFC 1918) and shared (RFC 6598) address space."""
+_NETWORKS = tuple(ipaddress.IPv4Network(cidr) for cidr in RANGES)
 
 
-def _ipv4(address: str, first_octet: int, kind: str) -> ipaddress.IPv4Address:
+def range_of(address: str) -> str | None:
+    """The one of `RANGES` that contains an address or a CIDR block; None if there is none."""
     try:
-        parsed = ipaddress.IPv4Address(address)
-    except ValueError as error:
-        raise ValueError(f"{address!r} is not an IPv4 address") from error
-    if parsed.packed[0] != first_octet:
-        raise ValueError(f"{address} is not a {kind} address ({first_octet}.0.0.0/8)")
-    return parsed
+        block = ipaddress.IPv4Network(address, strict=False)
+    except ValueError:
+        return None
+    return next((str(network) for network in _NETWORKS if block.subnet_of(network)), None)
 
 
 def loopback(address: str) -> str:
-    """The loopback address at which a cluster address is served.
+    """The loopback address (or CIDR block) at which a cluster address (or block) is served.
 
     Raises
     ------
     ValueError
-        The address is not an IPv4 address of 10.0.0.0/8.
+        The address is not in one of `RANGES`.
 
     Examples
     --------
-    >>> loopback("10.20.1.11")
-    '127.20.1.11'
+    >>> loopback("10.20.1.11"), loopback("192.168.1.10")
+    ('127.20.1.11', '127.168.1.10')
     """
-    return "127" + str(_ipv4(address, 10, "cluster"))[2:]
+    if range_of(address) is None:
+        raise ValueError(f"{address} is not a cluster address ({', '.join(RANGES)})")
+    return "127." + address.partition(".")[2]
 
 
-def cluster_address(address: str) -> str:
-    """The cluster address that a loopback address stands for; the inverse of :func:`loopback`.
+def cluster_address(address: str, known: Iterable[str] = ()) -> str:
+    """The inverse of :func:`loopback`: one of the `known` cluster addresses, or else the address in 10.0.0.0/8.
 
     Raises
     ------
@@ -46,7 +52,9 @@ def cluster_address(address: str) -> str:
 
     Examples
     --------
-    >>> cluster_address("127.20.1.11")
-    '10.20.1.11'
+    >>> cluster_address("127.20.1.11"), cluster_address("127.20.1.11", ["172.20.1.11"])
+    ('10.20.1.11', '172.20.1.11')
     """
-    return "10" + str(_ipv4(address, 127, "loopback"))[3:]
+    if not ipaddress.IPv4Address(address).is_loopback:
+        raise ValueError(f"{address} is not a loopback address (127.0.0.0/8)")
+    return next((one for one in known if loopback(one) == address), "10." + address.partition(".")[2])

@@ -68,7 +68,7 @@ class Fabric:
     Parameters
     ----------
     machines
-        Cluster address (10.x) of each machine by name.
+        Cluster address of each machine by name.
     seed
         Of the draws for jitter and loss.
 
@@ -103,7 +103,7 @@ class Fabric:
         Raises
         ------
         ValueError
-            The name or the address belongs to another machine, or the address is not of 10.0.0.0/8.
+            The name or the address belongs to another machine, or the address is not private.
         """
         host = loopback(address)
         taken = self._places.get(host, name)

@@ -11,6 +11,8 @@ import errno
 import os
 import socket
 
+RESERVATION_PORT = 19_987
+"""The UDP port that an emulator binds on each of its loopback addresses to reserve it."""
 _PORTS = range(20_000, 32_768)
 """Below the ports that kernels hand to outgoing connections, so that none of those can be in the way."""
 _BLOCK = 32

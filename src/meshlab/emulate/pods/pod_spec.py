@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 import ipaddress
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from enum import Enum
 from pathlib import Path, PurePosixPath
 from typing import Any
@@ -65,9 +65,13 @@ class PodAddresses:
     ----------
     network
         The pod network; addresses ending in .0 and .255 are not given.
+    machines
+        Addresses of the cluster's machines. They salt the choice, so that two clusters with the same pod network
+        get different pod addresses and can run side by side.
     """
 
-    def __init__(self, network: str = "10.244.0.0/16") -> None:
+    def __init__(self, network: str = "10.244.0.0/16", machines: Iterable[str] = ()) -> None:
+        self._salt = min(machines, default="")
         self._network = ipaddress.IPv4Network(network)
         self._given: dict[str, str] = {}
 
@@ -75,7 +79,7 @@ class PodAddresses:
         """The address of a pod by "namespace/name"."""
         if key not in self._given:
             taken = set(self._given.values())
-            start = int.from_bytes(hashlib.sha256(key.encode()).digest()[:4], "big")
+            start = int.from_bytes(hashlib.sha256((self._salt + key).encode()).digest()[:4], "big")
             self._given[key] = next(a for a in self._candidates(start) if a not in taken)
         return self._given[key]
 

@@ -62,7 +62,7 @@ class Pods:
     Parameters
     ----------
     machines
-        Cluster address (10.x) of each machine.
+        Cluster address of each machine.
     state_dir
         What is made for pods (their configuration, logs, empty volumes) lives below it, until they are stopped.
     network
@@ -90,7 +90,7 @@ class Pods:
         self._processes = processes
         self._folder = state_dir / "pods"
         self._machines = dict(machines)
-        self._addresses = PodAddresses(network)
+        self._addresses = PodAddresses(network, machines.values())
         self._chain_speed = chain_speed
         self._cloud = cloud
         self._backoff = backoff if backoff is not None else Backoff()
@@ -286,7 +286,7 @@ class Pods:
         return "Running"
 
     def address(self, pod_key: str) -> str:
-        """The pod's cluster address (10.x); it has one before it is started."""
+        """The pod's cluster address; it has one before it is started."""
         entry = self._pods.get(pod_key)
         return entry.address if entry is not None else self._addresses.of(pod_key)
 

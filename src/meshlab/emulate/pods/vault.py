@@ -11,7 +11,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 
-from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.addresses import loopback, range_of
 
 API_PORT = 8200
 CLUSTER_PORT = 8201
@@ -20,7 +20,7 @@ AS_VAULT = "\nunsafe_allow_api_audit_creation = true\n"
 REGISTERS = r'service_registration\s+"kubernetes"'
 _HELM_WORDS = ("HOST_IP", "POD_IP", "HOSTNAME", "API_ADDR", "TRANSIT_ADDR", "RAFT_ADDR")
 """Bare words that the Vault Helm chart's start script replaces by the variable of that name."""
-_CLUSTER_ADDRESS = re.compile(r"(?<![\d.])10(?:\.\d{1,3}){3}(?![\d.])")
+_ADDRESS = re.compile(r"(?<![\d.])\d{1,3}(?:\.\d{1,3}){3}(?![\d.])")
 _HOST_PORT = re.compile(r":(\d+)$")
 
 
@@ -70,7 +70,7 @@ def localise(
 ) -> str:
     """Turns pod names in URLs and cluster addresses into loopback addresses.
 
-    A name that stands alone (a TLS server name, a node id) stays. ``address_of`` maps "namespace/pod" to 10.x.
+    A name that stands alone (a TLS server name, a node id) stays. ``address_of`` maps "namespace/pod" to its address.
     """
 
     def served(match: re.Match[str]) -> str:
@@ -78,7 +78,7 @@ def localise(
         return loopback(address_of(f"{match[2] or namespace}/{match[1]}")) if in_url else match[0]
 
     text = pod_names(pod_name).sub(served, text)
-    return _CLUSTER_ADDRESS.sub(lambda match: loopback(match[0]), text)
+    return _ADDRESS.sub(lambda match: loopback(match[0]) if range_of(match[0]) else match[0], text)
 
 
 def local_config(

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from collections.abc import Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -275,8 +276,8 @@ class EtcdService:
         self._machine.services.set("etcd", "Finished", "left the cluster")
 
 
-def cluster_url(url: str) -> str:
-    """Give a URL of the embedded cluster as the machines publish it: 127.x is 10.x."""
+def cluster_url(url: str, known: Iterable[str] = ()) -> str:
+    """Give a URL of the embedded cluster as the machines publish it, with one of their `known` addresses."""
     scheme, _, rest = url.partition("://")
     host, colon, port = rest.partition(":")
-    return f"{scheme}://{cluster_address(host)}{colon}{port}" if host.startswith("127.") else url
+    return f"{scheme}://{cluster_address(host, known)}{colon}{port}" if host.startswith("127.") else url

@@ -304,6 +304,12 @@ class Site:
     join: Callable[[Host, str, Secret[str]], Awaitable[str]] | None = None
     machines: dict[str, Host] = field(default_factory=dict)
     etcd_membership: asyncio.Lock = field(default_factory=asyncio.Lock)
+    planned_addresses: tuple[str, ...] = ()
+
+    @property
+    def addresses(self) -> list[str]:
+        """The cluster addresses of all machines, including terminated instances that etcd may still list."""
+        return [*self.planned_addresses, *(machine.hardware.address for machine in self.machines.values())]
 
     def reachable(self, source: str, target: str) -> bool:
         """Whether packets of ``source`` reach ``target``, which has to have power."""

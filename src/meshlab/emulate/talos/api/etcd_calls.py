@@ -42,8 +42,8 @@ class EtcdCalls:
             pb.EtcdMember(
                 id=member.id,
                 hostname=member.name,
-                peer_urls=[cluster_url(url) for url in member.peer_urls],
-                client_urls=[cluster_url(url) for url in member.client_urls],
+                peer_urls=[cluster_url(url, self._machine.site.addresses) for url in member.peer_urls],
+                client_urls=[cluster_url(url, self._machine.site.addresses) for url in member.client_urls],
                 is_learner=member.is_learner,
             )
             for member in await client.member_list()

@@ -10,6 +10,7 @@ from socket import SOCK_STREAM
 from typing import TYPE_CHECKING, Any
 
 from meshlab.emulate.network.addresses import cluster_address, loopback
+from meshlab.emulate.network.ports import RESERVATION_PORT
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.live._generated import machine_pb2
@@ -136,11 +137,11 @@ class ProcessCalls:
 
     async def Netstat(self, request: Any, caller: Caller) -> Any:
         """Give the sockets at the machine's address; those of its pods' own networks are not the machine's."""
-        found = _sockets(loopback(self._machine.hardware.address), request)
+        found = _sockets(loopback(self._machine.hardware.address), request, self._machine.site.addresses)
         return pb.NetstatResponse(messages=[pb.Netstat(connectrecord=found)])
 
 
-def _sockets(own: str, request: Any) -> Iterator[Any]:
+def _sockets(own: str, request: Any, known: list[str]) -> Iterator[Any]:
     import psutil
 
     filters = pb.NetstatRequest
@@ -150,11 +151,13 @@ def _sockets(own: str, request: Any) -> Iterator[Any]:
         left_out = filters.LISTENING if remote else filters.CONNECTED
         if local != own or not getattr(request.l4proto, protocol) or request.filter == left_out:
             continue
+        if port == RESERVATION_PORT:
+            continue
         record = pb.ConnectRecord(
             l4proto=protocol,
-            localip=cluster_address(local),
+            localip=cluster_address(local, known),
             localport=port,
-            remoteip=_shown(remote) if remote else "0.0.0.0",
+            remoteip=_shown(remote, known) if remote else "0.0.0.0",
             remoteport=remote_port,
             state=STATES.get(socket.status, pb.ConnectRecord.CLOSE),
         )
@@ -163,9 +166,9 @@ def _sockets(own: str, request: Any) -> Iterator[Any]:
         yield record
 
 
-def _shown(address: str) -> str:
+def _shown(address: str, known: list[str]) -> str:
     """An address as the cluster has it; what comes from this machine itself keeps its own."""
-    return address if address.startswith("127.0.0.") else cluster_address(address)
+    return address if address == "127.0.0.1" else cluster_address(address, known)
 
 
 def _id(process: Running) -> str:

@@ -1,0 +1,72 @@
+"""Reservation of an emulator's loopback addresses against all other emulators on this host.
+
+EC2 machines and pods start listening only during bring-up, so probing their ports is not enough. Each address is
+reserved by a bound UDP socket that the supervisor inherits and never reads. Binding is atomic, does not depend on
+``MESHLAB_STATE``, and ends with the process.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import socket
+from collections.abc import Iterator
+
+from meshlab.emulate import own_loopback
+from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.network.ports import RESERVATION_PORT
+from meshlab.emulate.running import Emulator, EmulatorConflict
+from meshlab.model import Topology
+
+TALOS_PORT = 50000
+
+
+@contextlib.contextmanager
+def reserved(topology: Topology) -> Iterator[list[int]]:
+    """Reserve the addresses of a cluster's machines and pods, and yield the file descriptors that hold them.
+
+    Raises
+    ------
+    EmulatorConflict
+        An address is in use; the message names the emulator or program that has it.
+    """
+    machines = {loopback(machine.address) for machine in topology.machines}
+    with contextlib.ExitStack() as stack:
+        held = []
+        for host in dict.fromkeys(own_loopback.needed(topology)):
+            reservation = stack.enter_context(socket.socket(socket.AF_INET, socket.SOCK_DGRAM))
+            _bind(reservation, host, RESERVATION_PORT, topology)
+            held.append(reservation.fileno())
+            if host in machines:
+                with socket.socket(socket.AF_INET, socket.SOCK_STREAM) as probe:
+                    probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                    _bind(probe, host, TALOS_PORT, topology)
+        yield held
+
+
+def _bind(unbound: socket.socket, host: str, port: int, topology: Topology) -> None:
+    try:
+        unbound.bind((host, port))
+    except OSError as error:
+        machine = next((m for m in topology.machines if loopback(m.address) == host), None)
+        user = f"{machine.name} ({machine.address})" if machine else "one of its pods"
+        change = f"change {'the machine addresses' if machine else '`networks.pods`'} in the spec"
+        pid = _holder(host, port)
+        if pid is not None and (other := Emulator.of_process(pid)):
+            why = f"{host}, which is in use by {other}. Stop it with `{other.stop_command}`"
+        else:
+            holder = f"Process {pid} holds it" if pid else "A process of another user may hold it"
+            why = f"{host}:{port}, which is unavailable ({error.strerror}). {holder}: stop that process"
+        raise EmulatorConflict(f"cannot emulate {topology.name}: {user} needs {why}, or {change}") from None
+
+
+def _holder(host: str, port: int) -> int | None:
+    """The pid of the process that has bound an address and port, if this user may see it."""
+    import psutil
+
+    # Per process: the system-wide table needs root on macOS.
+    for process in psutil.process_iter():
+        with contextlib.suppress(psutil.Error):
+            bound = {tuple(one.laddr) for one in process.net_connections("inet") if not one.raddr}
+            if bound & {(host, port), ("0.0.0.0", port), ("::", port)}:
+                return int(process.pid)
+    return None

@@ -1,0 +1,201 @@
+"""The emulators on this host: where their state is, and which cluster each one emulates.
+
+The first emulator of a state root lives in ``embedded``, further ones in ``embedded-2``, ``embedded-3`` and so on.
+"""
+
+from __future__ import annotations
+
+import itertools
+import json
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+
+from meshlab.live.target import NoTarget, Target, state_root
+from meshlab.model import MeshlabError, Topology
+from meshlab.model.near import near_names
+from meshlab.model.spec import load
+
+SUPERVISOR = "supervisor.json"
+SUPERVISOR_MODULE = "meshlab.emulate.supervisor"
+SPEC = "spec.yaml"
+"""In a state directory: the spec as it was when the emulator started."""
+MADE_HERE = "made-by-meshlab-emulate-up"
+"""In a state directory: marks it as created by ``up``, so that ``down`` may remove it."""
+
+
+class EmulatorConflict(MeshlabError):
+    """Another emulator or program holds the addresses or the state directory; the message names it."""
+
+
+@dataclass(frozen=True)
+class Emulator:
+    """A running emulator. `topology` is None if its spec can no longer be read."""
+
+    directory: Path
+    topology: Topology | None
+
+    @classmethod
+    def of_process(cls, pid: int) -> Emulator | None:
+        """The emulator that a process supervises; None for any other process."""
+        import psutil
+
+        try:
+            argv = psutil.Process(pid).cmdline()
+            directory, spec = argv[argv.index(SUPERVISOR_MODULE) + 1 :][:2]
+        except (psutil.Error, ValueError):
+            return None
+        try:
+            return cls(Path(directory), load(spec))
+        except MeshlabError:
+            return cls(Path(directory), None)
+
+    @classmethod
+    def at(cls, directory: Path) -> Emulator | None:
+        """The emulator that runs in a state directory, if any."""
+        pid = supervisor_pid(directory)
+        return None if pid is None else cls.of_process(pid)
+
+    @property
+    def name(self) -> str:
+        """The name of the emulated cluster."""
+        return "(unknown)" if self.topology is None else self.topology.name
+
+    @property
+    def stop_command(self) -> str:
+        """The command that stops it, whatever ``MESHLAB_STATE`` is."""
+        return f"meshlab emulate down {shlex.quote(str(self.directory))}"
+
+    def __str__(self) -> str:
+        return f"embedded cluster {self.name} (state directory {self.directory})"
+
+    def shares_addresses(self, topology: Topology) -> bool:
+        """Whether it emulates a machine at one of the addresses of a cluster."""
+        own = () if self.topology is None else self.topology.machines
+        return not {m.address for m in own}.isdisjoint(m.address for m in topology.machines)
+
+    def belongs_to(self, topology: Topology) -> bool:
+        """Whether it was started for some revision of a cluster: the name and at least one address match."""
+        return self.name == topology.name and self.shares_addresses(topology)
+
+    def differences(self, topology: Topology) -> list[str]:
+        """Why it does not emulate a cluster; empty if it does.
+
+        Only the name, the machines' locations and the networks count. Versions, workloads and removed machines are
+        changes that a plan applies to the running cluster.
+        """
+        own = self.topology
+        if own is None or own.name != topology.name:
+            return [f"it emulates {self.name}, not {topology.name}"]
+        found = []
+        emulated = {machine.name: machine for machine in own.machines}
+        for machine in topology.machines:
+            there = emulated.get(machine.name)
+            if there is None:
+                found.append(f"it has no machine {machine.name}")
+            elif there.address != machine.address:
+                found.append(f"its {machine.name} has the address {there.address}, not {machine.address}")
+            elif there.place != machine.place:
+                found.append(f"its {machine.name} is in {there.place}, not {machine.place}")
+        for what, has, wanted in (
+            ("pod network", own.networks.pods, topology.networks.pods),
+            ("service network", own.networks.services, topology.networks.services),
+            ("AWS region", own.aws_region, topology.aws_region),
+        ):
+            if wanted and has != wanted:
+                found.append(f"its {what} is {has or 'not set'}, not {wanted}")
+        return found
+
+
+def default_directory() -> Path:
+    """The state directory of the first emulator."""
+    return state_root() / "embedded"
+
+
+def supervisor_pid(folder: Path) -> int | None:
+    """The pid of the supervisor that runs in a state directory; None if none does."""
+    import psutil
+
+    try:
+        record = json.loads((folder / SUPERVISOR).read_text())
+        process = psutil.Process(int(record["pid"]))
+        same = abs(process.create_time() - float(record["started"])) < 1.0
+        return process.pid if same and process.status() != psutil.STATUS_ZOMBIE else None
+    except (OSError, ValueError, KeyError, psutil.Error):
+        return None
+
+
+def directories() -> list[Path]:
+    """The emulators' state directories in the state root, including those left by a crash."""
+    found = [default_directory(), *sorted(state_root().glob("embedded-[0-9]*"))]
+    return [directory for directory in found if (directory / MADE_HERE).is_file()]
+
+
+def emulators() -> list[Emulator]:
+    """The emulators that run in the state root."""
+    return [found for directory in directories() if (found := Emulator.at(directory))]
+
+
+def find(topology: Topology) -> Emulator | None:
+    """The emulator in the state root that has a cluster's name and some of its addresses."""
+    return next((one for one in emulators() if one.belongs_to(topology)), None)
+
+
+def directory_for(topology: Topology) -> Path:
+    """The state directory of a cluster's emulator, or else the first one in which nothing runs."""
+    if found := find(topology):
+        return found.directory
+    numbered = (state_root() / f"embedded-{number}" for number in itertools.count(2))
+    return next(d for d in itertools.chain([default_directory()], numbered) if supervisor_pid(d) is None)
+
+
+def target_for(topology: Topology) -> Target:
+    """The target that ``embedded`` means for a cluster: the emulator that has its machines.
+
+    Raises
+    ------
+    NoTarget
+        None is running, or only emulators of other clusters are.
+    """
+    running = emulators()
+    for one in running:
+        if one.shares_addresses(topology):
+            return Target.embedded(one.directory)
+    if running and all(one.topology is not None for one in running):
+        raise NoTarget(
+            f"no embedded cluster has the machines of {topology.name}: start one with `meshlab emulate up SPEC` "
+            f"or `cluster.emulate()`. Running: {'; '.join(map(str, running))}"
+        )
+    return Target.embedded()
+
+
+def select(which: str | None = None) -> Path:
+    """The state directory that a cluster name or a path refers to; by default that of the only emulator.
+
+    Raises
+    ------
+    MeshlabError
+        Nothing matches, or several emulators do.
+    """
+    found = directories()
+    if which is None and len(found) < 2:
+        return found[0] if found else default_directory()
+    running = emulators()
+    matching = [one for one in running if which in (None, one.name)]
+    if len(matching) > 1:
+        raise MeshlabError(
+            "several embedded clusters are running; select one by its name or state directory with "
+            "`meshlab emulate --name NAME COMMAND`:" + "".join(f"\n  - {one}" for one in matching)
+        )
+    if matching:
+        return matching[0].directory
+    if which is None:
+        return found[0]
+    if (Path(which) / MADE_HERE).is_file():
+        return Path(which).absolute()
+    names = [one.name for one in running]
+    hint = "".join(f"; did you mean {name}?" for name in near_names(which, names))
+    raise NoTarget(
+        f"{which!r} is neither the name nor the state directory of an embedded cluster "
+        f"(running: {', '.join(names) or 'none'}){hint}"
+    )
