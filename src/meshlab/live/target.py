@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from meshlab.live.clients import Clients
 from meshlab.model.errors import InputError, LiveError, MeshlabError
+from meshlab.model.formats import check_document, marker
 from meshlab.model.reading import read_json
 
 
@@ -171,6 +172,16 @@ class Patience:
         return replace(cls(), **{name: float(value) for name, value in data.items()})
 
 
+class _Inferred:
+    """The default of `Target.real`, replaced by a bool when the target is created."""
+
+    def __repr__(self) -> str:
+        return "<inferred>"
+
+
+_INFERRED: Any = _Inferred()
+
+
 @dataclass(frozen=True)
 class Target:
     """Where the live systems are and how to reach them; holds no secret.
@@ -184,6 +195,7 @@ class Target:
     real
         Whether work on it costs money and touches machines of others. Only the embedded cluster is not, and it lies on
         this machine: everything that such a target leads to is a loopback address, whatever its file says.
+        If omitted, the target is real unless it has the embedded cluster's name, dial rule and loopback endpoints.
     reach
         How machines are reached, by network, the first that fits; what none is about is reached at its own address.
     mode
@@ -205,13 +217,17 @@ class Target:
     dial_rules: tuple[DialRule, ...] = ()
     patience: Patience = Patience()
     omni_endpoint: str = ""
-    real: bool = True
+    real: bool = _INFERRED
     reach: tuple[ReachRule, ...] = ()
     fingerprints: Mapping[str, str] = field(default_factory=dict)
     mode: str = ""
     kubeconfig: str = ""
     vault_token_file: str = ""
     clients: Clients | None = field(default=None, repr=False, compare=False)
+
+    def __post_init__(self) -> None:
+        if self.real is _INFERRED:
+            object.__setattr__(self, "real", not _is_embedded(self))
 
     def dial(self, address: str) -> str:
         """Gives the address to connect to for one of a machine, as the rules translate it.
@@ -296,10 +312,13 @@ class Target:
     def _read(cls, path: Path) -> Target:
         hint = "it is written by `meshlab emulate up`"
         data = read_json(path, hint)
+        version = check_document("target", data, path)
         try:
             if not isinstance(data, dict):
                 raise ValueError("a target is an object with a name")
-            known = [f.name for f in fields(cls) if f.name != "clients"]
+            if "format" in data and version is None:
+                raise ValueError(f"unknown format {str(data['format'])[:40]!r}")
+            known = [*(f.name for f in fields(cls) if f.name != "clients"), "format"]
             for key in data:
                 if key not in known:
                     raise ValueError(f"unknown key {key[:40]!r}; known: {', '.join(known)}")
@@ -312,7 +331,7 @@ class Target:
                 dial_rules=tuple(_rule(rule) for rule in _listed(data, "dial_rules")),
                 patience=Patience.from_dict(data.get("patience", {})),
                 omni_endpoint=_text(data, "omni_endpoint", _URL, ""),
-                real=_flag(data, "real", True),
+                real=_INFERRED if data.keys() == _FORMAT_1_KEYS else _flag(data, "real", True),
                 reach=tuple(_reach_rule(rule) for rule in _listed(data, "reach")),
                 fingerprints=_fingerprints(data.get("fingerprints", {})),
                 mode=_text(data, "mode", _MODE, ""),
@@ -329,6 +348,7 @@ class Target:
         path = Path(path)
         data = asdict(replace(self, clients=None)) | {"directory": str(self.directory)}
         del data["clients"]
+        data["format"] = marker("target")
         scratch = path.with_suffix(".new")
         scratch.write_text(json.dumps(data, indent=2))
         scratch.replace(path)
@@ -345,6 +365,10 @@ class Target:
         return cls(directory=directory, **(given | settings))
 
 
+_FORMAT_1_KEYS = frozenset(
+    {"name", "directory", "region", "aws_endpoint", "aws_profile", "dial_rules", "patience", "omni_endpoint"}
+)
+"""Format 1 always wrote exactly these keys. It had neither ``format`` nor ``real``."""
 _MODE = re.compile(r"|omni|direct")
 _ANY = re.compile(r"[^\0]*")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
@@ -443,6 +467,21 @@ def _on_this_machine(address: str) -> bool:
         return ipaddress.ip_address(address).is_loopback
     except ValueError:
         return address == "localhost"
+
+
+def _is_embedded(target: Target) -> bool:
+    """Whether a target that does not specify ``real`` describes the embedded cluster.
+
+    Dial rules alone do not prove it: a tunnel to real machines uses them too.
+    """
+    endpoints = [target.aws_endpoint, *filter(None, [target.omni_endpoint])]
+    return (
+        target.name == "embedded"
+        and tuple(target.dial_rules) == (DialRule("10.0.0.0/8", "127.0.0.0/8"),)
+        and all(_on_this_machine(urlsplit(url).hostname or "") for url in endpoints)
+        and not (target.aws_profile or target.reach or target.kubeconfig or target.vault_token_file)
+        and target.clients is None
+    )
 
 
 def _insist_on_this_machine(target: Target) -> None:

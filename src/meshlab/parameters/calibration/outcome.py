@@ -9,6 +9,7 @@ from typing import Any
 
 from meshlab.model.distribution import Distribution, Estimate
 from meshlab.model.errors import InputError
+from meshlab.model.formats import check_document
 from meshlab.model.reading import parse_json
 from meshlab.parameters.table import Parameter, parse_distribution, write_distribution
 
@@ -195,6 +196,7 @@ class Calibration:
         """
         hint = "make it again with `meshlab calibrate SPEC --from … -o FILE`"
         data = parse_json(text, file, hint)
+        check_document("calibration", data, file)
         if not isinstance(data, dict) or data.get("format") != FORMAT:
             raise InputError.single(
                 file, f"this is not a calibration: its format must be {FORMAT!r}", hint, 1

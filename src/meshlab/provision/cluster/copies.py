@@ -8,6 +8,7 @@ from typing import Any
 
 from meshlab.live.secret import Secret
 from meshlab.model import LiveError
+from meshlab.model.formats import check_format
 from meshlab.provision.cluster.durable import make_folder, sync
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
@@ -71,6 +72,7 @@ class Copies:
 
         with (self._folder / name).open("rb") as file:
             head = file.read(len(_MAGIC) + _SALT)
+            check_format("copy", head.partition(b"\n")[0], self._folder / name)
             cipher = self._cipher(head[len(_MAGIC) :])
             number = 0
             while True:

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model import LiveError
+from meshlab.model.formats import VERSIONS, NewerFormat, check_format
 from meshlab.provision.cluster import chain
 from meshlab.provision.cluster.records import SETTLED, Kind, Outcome, Record, checksum, dumps
 from meshlab.provision.cluster.stuck import end_who_blocks
@@ -104,6 +105,7 @@ class Journal:
             self._db = sqlite3.connect(
                 path, timeout=PATIENCE_S, isolation_level=None, check_same_thread=False
             )
+            version = self._stored_version()
             _write_ahead(self._db)
             self._db.execute("PRAGMA synchronous=FULL")
             self._db.execute("PRAGMA fullfsync=ON")  # what it takes on macOS; elsewhere it means nothing
@@ -114,6 +116,9 @@ class Journal:
                 if not self._db.execute("SELECT 1 FROM chain LIMIT 1").fetchone():
                     with self._transaction() as db:
                         chain.enter_all(db)
+                if version != VERSIONS["journal"]:
+                    with self._transaction() as db:
+                        db.execute(f"PRAGMA user_version={VERSIONS['journal']}")
         except (sqlite3.Error, OSError) as error:
             kind = JournalDamaged if type(error) is sqlite3.DatabaseError else JournalError
             raise kind(f"the journal {path.name} cannot be opened: {error}") from error
@@ -375,6 +380,14 @@ class Journal:
         return head
 
     # -- inside
+
+    def _stored_version(self) -> int | None:
+        """Return the file's format, or None if it is unmarked. A newer format is refused before any write."""
+        try:
+            return check_format("journal", self._db.execute("PRAGMA user_version").fetchone()[0], self.path)
+        except NewerFormat:
+            self._db.close()
+            raise
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:

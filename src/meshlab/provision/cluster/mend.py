@@ -9,6 +9,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+from meshlab.model.formats import check_format
 from meshlab.provision.cluster.journal import COLUMNS, Journal, JournalDamaged, read_record
 from meshlab.provision.cluster.lease import no_runner
 from meshlab.provision.cluster.records import Record
@@ -63,6 +64,8 @@ def _whole(path: Path) -> tuple[list[Record], int]:
     found: dict[int, Record] = {}
     life = 0
     with suppress(sqlite3.Error), closing(sqlite3.connect(path)) as db:
+        with suppress(sqlite3.Error):
+            check_format("journal", db.execute("PRAGMA user_version").fetchone()[0], path)
         for order in ("ASC", "DESC"):
             with suppress(sqlite3.Error):
                 for row in db.execute(f"SELECT {COLUMNS} FROM records ORDER BY seq {order}"):

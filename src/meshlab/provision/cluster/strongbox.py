@@ -13,6 +13,7 @@ from pathlib import Path
 
 from meshlab.live.secret import Secret
 from meshlab.model import InputError, LiveError
+from meshlab.model.formats import check_format
 from meshlab.model.reading import read_bytes
 from meshlab.provision.cluster.durable import replace_durably
 from meshlab.provision.cluster.journal import Journal
@@ -201,6 +202,7 @@ class Strongbox:
             raw = read_bytes(self._path)
         except InputError as error:
             raise StrongboxError(f"the strongbox cannot be read: {error}") from error
+        check_format("strongbox", raw[:40].partition(b"\n")[0], self._path)
         if not raw.startswith(_MAGIC):
             raise StrongboxError(f"{self._path.name} is not a strongbox of this version")
         head = len(_MAGIC) + 16

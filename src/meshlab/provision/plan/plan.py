@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -12,6 +13,7 @@ from pathlib import Path
 from typing import Any, Literal
 
 from meshlab.model import InputError, MeshlabError
+from meshlab.model.formats import VERSIONS, check_document, marker
 from meshlab.model.reading import read_json
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Step
@@ -37,6 +39,8 @@ class Action(StrEnum):
 
 CHANGING = frozenset({Action.CREATE, Action.CHANGE, Action.DELETE, Action.WAIT})
 """What a step that has something to do will do."""
+
+_RUN_NAME = re.compile(r"[a-z-]+-\d+-\d+-[0-9a-f]{12}")
 
 
 class BadPlan(MeshlabError):
@@ -64,6 +68,9 @@ class Plan:
         Known where the plan was made, not kept with it.
     unlooked
         Those of them that were done before: they may be there still.
+    format
+        The version of the format that the plan was written in. A loaded plan keeps it, so that its hash, its
+        approvals and the name of its run stay valid.
     """
 
     name: str
@@ -79,6 +86,7 @@ class Plan:
     edits: Mapping[str, tuple[Edit, ...]] = field(default_factory=dict)
     unlooked: tuple[str, ...] = ()
     below: Mapping[str, str] = field(default_factory=dict, compare=False)
+    format: int = VERSIONS["plan"]
 
     def __post_init__(self) -> None:
         seen: set[str] = set()
@@ -182,7 +190,7 @@ class Plan:
             "mode": self.mode,
             "life": self.life,
             "serial": self.serial,
-            "steps": [step.to_dict() for step in self.steps],
+            "steps": [_stored(step, self.format) for step in self.steps],
             "actions": {name: str(action) for name, action in self.actions.items()},
             "reasons": dict(self.reasons),
             **(
@@ -209,13 +217,15 @@ class Plan:
             reasons=dict(data["reasons"]),
             edits={name: tuple(map(Edit.from_dict, edits)) for name, edits in data.get("edits", {}).items()},
             unlooked=tuple(data.get("unlooked", ())),
+            format=_format_of(data),
         )
 
     def save(self, path: str | Path) -> None:
         """Writes the plan as JSON, whole or not at all."""
         path = Path(path)
         scratch = path.with_suffix(".new")
-        scratch.write_text(json.dumps({"hash": self.hash, **self.to_dict()}, indent=1))
+        header = {"hash": self.hash, "format": marker("plan", self.format)}
+        scratch.write_text(json.dumps(header | self.to_dict(), indent=1))
         scratch.replace(path)
 
     @classmethod
@@ -226,18 +236,52 @@ class Plan:
         ------
         InputError
             It is no plan, or was altered after it was made (its hash does not match).
+        NewerFormat
+            It was written by a newer release.
         """
         hint = "make one with `meshlab plan`"
         data = read_json(path, hint)
+        check_document("plan", data, path)
         try:
             plan = cls.from_dict(data)
         except (AttributeError, ValueError, KeyError, TypeError, BadPlan) as error:
             raise InputError.single(path, f"not a plan: {error}", hint) from None
-        if data.get("hash") != plan.hash:
+        if data.get("hash") != plan.hash or _in_another_run(plan, Path(path)):
             raise InputError.single(
                 path, "the plan was altered after it was made", "make it again with `meshlab plan`"
             )
         return plan
+
+
+def _format_of(data: Mapping[str, Any]) -> int:
+    """Return a stored plan's format. Plans without a marker differ in ``reads``, which format 2 added to every step."""
+    if "format" not in data:
+        return 2 if all("reads" in step for step in data["steps"]) else 1
+    version = check_document("plan", dict(data), "<plan>")
+    if version is None:
+        raise ValueError(f"unknown format {str(data['format'])[:40]!r}")
+    return version
+
+
+def _stored(step: Step, version: int) -> dict[str, Any]:
+    """Return a step as a format stores and hashes it.
+
+    A field that the format lacks is omitted only when it is empty. Relabelling a plan with an older format therefore
+    cannot hide anything from the hash.
+    """
+    data = step.to_dict()
+    if version == 1 and not step.reads:
+        del data["reads"]
+    return data
+
+
+def _in_another_run(plan: Plan, path: Path) -> bool:
+    """Whether the file is in the directory of another plan's run.
+
+    Anyone can recompute the hash in a file they edited, but a run is named after the hash that was approved.
+    """
+    folder = path.absolute().parent
+    return folder.parent.name == "runs" and bool(_RUN_NAME.fullmatch(folder.name)) and folder.name != plan.run
 
 
 def in_order(steps: tuple[Step, ...]) -> tuple[Step, ...]:
