@@ -69,7 +69,9 @@ def test_the_document_has_the_fixed_form() -> None:
     assert set(document["intervals"][0]) == {"replicate", "component", "state", "start_s", "end_s", "cause"}
     assert {row["state"] for row in document["intervals"]} <= {str(state) for state in State}
     assert set(document["services"]) == set(SERVICES)
-    assert set(document["services"]["etcd"]) == {"downtime_s", "availability"}
+    assert set(document["services"]["etcd"]) == {
+        "downtime_s", "availability", "degraded_p50_s", "recovered", "truncated", "still_degraded",
+    }  # fmt: skip
     assert set(document["services"]["etcd"]["downtime_s"]) == {"mean", "p05", "p50", "p95"}
 
 

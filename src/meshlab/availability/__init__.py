@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from meshlab.availability.exact.exact import ServiceAvailability, availability
+from meshlab.availability.exact.exact import ServiceAvailability, availability, availability_notes
 from meshlab.availability.exact.structure import structure
+from meshlab.availability.exact.tolerance import tolerance
 
-__all__ = ["ServiceAvailability", "availability", "structure"]
+__all__ = ["ServiceAvailability", "availability", "availability_notes", "structure", "tolerance"]

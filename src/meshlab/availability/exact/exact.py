@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import lru_cache
 from itertools import islice
@@ -16,9 +17,10 @@ from meshlab.availability.exact.evaluate import probabilities
 from meshlab.availability.exact.importance import Importance, importances
 from meshlab.availability.exact.mission import Mission, mission, outages_per_second
 from meshlab.availability.exact.structure import structure
-from meshlab.availability.trees.formula import Formula, failure
+from meshlab.availability.trees.formula import Formula, events, failure, single_points
 from meshlab.availability.trees.rates import SAMPLES, SEED, Rates, rates, sampled, steady
 from meshlab.model import Topology, UnknownComponent
+from meshlab.model.serving import NO_SERVICES
 
 if TYPE_CHECKING:
     from numpy.typing import NDArray
@@ -29,7 +31,12 @@ _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
 
 @dataclass(frozen=True)
 class ServiceAvailability:
-    """Exact steady-state unavailability of one service, with the 90 % interval that uncertain rates give it."""
+    """Exact steady-state unavailability of one service, with the 90 % interval that uncertain rates give it.
+
+    `unrated` names the machines, zones, sites, links and Omni that the service depends on and that have no failure
+    rate in the spec. They are treated as never failing, so the unavailability is then a lower bound.
+    `single_points_of_failure` names every component whose failure alone takes the service down.
+    """
 
     service: str
     unavailability: float
@@ -39,6 +46,13 @@ class ServiceAvailability:
     importance: tuple[Importance, ...]
     outages_per_year: float
     mission: Mission | None = None
+    unrated: tuple[str, ...] = ()
+    single_points_of_failure: tuple[str, ...] = ()
+
+    @property
+    def unknown(self) -> bool:
+        """Whether the unavailability is zero only because failure rates are missing."""
+        return bool(self.unrated) and not self.unavailability
 
     @property
     def downtime_minutes_per_year(self) -> float:
@@ -59,6 +73,8 @@ class ServiceAvailability:
                 "top": [{"events": list(c.events), "probability": c.probability} for c in self.cut_sets],
             },
             "importance": [i.to_dict() for i in self.importance],
+            "unrated": list(self.unrated),
+            "single_points_of_failure": list(self.single_points_of_failure),
         }
         if self.mission:
             document["mission"] = self.mission.to_dict()
@@ -98,7 +114,44 @@ def availability(
     names = [service] if service else [name for name in topology.service_names if name in formulas]
     known = rates(topology)
     draws = sampled(topology, samples, seed)
-    return {name: _exact(name, formulas[name], known, draws, top, mission_seconds) for name in names}
+    return {
+        name: _exact(topology, name, formulas[name], known, draws, top, mission_seconds) for name in names
+    }
+
+
+def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str, ...]:
+    """Return the caveats to show with the result of `availability`: no services, missing rates, no network path.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> availability_notes(availability(reference()))
+    ()
+    """
+    if not answers:
+        return (NO_SERVICES,)
+    notes = []
+    if unrated := list(dict.fromkeys(name for one in answers.values() for name in one.unrated)):
+        affected = [name for name, one in answers.items() if one.unrated]
+        notes.append(
+            f"No failure rate for {_listed(unrated)}. Components without a rate are treated as never failing, so "
+            f"the downtime of {_listed(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
+            "for example `fails: 0.5/y` and `repair: 30m`."
+        )
+    if perfect := [name for name, one in answers.items() if not one.unavailability and not one.unrated]:
+        notes.append(
+            f"No downtime for {_listed(perfect)}: the spec sets failure rates or repair times to zero."
+        )
+    if never := [name for name, one in answers.items() if one.unavailability == 1]:
+        notes.append(
+            f"Unavailable even with no failures: {_listed(never)}. Check the links, NAT and MTU between the "
+            "machines; see `meshlab review`."
+        )
+    return tuple(notes)
+
+
+def _listed(names: list[str], most: int = 8) -> str:
+    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
 
 
 @lru_cache(maxsize=256)
@@ -108,6 +161,7 @@ def service_diagrams(formula: Formula) -> Compiled:
 
 
 def _exact(
+    topology: Topology,
     name: str,
     formula: Formula,
     known: dict[str, Rates],
@@ -129,6 +183,8 @@ def _exact(
         importance=importance,
         outages_per_year=outages_per_second(diagrams, known) * _SECONDS_PER_YEAR,
         mission=mission(diagrams, known, seconds) if seconds is not None else None,
+        unrated=tuple(e for e in events(formula) if e not in topology or topology[e].reliability is None),
+        single_points_of_failure=tuple(sorted(single_points(formula), key=lambda e: (-down.get(e, 0.0), e))),
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
@@ -80,6 +81,21 @@ def events(formula: Formula) -> tuple[str, ...]:
         else:
             stack.extend(reversed(node.parts))
     return tuple(found)
+
+
+def single_points(formula: Formula) -> set[str]:
+    """Return the components whose failure alone makes a formula false; none if it is false already."""
+    if isinstance(formula, Works):
+        return {formula.name}
+    working = [part for part in formula.parts if holds(part, {})]
+    spare = len(working) - required(formula)
+    broken_by = Counter(name for part in working for name in single_points(part))
+    return {name for name, count in broken_by.items() if count > spare >= 0}
+
+
+def required(gate: AllOf | AnyOf | AtLeast) -> int:
+    """Return how many of a gate's parts must hold."""
+    return gate.k if isinstance(gate, AtLeast) else len(gate.parts) if isinstance(gate, AllOf) else 1
 
 
 def at_least(k: int, parts: Iterable[Formula]) -> Formula:

@@ -113,6 +113,25 @@ def run_control_plane(
     return found
 
 
+def secondary_api_lane(
+    api: Service,
+    parameters: Parameters,
+    faults: Faults,
+    store: Group | None,
+    streams: Streams,
+    horizon: float,
+) -> list[Interval]:
+    """Return the states of an API service other than the Kubernetes API, assuming the same start-up times."""
+    servers = []
+    for member in api.members:
+        stopped = api_server_away(api.name, member, faults, parameters, streams)
+        servers.append(_server(member, api, stopped, parameters, faults, store, streams, horizon))
+    lane = Lane(api.name)
+    for start, _, serving, cause in either(*servers, Track(False)).spans(horizon):
+        lane.at(start, State.UP if serving else State.DOWN, cause)
+    return lane.until(horizon)
+
+
 def _controller(
     topology: Topology,
     parameters: Parameters,

@@ -6,6 +6,8 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from meshlab.model.components import Component, Service
+from meshlab.model.serving import BooleanConditions, management_available, mesh_available, workers_by_site
 from meshlab.model.states import State
 from meshlab.model.timeline import Interval, Lane, Timeline
 from meshlab.simulate.layers.clients import REQUESTS, client_intervals
@@ -22,17 +24,37 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class ServiceOutlook:
-    """A service's downtime over the replicates, in seconds, and its mean availability over the horizon."""
+    """A service's downtime over the replicates, in seconds, and its mean availability over the horizon.
+
+    `degraded_p50` is the median time, in seconds, for which it was serving but degraded, for example with a voter
+    missing. `recovered` is the fraction of replicates in which it is serving at the horizon; below 1, the
+    simulation ended during an outage and the downtime is a lower bound. `still_degraded` is the fraction in which
+    it is degraded at the horizon.
+    """
 
     mean: float
     p05: float
     p50: float
     p95: float
     availability: float
+    degraded_p50: float = 0.0
+    recovered: float = 1.0
+    still_degraded: float = 0.0
+
+    @property
+    def truncated(self) -> bool:
+        """Whether the horizon cut off an outage in any replicate."""
+        return self.recovered < 1
 
     def to_dict(self) -> dict[str, object]:
-        downtime = {"mean": self.mean, "p05": self.p05, "p50": self.p50, "p95": self.p95}
-        return {"downtime_s": downtime, "availability": self.availability}
+        return {
+            "downtime_s": {"mean": self.mean, "p05": self.p05, "p50": self.p50, "p95": self.p95},
+            "availability": self.availability,
+            "degraded_p50_s": self.degraded_p50,
+            "recovered": self.recovered,
+            "truncated": self.truncated,
+            "still_degraded": self.still_degraded,
+        }
 
 
 def outlooks(
@@ -43,7 +65,7 @@ def outlooks(
     for service in services:
         if not any(service in timeline.components for timeline in timelines):
             continue
-        found[service] = _outlook([timeline.downtime(service) for timeline in timelines], horizon)
+        found[service] = _outlook([timeline.of(service) for timeline in timelines], horizon)
     return found
 
 
@@ -54,21 +76,30 @@ def client_outlooks(timelines: Sequence[Timeline], horizon: float) -> dict[str, 
         if not any(service in timeline.components for timeline in timelines):
             continue
         found[service] = {
-            kind: _outlook(
-                [sum(i.length for i in client_intervals(timeline, service, kind)) for timeline in timelines],
-                horizon,
-            )
+            kind: _outlook([client_intervals(timeline, service, kind) for timeline in timelines], horizon)
             for kind in kinds
         }
     return found
 
 
-def _outlook(downtimes: Sequence[float], horizon: float) -> ServiceOutlook:
+def _outlook(histories: Sequence[Sequence[Interval]], horizon: float) -> ServiceOutlook:
     import numpy as np
 
+    downtimes = [sum(i.length for i in history if not i.state.serving) for history in histories]
+    degraded = [sum(i.length for i in history if i.state is State.DEGRADED) for history in histories]
+    final = [next((i.state for i in history if i.end >= horizon), State.UP) for history in histories]
     p05, p50, p95 = (float(q) for q in np.quantile(downtimes, [0.05, 0.5, 0.95]))
     mean = float(np.mean(downtimes))
-    return ServiceOutlook(mean, p05, p50, p95, 1 - mean / horizon)
+    return ServiceOutlook(
+        mean,
+        p05,
+        p50,
+        p95,
+        1 - mean / horizon,
+        degraded_p50=float(np.median(degraded)),
+        recovered=sum(state.serving for state in final) / len(final),
+        still_degraded=final.count(State.DEGRADED) / len(final),
+    )
 
 
 def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon: float) -> list[Interval]:
@@ -101,9 +132,8 @@ def broken_lanes(topology: Topology, faults: Faults, horizon: float, always: Ite
     shown = {*always, *(name for name in faults.broken if topology[name].kind in ("site", "zone"))}
     for name in sorted(shown):
         lane = Lane(name)
-        for time, broken, cause in faults.broken_of(name).changes():
-            if time < horizon:
-                lane.at(time, State.DOWN if broken else State.UP, cause)
+        for time, _, broken, cause in faults.broken_of(name).spans(horizon):
+            lane.at(time, State.DOWN if broken else State.UP, cause)
         found += lane.until(horizon)
     return found
 
@@ -165,20 +195,52 @@ def link_lanes(topology: Topology, underlay: Underlay, horizon: float) -> list[I
     return found
 
 
+@dataclass
+class _Instant(BooleanConditions):
+    """The cluster at one instant of a replicate."""
+
+    topology: Topology
+    faults: Faults
+    now: float
+
+    def works(self, component: Component) -> bool:
+        return not self.faults.broken_of(component.name).at(self.now)
+
+    def running(self, machine: str) -> bool:
+        return _on(self.faults, machine, self.now)
+
+
+@dataclass
+class _MeshInstant(_Instant):
+    """An instant at which a path between running machines also needs its WireGuard session."""
+
+    overlay: Overlay
+
+    def path(self, a: str, b: str) -> bool:
+        if self.running(a) and self.running(b):
+            return self.overlay.flow(a, b).at(self.now) and self.overlay.flow(b, a).at(self.now)
+        underlay = self.overlay.underlay
+        return super().path(a, b) and underlay.path(a, b).at(self.now) and underlay.path(b, a).at(self.now)
+
+    def works(self, component: Component) -> bool:
+        if component is self.topology.overlay:
+            return not self.overlay.closed.at(self.now)
+        return super().works(component)
+
+
 def mesh_lane(
     name: str, topology: Topology, underlay: Underlay, faults: Faults, overlay: Overlay, horizon: float
 ) -> list[Interval]:
-    """Gives the mesh's state: down when no two sites, or no quorum of masters, can talk; degraded when some
-    pair of powered machines cannot."""
-    pairs = _pairs(topology, underlay, faults, overlay)
-    powers = {n for pair in pairs for n in pair}
-    tracks: list[Track[bool]] = [overlay.flow(a, b) for a, b in pairs] + [
-        overlay.flow(b, a) for a, b in pairs
-    ]
-    times = sorted({0.0, *moments(tracks), *moments([faults.power_of(n) for n in powers])})
-    site = {m.name: m.site for m in topology.machines}
-    always = _always_joined(underlay, faults, overlay, site)
-    masters = {m.name for m in topology.control_plane}
+    """Return the mesh's states: down by `mesh_available`, degraded while any two running machines cannot talk."""
+    service = next((s for s in topology.services if s.name == name), Service(name=name, role="mesh"))
+    sites = workers_by_site(topology, underlay.class_of.get)
+    deciding = [*(m.name for m in topology.control_plane), *(worker for site in sites for worker in site)]
+    pairs = _pairs(deciding, underlay, faults, overlay)
+    flows = [overlay.flow(*ends) for a, b in pairs for ends in ((a, b), (b, a))]
+    broken = faults.broken_of(name)
+    times = sorted(
+        {*underlay.times, *moments(flows, [broken, overlay.closed]), *moments(faults.power.values())}
+    )
     lane: Lane | None = None
     for now in [t for t in times if t < horizon]:
         apart, why = [], ""
@@ -189,26 +251,15 @@ def mesh_lane(
             if not (there.at(now) and back.at(now)):
                 apart.append((a, b))
                 why = why or _why_apart(overlay, underlay, a, b, there if not there.at(now) else back, now)
-        alive = [
-            frozenset((site[a], site[b]))
-            for a, b in pairs
-            if site[a] != site[b] and _on(faults, a, now) and _on(faults, b, now)
-        ]
-        joined = {
-            frozenset((site[a], site[b]))
-            for a, b in pairs
-            if site[a] != site[b] and (a, b) not in apart and _on(faults, a, now) and _on(faults, b, now)
-        } | always
-        on = [m for m in sorted(masters) if _on(faults, m, now)]
-        split = (
-            bool(apart)
-            and len(on) > 1
-            and not _star(on, {frozenset(p) for p in apart}, len(masters) // 2 + 1)
-        )
-        if apart and ((alive and not joined) or (split and len(on) > len(masters) // 2)):
-            state = State.DOWN
-        else:
+        if mesh_available(_MeshInstant(topology, faults, now, overlay), service, sites):
             state = State.DEGRADED if apart else State.UP
+        else:
+            state = State.DOWN
+            if broken.at(now):
+                why = broken.cause_at(now)
+            elif not any(_on(faults, machine.name, now) for machine in topology.control_plane):
+                why = "no control-plane node is running"
+            why = why or "a site has no network path to a majority of the control plane"
         if state is State.DEGRADED:
             why = f"{len(apart)} pair{'s' if len(apart) > 1 else ''} cannot talk ({' and '.join(apart[0])}: {why})"
         why = why or ("every pair of powered machines can talk" if lane else "")
@@ -228,43 +279,19 @@ def _why_apart(overlay: Overlay, underlay: Underlay, a: str, b: str, flow: Track
     return flow.cause_at(now)
 
 
-def _always_joined(
-    underlay: Underlay, faults: Faults, overlay: Overlay, site: dict[str, str]
-) -> set[frozenset[str]]:
-    """Gives the pairs of sites between which some pair of machines can talk throughout."""
-    still = [
-        name
-        for members in underlay.members
-        for name in members
-        if name not in faults.power and name not in faults.frozen
-    ]
-    by_class = list({underlay.class_of[name]: name for name in reversed(still)}.values())
-    return {
-        frozenset((site[a], site[b]))
-        for a in by_class
-        for b in by_class
-        if site[a] < site[b] and overlay.untouched(a, b)
-    }
-
-
-def _star(on: list[str], apart: set[frozenset[str]], need: int) -> bool:
-    return any(
-        sum(1 for other in on if other == centre or frozenset((centre, other)) not in apart) >= need
-        for centre in on
-    )
-
-
 def _on(faults: Faults, machine: str, now: float) -> bool:
     return faults.power_of(machine).at(now) is State.UP
 
 
-def _pairs(topology: Topology, underlay: Underlay, faults: Faults, overlay: Overlay) -> list[tuple[str, str]]:
+def _pairs(
+    deciding: list[str], underlay: Underlay, faults: Faults, overlay: Overlay
+) -> list[tuple[str, str]]:
     """Gives the pairs to look at: one for each two classes, and each touched machine with each class."""
     touched = sorted(faults.power.keys() | faults.frozen.keys())
     firsts = [members[0] for members in underlay.members]
     seconds = [members[1] for members in underlay.members if len(members) > 1]
-    names = sorted({*touched, *firsts, *seconds})
-    faces = set(firsts) | set(seconds)
+    faces = {*firsts, *seconds, *deciding}
+    names = sorted({*touched, *faces})
     found = []
     for i, a in enumerate(names):
         for b in names[i + 1 :]:
@@ -282,11 +309,13 @@ def service_lanes(topology: Topology, faults: Faults, horizon: float) -> list[In
         lane = Lane(service.name)
         names = [service.name, *(m for m in service.members if m in topology)]
         tracks = [faults.broken_of(n) for n in names]
-        for now in moments(tracks):
-            if now < horizon:
-                broken = [t for t in tracks if t.at(now)]
-                why = (broken or tracks)[-1].cause_at(now) if broken else "it answers again"
-                if now > 0 or broken:
-                    lane.at(now, State.DOWN if broken else State.UP, why)
+        powers = [faults.power_of(n) for n in names]
+        for now in sorted(t for t in {*moments(tracks), *moments(powers)} if t < horizon):
+            if not management_available(_Instant(topology, faults, now), service):
+                causes = [t.cause_at(now) for t in powers if t.at(now) is not State.UP]
+                causes += [t.cause_at(now) for t in tracks if t.at(now)]
+                lane.at(now, State.DOWN, causes[-1])
+            elif now > 0:
+                lane.at(now, State.UP, "it answers again")
         found += lane.until(horizon)
     return found

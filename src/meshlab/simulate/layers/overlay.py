@@ -25,6 +25,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from meshlab.model.meeting import never_meet
+from meshlab.model.serving import WIREGUARD_OVERHEAD, exceeds_mtu
 from meshlab.model.states import State
 from meshlab.model.timeline import Event
 from meshlab.model.units import duration
@@ -93,7 +94,7 @@ class Overlay:
     def untouched(self, a: str, b: str) -> bool:
         """Whether nothing happens to a tunnel in this replicate, so that it is up all the time."""
         faults = self.faults
-        if {a, b} & (faults.power.keys() | faults.frozen.keys()) or not self.closed.constant:
+        if {a, b} & (faults.power.keys() | faults.frozen.keys()) or any(self.closed.values):
             return False
         if self._holes and self._hole(a, b):
             return False
@@ -131,8 +132,7 @@ class Overlay:
 
 
 _OPEN: Track[bool] = Track(True)
-AROUND = 60
-"""Bytes that WireGuard puts around a packet on IPv4: 20 IP, 8 UDP, 32 its own (E.wireguard overhead_ipv4)."""
+AROUND = WIREGUARD_OVERHEAD
 
 
 def black_hole(topology: Topology, link: Link) -> str:
@@ -142,7 +142,7 @@ def black_hole(topology: Topology, link: Link) -> str:
     firewalls do; where they are not, the same link is only slower.
     """
     mesh = topology.overlay
-    if mesh is None or mesh.mtu + AROUND <= link.mtu:
+    if mesh is None or not exceeds_mtu(topology, link):
         return ""
     fits = link.mtu - AROUND
     return (
@@ -160,7 +160,7 @@ def build_overlay(
     down = faults.broken_of(discovery.name) if discovery else None
     fetch = parameters.distribution("discovery.fetch")
     for name, power in faults.power.items():
-        track: Track[bool] = Track(True)
+        track: Track[bool] = Track(power.at(0.0) is State.UP, power.cause_at(0.0))
         for time, state, cause in power.changes():
             if state is State.UP:
                 if topology.overlay is None:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from meshlab.model.serving import NO_SERVICES
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers.objectives import ServiceOutlook, client_outlooks
 
@@ -17,8 +18,31 @@ class Prediction:
     seed: int
     horizon: float
     replicates: int
-    timelines: tuple[Timeline, ...]
+    timelines: tuple[Timeline, ...] = field(repr=False)
     services: dict[str, ServiceOutlook]
+
+    @property
+    def notes(self) -> tuple[str, ...]:
+        """Caveats to show with the figures: services that are still down or degraded at the horizon."""
+        if not self.services:
+            return (NO_SERVICES,)
+        notes = []
+        down = [
+            f"{name} ({round((1 - one.recovered) * self.replicates)} of {self.replicates} replicates)"
+            for name, one in self.services.items()
+            if one.truncated
+        ]
+        if down:
+            notes.append(
+                f"Still down when the simulation ends at {self.horizon:g} s: {', '.join(down)}. That downtime is a "
+                "lower bound. To see the recovery, use a longer horizon and give every fault a duration."
+            )
+        if degraded := [name for name, one in self.services.items() if one.still_degraded]:
+            notes.append(
+                f"Still degraded at the end of at least one replicate: {', '.join(degraded)}. "
+                "That time degraded is a lower bound."
+            )
+        return tuple(notes)
 
     def typical(self) -> Timeline:
         """Gives the replicate whose downtimes are nearest to the medians (the first of them): for plotting.

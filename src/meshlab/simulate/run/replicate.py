@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from meshlab.model.serving import datastore
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, Timeline
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import as_series, client_outages
-from meshlab.simulate.layers.control_plane import ControlPlane, run_control_plane
+from meshlab.simulate.layers.control_plane import ControlPlane, run_control_plane, secondary_api_lane
 from meshlab.simulate.layers.faults import Faults, apply_faults, merged
 from meshlab.simulate.layers.members import ended_by_removal, unless_removed
 from meshlab.simulate.layers.overlay import build_overlay
@@ -92,6 +93,9 @@ def replicate(
     for service in topology.services:
         if service.role == "mesh":
             intervals += objectives.mesh_lane(service.name, topology, underlay, faults, overlay, horizon)
+        elif service.role == "api" and service.name != api:
+            store = next((one for one in seen if one.spec == datastore(topology, service)), None)
+            intervals += secondary_api_lane(service, parameters, faults, store, streams, horizon)
     events += control.events + overlay.events
     outages = client_outages(topology, parameters, faults, control, seen, streams, horizon)
     told = tuple(e for e in events if e.time < horizon)

@@ -1,0 +1,76 @@
+"""Failure tolerance: how many more machines each service can lose in the worst case."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Mapping
+
+from meshlab.availability.exact.structure import structure
+from meshlab.availability.trees.formula import AllOf, AnyOf, Formula, Works, at_least, events, required
+from meshlab.model import Topology
+
+_ALWAYS, _NEVER = AllOf(()), AnyOf(())
+
+
+def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | None]:
+    """Return how many further machine failures each service survives, whichever machines fail.
+
+    Parameters
+    ----------
+    down
+        Names of components that have already failed, as for `meshlab.simulate.standing`.
+
+    Returns
+    -------
+    dict
+        A count per service, or None if the service is already down. A service that depends on no machine, such as
+        hosted Omni, tolerates the loss of all running machines. Further link, zone and site failures are not
+        counted; see the minimal cut sets of `availability` for those.
+
+    Raises
+    ------
+    UnknownComponent
+        A name is not in the topology.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> [tolerance(reference(), down)["etcd"] for down in ([], ["us-east-1a"], ["us-east-1"])]
+    [1, 0, None]
+    """
+    failed = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
+    stopped = {machine.name for name in failed for machine in topology.machines_in(name)}
+    running = {machine.name for machine in topology.machines} - stopped
+    fixed = {c.name: c.name not in failed for c in topology if c.name not in running}
+    formulas = structure(topology, complete=True)
+    cache: dict[Formula, float] = {_ALWAYS: math.inf, _NEVER: 0}
+    cuts = {name: _smallest_cut(_restrict(formulas[name], fixed), cache) for name in topology.service_names}
+    return {name: int(min(cut - 1, len(running))) if cut else None for name, cut in cuts.items()}
+
+
+def _restrict(formula: Formula, works: Mapping[str, bool]) -> Formula:
+    """Substitute known component states and simplify."""
+    if isinstance(formula, Works):
+        if formula.name not in works:
+            return formula
+        return _ALWAYS if works[formula.name] else _NEVER
+    parts = [_restrict(part, works) for part in formula.parts]
+    undecided = [part for part in parts if part not in (_ALWAYS, _NEVER)]
+    return at_least(required(formula) - parts.count(_ALWAYS), undecided)
+
+
+def _smallest_cut(formula: Formula, cache: dict[Formula, float]) -> float:
+    """Return the fewest failures that make a formula false, by Shannon expansion.
+
+    Interchangeable machines leave equal subformulas, so the cache keeps a large quorum polynomial.
+    """
+    if isinstance(formula, Works):
+        return 1
+    if formula not in cache:
+        names = events(formula)
+        if formula.parts == tuple(map(Works, names)):
+            cache[formula] = len(names) - required(formula) + 1
+        else:
+            lost, kept = (_restrict(formula, {min(names): works}) for works in (False, True))
+            cache[formula] = min(1 + _smallest_cut(lost, cache), _smallest_cut(kept, cache))
+    return cache[formula]
