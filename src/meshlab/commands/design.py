@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -18,6 +19,7 @@ from meshlab.commands.output import (
     hand_over,
     ready,
     say,
+    span,
     table,
     topology_of,
     working,
@@ -32,6 +34,7 @@ if TYPE_CHECKING:
     from meshlab.model.exchange.stated import Question
     from meshlab.model.review import Finding
     from meshlab.provision.adopt import Running
+    from meshlab.simulate.layers.objectives import ServiceOutlook
 
 
 class FailOn(StrEnum):
@@ -284,7 +287,7 @@ def _asked(question: Question) -> str:
 def simulate(
     spec: Spec,
     scenario: Annotated[
-        Path, typer.Option("--scenario", help="a scenario file, for example data/scenarios/lose-master.yaml")
+        Path, typer.Option("--scenario", help="a scenario file, or a bundled name such as lose-master")
     ],
     replicates: Annotated[int, typer.Option(min=1, help="how many histories to simulate")] = 100,
     seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
@@ -297,8 +300,11 @@ def simulate(
         typer.Option("--parameters", help="what `calibrate` measured (.calibration.json), or a CSV"),
     ] = None,
     as_json: Json = False,
+    horizon: Annotated[
+        str | None, typer.Option(help="time to simulate instead of the scenario's horizon, for example 4h")
+    ] = None,
 ) -> None:
-    """Simulates a scenario. Example: `meshlab simulate data/reference.yaml --scenario data/scenarios/lose-zone.yaml`"""
+    """Simulates a scenario. Example: `meshlab simulate reference --scenario lose-zone`"""
     from tqdm import tqdm
 
     from meshlab.parameters import Parameters
@@ -308,6 +314,8 @@ def simulate(
 
     topology = topology_of(spec)
     faults = load_scenario(scenario, topology)
+    if horizon is not None:
+        faults = replace(faults, horizon=span("--horizon", horizon, "for example 30m, 4h"))
     with tqdm(total=replicates, desc="replicates", file=sys.stderr, disable=not sys.stderr.isatty()) as bar:
         prediction = run(
             topology,
@@ -319,10 +327,18 @@ def simulate(
             parameters=with_file(Parameters.defaults(), measured) if measured else None,
             progress=lambda done, _: bar.update(done - bar.n),
         )
-    rows = [
-        [name, f"{o.mean:.1f}", f"{o.p05:.1f}", f"{o.p50:.1f}", f"{o.p95:.1f}", f"{o.availability:.6f}"]
-        for name, o in prediction.services.items()
-    ]
+    rows = [[name, *_outlook_cells(outlook)] for name, outlook in prediction.services.items()]
     title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"
-    text = table(title, ["service", "mean", "p05", "p50", "p95", "availability"], rows)
-    answer(prediction.to_dict() if as_json else None, as_json, text)
+    columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
+    lines = [table(title, columns, rows)] if rows else []
+    answer(prediction.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
+
+
+def _outlook_cells(outlook: ServiceOutlook) -> list[str]:
+    """Format one service's figures, as bounds where the horizon cut them off."""
+    at_least = "≥" if outlook.truncated else ""
+    return [
+        *(f"{at_least}{seconds:.1f}" for seconds in (outlook.mean, outlook.p05, outlook.p50, outlook.p95)),
+        f"{outlook.availability:.6f}",
+        f"{'≥' if outlook.still_degraded else ''}{outlook.degraded_p50:.1f}",
+    ]

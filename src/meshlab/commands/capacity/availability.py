@@ -101,6 +101,7 @@ def _services(
     as_json: bool,
 ) -> None:
     from meshlab.availability import availability as exact
+    from meshlab.availability import availability_notes
     from meshlab.model.meeting import stranded
     from meshlab.model.review.interface import names
     from meshlab.planning.assumed import assumed
@@ -119,12 +120,12 @@ def _services(
         answers = exact(topology, service, mission_seconds=seconds)
     services = {name: a.to_dict() for name, a in answers.items()}
     text = "" if as_json else _told(topology.name, answers)
-    if of_topology.count:
+    if answers and of_topology.count:
         waiting = with_crews(topology, list(answers), of_topology, seconds, asked.how(), now_and_then)
         for name, repaired in waiting.items():
             services[name]["crews"] = repaired.to_dict()
         text += "" if as_json else "\n" + told_crews(answers, waiting)
-    if asked:
+    if answers and asked:
         found = sampling.sampled(topology, list(answers), asked)
         for name, one in found.items():
             services[name]["sampled"] = one.to_dict()
@@ -135,22 +136,15 @@ def _services(
                 services[name]["mission"]["sampled"] = one_mission.to_dict()
             text += "" if as_json else "\n" + sampling.in_time(told)
     document = {"services": services, "elapsed_s": time.perf_counter() - start}
+    if notes := availability_notes(answers):
+        document["notes"] = list(notes)
     answer(document if as_json else None, as_json, text)
 
 
 def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
-    rows = [
-        [
-            name,
-            _percent(a),
-            f"{a.nines:.1f}",
-            _minutes_between(a),
-            f"{a.outages_per_year:.2g}",
-            str(a.cut_set_count),
-            _limit(a),
-        ]
-        for name, a in answers.items()
-    ]
+    from meshlab.availability import availability_notes
+
+    rows = [[name, *_figures(a), str(a.cut_set_count), _limit(a)] for name, a in answers.items()]
     columns = [
         "service",
         "available",
@@ -160,19 +154,40 @@ def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
         "cut sets",
         "limited by",
     ]
-    lines = [table(title, columns, rows)]
+    lines = [table(title, columns, rows)] if rows else []
+    lines += availability_notes(answers)
+    single = [
+        [name, ", ".join(a.single_points_of_failure) or "none"]
+        for name, a in answers.items()
+        if a.unavailability < 1
+    ]
+    if single:
+        lines.append("\n" + table("", ["service", "single points of failure"], single))
     if len(answers) > 1:
         lines.append("the minimal cut sets of one, and what matters most for it: --service NAME")
     for name, a in answers.items():
-        if a.mission:
+        if a.mission and not a.unknown:
             low, high = a.mission.unreliability
             days = a.mission.seconds / 86400
             lines.append(
                 f"{name}: in {days:g} days from all well, an outage with probability {low:.2g} to {high:.2g}"
             )
-        if len(answers) == 1:
+        if len(answers) == 1 and a.unavailability:
             lines.append(_details(a))
     return "\n".join(lines)
+
+
+def _figures(a: ServiceAvailability) -> list[str]:
+    """Format availability, nines, downtime and outage rate, as bounds where failure rates are missing."""
+    if a.unknown:
+        return ["unknown", "-", "-", "-"]
+    at_least, at_most = ("≥", "≤") if a.unrated and a.unavailability < 1 else ("", "")
+    return [
+        at_most + _percent(a),
+        f"{at_most}{a.nines:.1f}" if a.unavailability else "-",
+        at_least + _minutes_between(a),
+        f"{a.outages_per_year:.2g}",
+    ]
 
 
 def _minutes_between(a: ServiceAvailability) -> str:
@@ -195,6 +210,8 @@ def _percent(a: ServiceAvailability) -> str:
 
 
 def _limit(a: ServiceAvailability) -> str:
+    if a.unknown:
+        return "missing failure rates"
     if not a.cut_sets or not a.unavailability:
         return "nothing that can fail"
     if not a.cut_sets[0].events:
