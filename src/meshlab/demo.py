@@ -192,6 +192,7 @@ def _result(
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
         _table(predicted),
+        "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
         answer_line(result.explanation),
         f"bring-up verified: {_yes(verified)}; {VICTIM} named as the cause: {_yes(named)}; {clock.total:.0f} s in all",
         *(str(path) for path in files),
@@ -204,12 +205,15 @@ def _table(predicted: Replay) -> str:
 
     rows = []
     for outage in predicted.outages:
-        seen = "not seen" if outage.observed is None else f"{outage.observed:.1f} ± {outage.uncertainty:.1f}"
-        expected = f"{outage.predicted.mid:.1f} ({outage.predicted.low:.1f} to {outage.predicted.high:.1f})"
+        seen = "not seen"
+        if outage.measured_range:
+            shortest, longest = outage.measured_range
+            seen = f"{outage.measured:.2f} ({shortest:.2f} to {longest:.2f})"
+        expected = f"{outage.expected.mid:.2f} ({outage.expected.low:.2f} to {outage.expected.high:.2f})"
         inside = "" if outage.inside is None else _yes(outage.inside)
         rows.append([outage.service, expected, seen, inside, outage.note])
-    columns = ["service", "predicted (90 % interval)", "observed", "inside", "note"]
-    return table(f"{VICTIM} without power: seconds down", columns, rows)
+    columns = ["service", "predicted (90 % interval)", "observed (possible range)", "overlap", "note"]
+    return table(f"{VICTIM} without power: seconds down or stalled", columns, rows)
 
 
 def _yes(holds: bool) -> str:

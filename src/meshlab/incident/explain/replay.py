@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from statistics import median
 from typing import Any
 
 from meshlab.incident.explain.candidates import Candidate
@@ -30,6 +31,10 @@ class Outage:
     gives up sooner meets an outage); `inside` tells whether what was observed lies in the
     predicted 90 % interval, both taken with their uncertainty (None: it was not looked at). It `goes_on` where the
     service was away when the watch ended.
+
+    Tables and figures show `expected`, `measured` and `measured_range`: `inside` is true exactly when that range
+    overlaps the expected interval. `apparent` is the outage predicted from the observer's position, set only where
+    it differs from what the service's own clients would see.
     """
 
     service: str
@@ -42,6 +47,28 @@ class Outage:
     note: str = ""
     late: float = 0.0
     goes_on: bool = False
+    apparent: Estimate | None = None
+
+    @property
+    def expected(self) -> Estimate:
+        """The prediction that the observation is compared with, in seconds."""
+        return self.apparent or self.predicted
+
+    @property
+    def measured(self) -> float | None:
+        """Seconds in which requests failed or writes stalled; None if the service was not observed."""
+        return None if self.observed is None else self.observed + self.late
+
+    @property
+    def measured_range(self) -> tuple[float, float] | None:
+        """The shortest and longest outage that fit the observation, in seconds.
+
+        Stalled writes and unobserved time may or may not have been an outage, so only the upper end includes them.
+        """
+        if self.observed is None:
+            return None
+        longest = self.observed + self.late + self.unseen + self.uncertainty
+        return max(0.0, self.observed - self.uncertainty), longest
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -56,6 +83,9 @@ class Outage:
             "uncertainty_s": self.uncertainty,
             "unseen_s": self.unseen,
             "late_s": self.late,
+            "expected_s": {"low": self.expected.low, "mid": self.expected.mid, "high": self.expected.high},
+            "measured_s": self.measured,
+            "measured_range_s": list(self.measured_range) if self.measured_range else None,
             "goes_on": self.goes_on,
             "inside": self.inside,
             "note": self.note,
@@ -142,14 +172,26 @@ def outages(
         late = _late(observed, service)
         low, high, note = outlook.p05, outlook.p95, _note(observed, service, unseen, late)
         seems = (seeming or {}).get(service)
+        apparent = None
         if seems and (min(seems) > high or max(seems) < low):
             low, high = min(seems), max(seems)
+            apparent = Estimate(
+                low, median(seems), high, 0.9, f"range of {len(seems)} replicates, as observed"
+            )
             through = f"it would seem away from here for {low:.3g} to {high:.3g} s"
             note = "; ".join(filter(None, (note, through)))
-        inside = low - blur <= seen + unseen + late and seen <= high + blur
         goes_on = not known[-1].state.serving and known[-1].end >= observed.horizon - 1e-6
-        found.append(Outage(service, estimate, outlook.mean, seen, blur, unseen, inside, note, late, goes_on))
-    return tuple(found)
+        found.append(
+            Outage(service, estimate, outlook.mean, seen, blur, unseen, None, note, late, goes_on, apparent)
+        )
+    return tuple(replace(outage, inside=_overlaps(outage)) for outage in found)
+
+
+def _overlaps(outage: Outage) -> bool | None:
+    if outage.measured_range is None:
+        return None
+    shortest, longest = outage.measured_range
+    return outage.expected.low <= longest and shortest <= outage.expected.high
 
 
 def _late(observed: Timeline, service: str) -> float:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import SERVICES, Estimate
@@ -14,20 +14,40 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from meshlab.incident.explain.replay import Outage
+
+
+def plot_comparison(outages: Sequence[Outage], ax: Axes | None = None) -> Figure:
+    """Plot a replay's outages. A whisker touches its bar exactly when the verdict is `Outage.inside`."""
+    return plot_outages(
+        {one.service: one.expected for one in outages},
+        {one.service: one.measured for one in outages if one.measured is not None},
+        ranges={one.service: one.measured_range for one in outages if one.measured_range},
+        title="How long was each service down or stalled?",
+        ax=ax,
+    )
+
 
 def plot_outages(
     predicted: Mapping[str, Estimate],
     observed: Mapping[str, float],
     *,
     uncertainty: Mapping[str, float] | None = None,
+    ranges: Mapping[str, tuple[float, float]] | None = None,
     title: str = "How long was each service away, predicted and observed?",
     ax: Axes | None = None,
 ) -> Figure:
-    """Draws seconds of outage per service: the predicted 90 % interval as a bar, what was observed as a diamond."""
+    """Draws seconds of outage per service: the predicted 90 % interval as a bar, what was observed as a diamond.
+
+    Whiskers span `ranges` (shortest, longest) where given, otherwise ± `uncertainty`.
+    """
+    margins = {name: (uncertainty or {}).get(name, 0.0) for name in observed}
+    whiskers = {name: (seen - margins[name], seen + margins[name]) for name, seen in observed.items()}
+    whiskers.update(ranges or {})
     names = [n for n in SERVICES if n in predicted or n in observed]
     names += sorted((set(predicted) | set(observed)) - set(names))
     figure, axes = canvas(ax, (8.5, 1.3 + 0.42 * max(1, len(names))))
-    most = max([*(e.high for e in predicted.values()), *observed.values(), 1.0])
+    most = max([*(e.high for e in predicted.values()), *(high for _, high in whiskers.values()), 1.0])
     for y, name in enumerate(names):
         estimate = predicted.get(name)
         seen = observed.get(name)
@@ -38,11 +58,11 @@ def plot_outages(
             )  # fmt: skip
             axes.plot([estimate.mid] * 2, [y - 0.3, y + 0.3], color="#1f4e79", lw=2, zorder=3)
         if seen is not None:
-            half = (uncertainty or {}).get(name, 0.0)
+            low, high = whiskers[name]
             axes.errorbar(
                 seen,
                 y,
-                xerr=half or None,
+                xerr=[[seen - low], [high - seen]] if high > low else None,
                 fmt="D",
                 color="#b03a00",
                 ms=6.5,
@@ -78,7 +98,7 @@ def _outage_legend(axes: Axes) -> None:
         handles=[
             Patch(fc="#9fc5e8", ec="#1f4e79", hatch="//", label="predicted, 90 % interval"),
             Line2D([], [], color="#1f4e79", lw=2, label="predicted, median"),
-            Line2D([], [], ls="none", marker="D", color="#b03a00", label="observed (value at the right)"),
+            Line2D([], [], ls="none", marker="D", color="#b03a00", label="observed, with its possible range"),
         ],
         loc="lower left", bbox_to_anchor=(0.0, 1.0), ncols=3, frameon=False, fontsize=8.5, borderaxespad=0.1,
     )  # fmt: skip

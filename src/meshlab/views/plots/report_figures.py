@@ -16,7 +16,7 @@ from meshlab.incident.report.sections import AUTOMATIC
 from meshlab.incident.report.words import through_the_cluster
 from meshlab.model import State, Timeline
 from meshlab.views.lines.closer import closer, script
-from meshlab.views.plots.outages import plot_outages
+from meshlab.views.plots.outages import plot_comparison
 from meshlab.views.plots.timeline import default_lanes, plot_timeline
 
 ON_PAPER = 8.5
@@ -50,9 +50,7 @@ def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
         remarks=dict.fromkeys(indirect, "away through the\ncluster only"),
         inches=ON_PAPER,
     )
-    outages = plot_outages(
-        report.predicted_estimates, report.observed_seconds, uncertainty=report.uncertainties
-    )
+    outages = plot_comparison(report.outages)
     pictures = {}
     for name, figure in (("timeline", timeline), ("outages", outages)):
         out = BytesIO()
