@@ -2,15 +2,33 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NoReturn
 
-SYSTEMS = ("aws", "talos", "kubernetes", "vault", "omni")
+from meshlab.live.secret import Secret
+
+SYSTEMS = {"aws": "AWS", "talos": "Talos", "kubernetes": "Kubernetes", "vault": "Vault", "omni": "Omni"}
+"""Display name of each system, by its argument of `bind`."""
+
+BOUND_VAULT_TOKEN: Secret[str] = Secret("", name="token of the bound Vault client")
+"""Passed in place of a token to select the user's Vault client, whose own token is never copied."""
+
+_USERINFO = re.compile(r"(?<=://)[^/\s]*@")
 
 
 @dataclass(frozen=True, eq=False, repr=False)
 class Clients:
-    """The user's own clients. They are never modified, copied, closed or serialized."""
+    """The user's own clients. They are never modified, copied, closed or serialized.
+
+    Attributes
+    ----------
+    aws : boto3.Session or None
+    talos : Talosconfig or None
+    kubernetes : kubernetes.client.ApiClient or None
+    vault : hvac.Client or None
+    omni : OmniClient, ServiceAccount or None
+    """
 
     aws: Any = None
     talos: Any = None
@@ -26,5 +44,32 @@ class Clients:
     def __repr__(self) -> str:
         return f"Clients({', '.join(self.systems)})"
 
+    def __copy__(self) -> Clients:
+        return self
+
     def __deepcopy__(self, memo: object) -> Clients:
         return self
+
+    def __reduce__(self) -> NoReturn:
+        raise TypeError("bound clients hold credentials and cannot be pickled; pickle the unbound cluster")
+
+
+def not_bound(system: str) -> str:
+    """Return the message for a system that has no client."""
+    return f"{SYSTEMS[system]} is not bound: pass {system}= to bind()"
+
+
+def client_raised(system: str, error: BaseException) -> str:
+    """Describe an exception from the user's client by its type only: its message may quote a credential."""
+    return f"the {SYSTEMS[system]} client raised {type(error).__name__}; call it directly to see the message"
+
+
+def without_userinfo(text: str) -> str:
+    """Remove the user name and password from every URL in a text.
+
+    Examples
+    --------
+    >>> without_userinfo("https://me:password@vault.example:8200")
+    'https://vault.example:8200'
+    """
+    return _USERINFO.sub("", text)

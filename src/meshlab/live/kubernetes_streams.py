@@ -128,7 +128,7 @@ class _Relay(threading.Thread):
                 # What TLS has read already is no news to the system.
                 ready = (
                     [self._receive]
-                    if self._channels.socket.pending()
+                    if isinstance(self._channels.socket, ssl.SSLSocket) and self._channels.socket.pending()
                     else [k.data for k, _ in waiting.select()]
                 )
                 if not all(act() for act in ready):
@@ -159,7 +159,7 @@ class _Channels:
 
     def __init__(self, connection: Any) -> None:
         self._connection = connection
-        self.socket: ssl.SSLSocket = connection.sock
+        self.socket: socket.socket = connection.sock
 
     def __iter__(self) -> Iterator[tuple[int, bytes]]:
         return iter(self.next, None)
@@ -198,13 +198,11 @@ def _channels(
     path = f"/api/v1/namespaces/{quote(namespace)}/pods/{quote(pod)}/{what}?{urlencode(query)}"
     permission.insist()
     try:
-        plain = socket.create_connection((server.hostname, server.port or 443), limits.connect_s)
-        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each small message waits for an ack
-        with api.tls().wrap_socket(plain, server_hostname=api.host) as to_api:
+        with api.open_socket() as to_api:
             to_api.settimeout(limits.answer_s)
             connection: Any = websocket.WebSocket()
             connection.connect(
-                f"wss://{server.netloc}{path}",
+                f"wss://{server.netloc}{server.path}{path}",
                 socket=to_api,
                 subprotocols=[_PROTOCOL],
                 header=[f"{name}: {value}" for name, value in api.proof.items()],

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -93,6 +94,13 @@ class Transport:
             return self._kubeconfig.tls()
         except ValueError as error:
             raise KubernetesError(str(error)) from None
+
+    def open_socket(self) -> socket.socket:
+        """Open a dedicated TLS connection to the API server in use, for a protocol upgrade."""
+        server = urlsplit(self.server)
+        plain = socket.create_connection((server.hostname, server.port or 443), self._timeouts.connect_s)
+        plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)  # or each small message waits for an ack
+        return self.tls().wrap_socket(plain, server_hostname=self.host)
 
     @property
     def timeouts(self) -> Timeouts:

@@ -188,8 +188,21 @@ def keep(found: Running, topology: Topology, target: Target) -> None:
 
 
 def adopted(topology: Topology, target: Target) -> bool:
-    """Says whether others made a cluster that is worked on from here."""
+    """Says whether others made a cluster that is worked on from here.
+
+    Raises
+    ------
+    CannotPlan
+        The user's clients belong to a running cluster that was neither created nor imported here. A bring-up would
+        replace its secrets, and a destroy would wipe machines that meshlab does not own.
+    """
     with opened(target, topology.name) as context:
+        if context.connections.foreign:
+            raise CannotPlan(
+                f"the bound clients belong to a running cluster that has no state in {target.directory}, so meshlab"
+                " will not bring it up or destroy it. To create a new cluster, bind only aws= and omni=. If meshlab"
+                " created or imported this one, also pass its target or state_dir= to bind()"
+            )
         return ADOPTED in context.strongbox
 
 

@@ -7,7 +7,9 @@ from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
+from meshlab.live.clients import not_bound
 from meshlab.once import Once
+from meshlab.provision.cluster.bound import systems_of
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import SETTLED
 from meshlab.provision.cluster.strongbox import StrongboxError
@@ -113,6 +115,9 @@ def _look(step: Step, context: Context) -> Look:
 
 
 def _asked(step: Step, context: Context) -> Look:
+    clients = context.target.clients
+    if clients is not None and clients.aws is None and "aws" in systems_of(step):
+        return Unreachable(not_bound("aws"))
     try:
         return operation_for(step).probe(context)
     except NothingToAsk as error:

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Literal, TypeVar
 
+from meshlab.live.clients import not_bound
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.provision.cluster.journal import Journal
@@ -74,6 +75,8 @@ class Situation:
     @cached_property
     def silent(self) -> frozenset[str]:
         """The machines that do not answer on the Talos API."""
+        if self.context.target.clients is not None and self.context.connections.talosconfig is None:
+            raise CannotPlan(not_bound("talos"))
         return frozenset(self.context.connections.machines_down(self.topology))
 
     @cached_property

@@ -16,10 +16,12 @@ from functools import cache
 from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
+from weakref import WeakKeyDictionary
 
 from meshlab.live import permission
 from meshlab.live.aws.credentials import NOBODY, Credentials
 from meshlab.live.aws.errors import AwsError, ErrorKind, classify
+from meshlab.live.clients import Clients, client_raised, not_bound
 from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
 from meshlab.once import Once
@@ -28,6 +30,8 @@ _READS = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATES = ("create_", "run_", "allocate_")
 _EC2_ID = re.compile(r"^[a-z]+(-[a-z]+)*-[0-9a-f]{8,17}$")
 _BOTO_VALUE = re.compile(r"value: .*?, type", re.DOTALL)
+_SESSION_LOCKS: WeakKeyDictionary[Any, threading.Lock] = WeakKeyDictionary()
+"""A boto3 Session is not thread-safe, and several `AwsSession` objects may share the user's."""
 
 
 class NotLoopback(LiveError):
@@ -76,6 +80,10 @@ class AwsSession:
         used: no environment variable, file, profile, proxy or instance role is ever read.
     profile, credentials
         How to sign; at most one of them.
+    bound
+        The user's clients. If given, only their boto3 Session is used, and every call fails if they have none.
+    attempts
+        How many times botocore sends a request that is safe to repeat.
     settle_s
         How long a call waits, repeating itself, for an object that was just made and is not visible yet.
     patience_s
@@ -93,6 +101,8 @@ class AwsSession:
         endpoint_url: str | None = None,
         profile: str | None = None,
         credentials: Credentials | None = None,
+        bound: Clients | None = None,
+        attempts: int = 5,
         settle_s: float = 30.0,
         patience_s: float = 120.0,
         read_timeout_s: float = 60.0,
@@ -113,6 +123,8 @@ class AwsSession:
         self._read_timeout_s = read_timeout_s
         self._profile = profile
         self._credentials = credentials
+        self._bound = bound
+        self._attempts = attempts
         self._on_call = on_call
         self._clock = clock
         self._sleep = sleep
@@ -124,13 +136,17 @@ class AwsSession:
         self._reads: Once | None = None
 
     @classmethod
-    def to(cls, target: Target, on_call: Callable[[Exchange], None] | None = None) -> AwsSession:
+    def to(
+        cls, target: Target, on_call: Callable[[Exchange], None] | None = None, *, attempts: int = 5
+    ) -> AwsSession:
         """The session for a target: the real AWS, or the embedded cluster's."""
         return cls(
             target.region,
             endpoint_url=target.aws_endpoint or None,
             profile=None if target.aws_endpoint else target.aws_profile or None,
-            credentials=Credentials.of(target) if target.aws_endpoint else None,
+            credentials=Credentials.of(target) if target.aws_endpoint and target.clients is None else None,
+            bound=target.clients,
+            attempts=attempts,
             settle_s=target.patience.read_lag,
             patience_s=target.patience.retries,
             read_timeout_s=max(10.0, target.patience.call),
@@ -166,18 +182,33 @@ class AwsSession:
         from meshlab.version import __version__
 
         common: dict[str, Any] = {
-            "retries": {"mode": "standard", "total_max_attempts": 5 if repeat else 1},
+            "retries": {"mode": "standard", "total_max_attempts": self._attempts if repeat else 1},
             "connect_timeout": 10,
             "read_timeout": self._read_timeout_s,
             "user_agent_extra": f"meshlab/{__version__}",
         }
-        if self.emulated:
-            # A dictionary without "http" keeps botocore from reading the proxies of the environment.
-            common["proxies"] = {"none": ""}
-        boto = self._boto_session()
-        client = boto.client(name, endpoint_url=self.endpoint_url, config=Config(**common))
+        if self._bound is not None:
+            client = self._bound_client(self._bound.aws, name, Config(**common))
+        else:
+            if self.emulated:
+                # A dictionary without "http" keeps botocore from reading the proxies of the environment.
+                common["proxies"] = {"none": ""}
+            client = self._boto_session().client(
+                name, endpoint_url=self.endpoint_url, config=Config(**common)
+            )
         client.meta.events.register("before-send", lambda **_: permission.insist())
         return client
+
+    def _bound_client(self, session: Any, name: str, config: Any) -> Any:
+        """Create a client from the user's session, which supplies credentials, endpoint, proxy, CA and hooks."""
+        if session is None:
+            raise AwsError(ErrorKind.DENIED, "NotBound", not_bound("aws"))
+        endpoint = {"endpoint_url": self.endpoint_url} if self.endpoint_url else {}
+        try:
+            with _SESSION_LOCKS.setdefault(session, threading.Lock()):
+                return session.client(name, region_name=self.region, config=config, **endpoint)
+        except Exception as error:
+            raise AwsError(ErrorKind.DENIED, type(error).__name__, client_raised("aws", error)) from None
 
     def _boto_session(self) -> Any:
         if self._boto is None:
@@ -360,6 +391,9 @@ class AwsSession:
         except exceptions.BotoCoreError as error:
             kind = ErrorKind.UNREACHABLE if read else ErrorKind.UNKNOWN_OUTCOME
             code, message, request_id = type(error).__name__, str(error), ""
+        if self._bound is not None and code in ("CredentialRetrievalError", "HTTPClientError"):
+            # These quote the output of a credential process, or a rejected header.
+            message = "call the session directly to see the message"
         raise AwsError(kind, code, message, request_id=request_id, operation=operation) from None
 
     def _names_fresh(self, params: dict[str, Any]) -> bool:

@@ -62,6 +62,7 @@ class OmniClient:
         from meshlab.live._generated import cosi_resource_pb2, omni_management_pb2
 
         self._channel = connected(endpoint)
+        self.endpoint = endpoint
         self._account = account
         self._timeout_s = timeout_s
         self._cosi: Any = cosi_resource_pb2
@@ -69,6 +70,11 @@ class OmniClient:
         self._state = rpc.Stub(self._channel, cosi_resource_pb2.DESCRIPTOR.services_by_name["State"])
         manager = omni_management_pb2.DESCRIPTOR.services_by_name["ManagementService"]
         self._manager = rpc.Stub(self._channel, manager)
+
+    @property
+    def account(self) -> ServiceAccount:
+        """The service account that signs the calls."""
+        return self._account
 
     def __enter__(self) -> OmniClient:
         return self

@@ -6,6 +6,7 @@ import os
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from meshlab.live.clients import not_bound
 from meshlab.live.no_way import NoWay
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
@@ -21,6 +22,9 @@ VARIABLE = "OMNI_SERVICE_ACCOUNT_KEY"
 
 def account_of(target: Target) -> ServiceAccount | None:
     """Gives the service account for a target: of the embedded Omni its own, else that of the environment."""
+    if target.clients is not None:  # never the environment's, even if Omni is not bound
+        bound = target.clients.omni
+        return bound if bound is None or isinstance(bound, ServiceAccount) else bound.account
     path = target.directory / KEY_FILE
     if not target.real and path.exists():
         return ServiceAccount.from_environment_value(Secret(read_text(path), name=VARIABLE))
@@ -37,6 +41,8 @@ def account_for(target: Target) -> ServiceAccount:
         There is none, so nothing can be asked.
     """
     found = account_of(target)
+    if found is None and target.clients is not None:
+        raise NoWay(not_bound("omni"))
     if found is None:
         raise NoWay(f"there is no key for Omni: set {VARIABLE} to that of a service account")
     return found

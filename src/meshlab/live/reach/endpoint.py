@@ -50,8 +50,11 @@ class Endpoint:
         return self._target.dial(self.host())
 
     def _open(self, host: str) -> bool:
+        from meshlab.live.talos.channel import split_endpoint
+
+        name, port = split_endpoint(host)
         try:
-            with closing(socket.create_connection((self._target.dial(host), PORT), CONNECT_S)):
+            with closing(socket.create_connection((self._target.dial(name), port), CONNECT_S)):
                 return True
         except OSError:
             return False

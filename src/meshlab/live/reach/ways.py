@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.no_way import NoWay
@@ -39,8 +39,10 @@ class Ways:
         """
         return self._way(machine).address(machine)
 
-    def _way(self, machine: str) -> Way:
+    def _way(self, machine: str, endpoints: Sequence[str] = ()) -> Way:
         rule = self._target.way_to(machine)
+        if endpoints and rule not in self._target.reach:
+            rule = ReachRule(rule.source, "endpoint", ",".join(endpoints))
         with self._lock:
             if self._closed:  # a question still open then would open one that nobody closes
                 raise NoWay(f"the ways to {self._cluster} were closed")
@@ -72,7 +74,9 @@ class Ways:
             with self._lock:
                 self._in_omni = self._in_omni or Addresses(*omni)
             return through_omni(*omni, machine, known=self._in_omni, timeout_s=timeout_s)
-        way = self._way(machine)
+        # The user's talosconfig is used as talosctl uses it, through its endpoints, unless the target has a rule.
+        bound = self._target.clients is not None and credentials is self._target.clients.talos
+        way = self._way(machine, credentials.endpoints if credentials and bound else ())
         if isinstance(way, Endpoint):
             if credentials is None:
                 raise NoWay(

@@ -95,9 +95,15 @@ class Talosconfig:
         entry = document["contexts"].get(name)
         if not isinstance(entry, Mapping):
             raise TalosconfigError(
-                f"talosconfig: no context {name!r}; there are {sorted(document['contexts'])}"
+                f"talosconfig: no context {name!r}; there are {sorted(map(str, document['contexts']))}"
             )
-        identity = ((entry.get("auth") or {}).get("siderov1") or {}).get("identity")
+        for key in ("endpoints", "nodes"):
+            hosts = entry.get(key) or []
+            if not isinstance(hosts, list) or not all(isinstance(host, str) for host in hosts):
+                raise TalosconfigError(f"talosconfig: {key} of context {name!r} must be a list of addresses")
+        identity: object = entry
+        for key in ("auth", "siderov1", "identity"):
+            identity = identity.get(key) if isinstance(identity, Mapping) else None
         if identity and not entry.get("crt"):
             return cls(
                 name,

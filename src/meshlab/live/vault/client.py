@@ -82,6 +82,7 @@ class AutopilotServer:
     status: str
     healthy: bool
     index: int = 0
+    address: str = ""
 
 
 @dataclass(frozen=True)
@@ -217,6 +218,9 @@ class VaultClient:
         """
         with self._errors(changing=False):
             answer = self._transport.of_anybody(lambda: self._client.sys.read_health_status(method="GET"))
+        return self._health(answer)
+
+    def _health(self, answer: Any) -> Health:
         if isinstance(answer, dict):
             code, data = 200, answer
         else:
@@ -327,6 +331,7 @@ class VaultClient:
                     str(s.get("status", "")),
                     bool(s.get("healthy")),
                     int(s.get("last_index", 0)),
+                    str(s.get("address", "")),
                 )
                 for name, s in sorted(servers.items())
             ),

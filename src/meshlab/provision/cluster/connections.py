@@ -8,11 +8,13 @@ from contextlib import ExitStack, contextmanager
 from types import TracebackType
 from typing import TYPE_CHECKING
 
+from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, not_bound
 from meshlab.live.reach.ways import Ways
 from meshlab.live.target import Target
 from meshlab.once import Once
 from meshlab.provision.cluster.silence import Silence
-from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
+from meshlab.provision.cluster.workspace import Workspace
 
 if TYPE_CHECKING:
     import ssl
@@ -58,6 +60,7 @@ class Connections:
         self.cluster = cluster
         self.strongbox = strongbox
         self.reach = Ways(target, cluster)
+        self._bound = target.clients or Clients()
         self._lock = threading.RLock()
         self._open = ExitStack()
         self._looking = ExitStack()
@@ -69,6 +72,38 @@ class Connections:
         self._kept = Once()
         self._bundle: tuple[Secret[bytes], SecretsBundle] | None = None
         self._access: tuple[Secret[bytes], Talosconfig] | None = None
+
+    @classmethod
+    def read_only(cls, target: Target, cluster: str) -> Connections:
+        """Return connections that use the stored credentials, if there are any, without creating any file."""
+        workspace = Workspace(target.cluster_directory(cluster))
+        return cls(target, cluster, Strongbox(workspace.strongbox, workspace.strongbox_key))
+
+    @property
+    def systems(self) -> tuple[str, ...]:
+        """The systems that there are credentials for: from the user, the target, or this cluster's secret store."""
+        target, stored = self.target, self.strongbox.names()
+        available = {
+            "aws": target.clients is None and (target.real or bool(target.aws_endpoint)),
+            "omni": target.clients is None and bool(target.omni_endpoint),
+            "talos": TALOSCONFIG in stored,
+            "kubernetes": KUBECONFIG in stored,
+            "vault": VAULT_AUTHORITY in stored,
+        }
+        return tuple(name for name in SYSTEMS if available[name] or name in self._bound.systems)
+
+    @property
+    def foreign(self) -> bool:
+        """Whether the user's clients belong to a running cluster whose secrets are not in the secret store."""
+        bound = self._bound
+        if bound.talos is not None:
+            stored = self.talosconfig
+            if stored is None or stored is bound.talos or stored.cluster != bound.talos.cluster:
+                return True
+            # During a CA rotation one of the two trusts both authorities.
+            if stored.ca not in bound.talos.ca and bound.talos.ca not in stored.ca:
+                return True
+        return (bound.kubernetes is not None or bound.vault is not None) and KUBECONFIG not in self.strongbox
 
     def __enter__(self) -> Connections:
         return self
@@ -138,6 +173,11 @@ class Connections:
         from meshlab.live.omni.client import OmniClient
         from meshlab.live.omni.reach import account_for
 
+        if isinstance(self._bound.omni, OmniClient):
+            yield self._bound.omni
+            return
+        if self.target.clients is not None and self._bound.omni is None:
+            raise NoWay(not_bound("omni"))
         if not self.target.omni_endpoint:
             raise NoWay("the target does not say where Omni is (omni_endpoint)")
         account = account_for(self.target)
@@ -155,13 +195,14 @@ class Connections:
 
     @property
     def talosconfig(self) -> Talosconfig | None:
-        """The credentials for the machines; None before they were made."""
+        """The stored credentials for the machines, else the user's; None before they were made."""
         from meshlab.live.secret import Secret
         from meshlab.live.talos.talosconfig import Talosconfig
 
         kept = self.strongbox.get(TALOSCONFIG)
         if kept is None:
-            return None
+            bound: Talosconfig | None = self._bound.talos
+            return bound
         with self._lock:
             if self._access is None or self._access[0] != kept:
                 self._access = kept, Talosconfig.from_yaml(Secret(kept.reveal_text(), name="talosconfig"))
@@ -173,6 +214,11 @@ class Connections:
         from meshlab.live.secret import Secret
         from meshlab.live.talos.secrets_bundle import SecretsBundle
 
+        if self.foreign:
+            raise StrongboxError(
+                f"the Talos secrets of the bound cluster are not in {self.target.directory}: import the cluster with"
+                " `meshlab import --live TALOSCONFIG` and bind its target file"
+            )
         kept = self.strongbox.need(TALOS_SECRETS)
         with self._lock:
             if self._bundle is None or self._bundle[0] != kept:
@@ -207,7 +253,7 @@ class Connections:
         """
         from meshlab.live.talos.errors import TalosError
 
-        config = None if maintenance else self.talosconfig
+        config = None if maintenance else self._bound.talos or self.talosconfig
         timeout = self.target.patience.call if timeout_s is None else timeout_s
         silence = self._silence
         if silence is not None:
@@ -247,6 +293,16 @@ class Connections:
         """
         from meshlab.live.kubernetes import Timeouts, connect
 
+        answer = self.target.patience.call
+        timeouts = Timeouts(connect_s=min(3.0, answer), answer_s=answer)
+        if self._bound.kubernetes is not None:
+            from meshlab.live.kubernetes_bound import BoundKubernetesApi
+
+            with self._lock:
+                self._kubernetes = self._kubernetes or BoundKubernetesApi(self._bound.kubernetes, timeouts)
+                return self._kubernetes
+        if self.target.clients is not None and KUBECONFIG not in self.strongbox:
+            raise StrongboxError(not_bound("kubernetes"))
         kept = self.strongbox.need(KUBECONFIG)  # before there is that one, there is no cluster to ask
         if self.target.kubeconfig:
             kept = _named(self.target.kubeconfig)
@@ -255,12 +311,11 @@ class Connections:
                 self._asked_with = kept
                 config = self.talosconfig
                 masters = config.endpoints if config and not config.through_omni else ()
-                answer = self.target.patience.call
                 self._kubernetes = self._open.enter_context(
                     connect(
                         kept,
                         dial=self.reach.dial,
-                        timeouts=Timeouts(connect_s=min(3.0, answer), answer_s=answer),
+                        timeouts=timeouts,
                         endpoints=self.reach.api_servers(masters),
                     )
                 )
@@ -269,6 +324,8 @@ class Connections:
     def api_ready(self, master: str) -> bool:
         """Tells whether the API server of a control plane says that it is ready; through Omni, whether any does."""
         api = self.kubernetes
+        if self._bound.kubernetes is not None:  # the user's client has one URL
+            return api.ready()
         # Of the kubeconfigs in a strongbox, only Omni's have a token.
         through_omni = self.through_omni if self.target.kubeconfig else bool(api.proof)
         if through_omni or self.target.way_to(master).by == "endpoint":
@@ -284,7 +341,8 @@ class Connections:
         """Gives a client of one Vault pod for a `with` block.
 
         It speaks Vault's own TLS, over a port that the Kubernetes API forwards: no API server, kubelet or Omni reads a
-        token or a key, and none is sent to who has no certificate of Vault's authority for that pod.
+        token or a key, and none is sent to who has no certificate of Vault's authority for that pod. With
+        `BOUND_VAULT_TOKEN` the user's client is used instead, once it is known to reach the same Vault cluster.
 
         Raises
         ------
@@ -296,6 +354,18 @@ class Connections:
         from meshlab.live.vault.transport import NotTrusted
         from meshlab.provision.manifests.vault import NAMESPACE, PORT, host
 
+        if token is BOUND_VAULT_TOKEN:
+            from meshlab.live.vault.bound import BoundVaultClient
+
+            timeout = self.target.patience.call
+            with self.vault(pod) as direct, BoundVaultClient(self._bound.vault, timeout_s=timeout) as bound:
+                ids = {direct.health().cluster, bound.health().cluster}
+                if "" in ids:
+                    raise VaultError("sealed", f"this server or {pod} is sealed", bound.name)
+                if len(ids) > 1:
+                    raise VaultError("invalid", f"this is not the Vault cluster of {pod}", bound.name)
+                yield bound
+            return
         silence = self._silence
         if silence is not None:
             silence.broken_by(pod)

@@ -181,13 +181,15 @@ class Observed:
         from meshlab.live.vault import VaultError
         from meshlab.provision.systems.vault import keys
 
-        if keys.INIT_REPLY not in self._connections.strongbox:
+        clients = self._connections.target.clients
+        bound = clients is not None and clients.vault is not None
+        if not bound and keys.INIT_REPLY not in self._connections.strongbox:
             return None
         token = keys.token(self._connections.target, self._connections.strongbox)
         for pod in pods:
             try:
                 with self._connections.vault(pod, token) as client:
-                    if client.health().active:
+                    if bound or client.health().active:  # a standby forwards the request
                         return client.autopilot()
             except (VaultError, KubernetesError):
                 continue

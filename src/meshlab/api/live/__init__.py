@@ -1,0 +1,1 @@
+"""A cluster bound to live systems: status, drift and the observed state."""

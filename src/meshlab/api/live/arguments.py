@@ -1,0 +1,94 @@
+"""Validate the client arguments of `bind`. Errors name the type of a wrong value, never the value."""
+
+from __future__ import annotations
+
+import os
+import sys
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+from meshlab.live.secret import Secret
+from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.reading import read_text
+
+
+class BindError(MeshlabError, TypeError):
+    """An argument of `bind` is missing or has the wrong type."""
+
+
+def wrong_type(argument: str, value: object, expected: str) -> BindError:
+    """Return the error for an argument of the wrong type."""
+    kind = f"{type(value).__module__}.{type(value).__qualname__}".removeprefix("builtins.")
+    return BindError(f"bind({argument}=...) takes {expected}, got {kind}")
+
+
+def _is(value: object, module: str, name: str) -> bool:
+    """Check a type without importing its package: if there is an instance, it is already imported."""
+    return module in sys.modules and isinstance(value, getattr(sys.modules[module], name))
+
+
+def aws_session(value: object) -> Any:
+    """Return the boto3 Session."""
+    if value is None or _is(value, "boto3", "Session"):
+        return value
+    raise wrong_type("aws", value, "a boto3.Session, such as boto3.Session(profile_name='prod')")
+
+
+def kubernetes_client(value: object) -> Any:
+    """Return the ApiClient, also from an API object such as CoreV1Api or from a DynamicClient."""
+    if value is None:
+        return None
+    for candidate in (value, getattr(value, "api_client", None), getattr(value, "client", None)):
+        if _is(candidate, "kubernetes.client", "ApiClient"):
+            return candidate
+    expected = "an ApiClient or API object, such as kubernetes.config.new_client_from_config(path)"
+    raise wrong_type("kubernetes", value, expected)
+
+
+def vault_client(value: object) -> Any:
+    """Return the hvac Client."""
+    if value is None or _is(value, "hvac", "Client"):
+        return value
+    raise wrong_type("vault", value, "an hvac.Client, such as hvac.Client(url=..., token=...)")
+
+
+def talosconfig(value: object) -> Any:
+    """Return the Talosconfig, read from a path or a (path, context) pair."""
+    if value is None:
+        return None
+    from meshlab.live.talos.talosconfig import Talosconfig, TalosconfigError
+
+    if isinstance(value, Talosconfig):
+        return value
+    file, context = value if isinstance(value, tuple) and len(value) == 2 else (value, None)
+    if not isinstance(file, (str, os.PathLike)) or not isinstance(context, (str, type(None))):
+        raise wrong_type("talos", value, "the path of a talosconfig, or (path, context)")
+    if "\n" in str(file) or len(str(file)) > 1024:
+        raise BindError("bind(talos=...) takes the path of a talosconfig, not its content")
+    path, hint = Path(file).expanduser(), "talos= takes the file that talosctl uses, usually ~/.talos/config"
+    text = Secret(read_text(path, hint=hint), name="talosconfig")
+    try:
+        return Talosconfig.from_yaml(text, context)
+    except TalosconfigError as error:
+        raise InputError.single(path, str(error), hint) from None
+
+
+def omni_access(value: object, endpoint: str) -> tuple[Any, str]:
+    """Return the OmniClient or ServiceAccount, and Omni's URL (default: `endpoint`)."""
+    if value is None:
+        return None, endpoint
+    from meshlab.live.omni.client import OmniClient
+    from meshlab.live.omni.signature import ServiceAccount
+
+    if isinstance(value, OmniClient):
+        return value, value.endpoint
+    url, key = value if isinstance(value, tuple) and len(value) == 2 else (endpoint, value)
+    if not isinstance(key, (str, ServiceAccount)) or not isinstance(url, str):
+        raise wrong_type("omni", value, "a service account key, (url, key), or an OmniClient")
+    if urlsplit(url).scheme not in ("https", "http", "grpc") or not urlsplit(url).hostname:
+        raise BindError("bind(omni=...) needs Omni's URL: pass omni=('https://...', key)")
+    try:
+        return ServiceAccount.from_environment_value(key.strip()) if isinstance(key, str) else key, url
+    except MeshlabError:
+        raise BindError("bind(omni=...) takes a key as `omnictl serviceaccount create` prints it") from None

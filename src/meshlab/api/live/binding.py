@@ -1,0 +1,153 @@
+"""Bind a topology to a target or to the user's own clients."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from meshlab.api.live import arguments
+from meshlab.api.live.drift import DriftReport, drift
+from meshlab.api.live.machine import BoundMachine
+from meshlab.api.live.observed import Observed, observe
+from meshlab.api.live.status import Status, status
+from meshlab.api.live.survey import TIMEOUT_S, survey
+from meshlab.live.clients import SYSTEMS, Clients
+from meshlab.live.target import NoTarget, Target, state_root
+from meshlab.live.target_lookup import target_for
+from meshlab.model import Topology, extras
+from meshlab.model.near import near_names
+from meshlab.model.review.interface import stated
+
+__all__ = ["Binding", "Observed", "bind"]
+
+
+@dataclass(frozen=True, repr=False, eq=False)
+class Binding:
+    """The live systems of a cluster. Every method reads them again; `timeout` is in seconds, for all systems."""
+
+    target: Target
+
+    @property
+    def description(self) -> str:
+        """What is bound, in one line. Makes no call and contains no secret."""
+        target = self.target
+        if target.clients is not None:
+            return f"your clients for {', '.join(SYSTEMS[name] for name in target.clients.systems)}"
+        return f"target {target.name} ({target.region})" if target.real else "the embedded cluster"
+
+    def __repr__(self) -> str:
+        return f"<Binding to {self.description}>"
+
+    def status(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Status:
+        """Read the state of every machine, Raft group, service and workload."""
+        return status(survey(topology, self.target, timeout))
+
+    def machine(self, topology: Topology, name: str) -> BoundMachine:
+        """Return a machine of the topology with a `status` method. Makes no call."""
+        return BoundMachine.of(topology, name, self.target)
+
+    def drift(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> DriftReport:
+        """Compare the spec with the live systems."""
+        return drift(survey(topology, self.target, timeout), self.target, timeout)
+
+    def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Observed:
+        """Read the state that a simulation starts from: leaders, and what is already down."""
+        return observe(survey(topology, self.target, timeout))
+
+
+def bind(
+    topology: Topology,
+    target: Target | str | os.PathLike[str] | None = None,
+    *,
+    aws: object = None,
+    talos: object = None,
+    kubernetes: object = None,
+    vault: object = None,
+    omni: object = None,
+    state_dir: str | os.PathLike[str] | None = None,
+) -> Binding:
+    """Bind a topology to a target, to your own clients, or to both. Makes no call and writes no file.
+
+    Parameters
+    ----------
+    target : Target, str or path, optional
+        ``"embedded"``, ``"live"`` or a target file. Together with clients it supplies the state directory and the
+        network paths, but not its AWS profile or credential files.
+    aws : boto3.Session, optional
+        Used in the spec's region, or in its own if the spec has none.
+    talos : path or (path, context), optional
+        A talosconfig. One issued by Omni also needs `omni`.
+    kubernetes : kubernetes.client.ApiClient, optional
+        Or an API object such as ``CoreV1Api``.
+    vault : hvac.Client, optional
+    omni : str, (url, key) or OmniClient, optional
+        A service account key. The URL defaults to the spec's orchestrator endpoint.
+    state_dir : path, optional
+        Where plans keep their journal and secret store. Default with clients alone: ``$MESHLAB_STATE/bound``.
+
+    Raises
+    ------
+    BindError
+        Nothing was given, or an argument has the wrong type.
+    NoTarget, InputError
+        The target or the talosconfig does not exist or is invalid.
+    MissingExtra
+        Reading the talosconfig or the Omni key needs ``meshlab[live]``.
+
+    Examples
+    --------
+    >>> import hvac, meshlab
+    >>> bind(meshlab.reference(), vault=hvac.Client("https://127.0.0.1:8200", token="example"))
+    <Binding to your clients for Vault>
+    """
+    if state_dir is not None and not isinstance(state_dir, (str, os.PathLike)):
+        raise arguments.wrong_type("state_dir", state_dir, "a path")
+    directory = None if state_dir is None else Path(state_dir).expanduser().absolute()
+    base = _target(topology, target, directory)
+    try:
+        account, endpoint = arguments.omni_access(omni, base.omni_endpoint)
+        clients = Clients(
+            aws=arguments.aws_session(aws),
+            talos=arguments.talosconfig(talos),
+            kubernetes=arguments.kubernetes_client(kubernetes),
+            vault=arguments.vault_client(vault),
+            omni=account,
+        )
+    except ModuleNotFoundError as error:
+        raise extras.missing(error) from None
+    if not clients.systems:
+        if target is None:
+            raise arguments.BindError(
+                "bind() needs a target, such as 'embedded', or at least one of aws=, talos=, kubernetes=, vault=, omni="
+            )
+        return Binding(base)
+    if target is None and clients.talos is not None:
+        base = replace(base, reach=())  # the talosconfig's endpoints lead to the machines
+    if target is None and clients.aws is not None and not topology.aws_region:
+        base = replace(base, region=clients.aws.region_name or base.region)
+    base = replace(base, aws_profile="", kubeconfig="", vault_token_file="")
+    return Binding(replace(base, clients=clients, real=True, omni_endpoint=endpoint))
+
+
+def _target(topology: Topology, target: object, directory: Path | None) -> Target:
+    if target is None:
+        found = replace(target_for("live", topology), name="bound", directory=state_root() / "bound")
+        if topology.orchestrator is not None and not stated(topology.orchestrator, "endpoint"):
+            found = replace(found, omni_endpoint="")
+    elif isinstance(target, Target):
+        found = target
+    elif not isinstance(target, (str, os.PathLike)):
+        expected = "'embedded', 'live', a Target or a target file (pass clients by keyword, such as aws=)"
+        raise arguments.wrong_type("target", target, expected)
+    elif target == "embedded":
+        from meshlab.emulate import running
+
+        return running.target_for(topology) if directory is None else Target.embedded(directory)
+    else:
+        name = os.path.expanduser(target)
+        if name != "live" and not os.path.exists(name):
+            hint = "".join(f" Did you mean {near!r}?" for near in near_names(name, ("embedded", "live")))
+            raise NoTarget(f"unknown target {name!r}: use 'embedded', 'live' or a target file.{hint}")
+        found = target_for(name, topology)
+    return found if directory is None else replace(found, directory=directory)

@@ -1,0 +1,69 @@
+"""A machine of a bound cluster."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from functools import partial
+from typing import Any
+
+from meshlab.api.live.readings import machine_readings
+from meshlab.api.live.status import Assessment, Status
+from meshlab.api.live.survey import TIMEOUT_S, survey
+from meshlab.live.target import Target
+from meshlab.model import Machine, Topology
+
+_ROWS = {"aws": "ec2", "kubernetes": "node"}
+
+
+class BoundMachine(Machine):
+    """A `Machine` with a `status` method, equal to the plain one. Copies and pickles are plain machines."""
+
+    _topology: Topology
+    _target: Target
+
+    def __new__(cls, **values: Any) -> Any:
+        """Make `dataclasses.replace` return a plain machine."""
+        return Machine(**values)
+
+    @classmethod
+    def of(cls, topology: Topology, name: str, target: Target) -> BoundMachine:
+        """Return a machine of a topology, bound to a target."""
+        bound = object.__new__(cls)
+        vars(bound).update(_values(Topology.machine(topology, name)), _topology=topology, _target=target)
+        return bound
+
+    def __eq__(self, other: object) -> bool:
+        return isinstance(other, Machine) and _values(self) == _values(other)
+
+    __hash__ = Machine.__hash__
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return partial(Machine, **_values(self)), ()
+
+    def status(self, *, timeout: float = TIMEOUT_S) -> Status:
+        """Read the machine's EC2 state, Talos stage, Node condition, Omni connection and Raft memberships.
+
+        Parameters
+        ----------
+        timeout : float
+            Seconds to wait for all systems together.
+
+        Returns
+        -------
+        Status
+            The rows ``ec2``, ``talos``, ``node`` and ``omni`` where they apply, and one for each Raft group that the
+            machine votes in. A system that cannot be read is ``unknown``.
+        """
+        found = survey(self._topology, self._target, timeout)
+        states = Assessment(found)
+        rows = {
+            _ROWS.get(system, system): one for system, one in machine_readings(states.inventory, self).items()
+        }
+        for name, group in states.groups.items():
+            if (member := group.members.get(self.name)) is not None:
+                rows[name] = member._replace(detail="leader") if group.leader == self.name else member
+        return Status(f"{self.name}: {states.machines[self.name].state}", rows, found.notes)
+
+
+def _values(machine: Machine) -> dict[str, Any]:
+    return {field.name: getattr(machine, field.name) for field in fields(Machine)}

@@ -1,0 +1,111 @@
+"""The observed state of a cluster as the starting point of a simulation."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from meshlab.api.live.readings import UNKNOWN
+from meshlab.api.live.status import Assessment
+from meshlab.api.live.survey import Survey
+from meshlab.api.result import listed
+from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.simulate.scenario.scenario import Fault, Scenario
+
+
+@dataclass(frozen=True)
+class Observed:
+    """What has already failed, and which members lead.
+
+    Attributes
+    ----------
+    down
+        Components that are not serving: machines, and Raft groups or workloads that have failed as a whole.
+    leaders
+        The leader's machine, by Raft group.
+    notes
+        What was observed, and what had to be assumed.
+    members_down
+        (component, machine) for each process that is stopped or sealed on a machine that is not down.
+    """
+
+    down: tuple[str, ...] = ()
+    leaders: Mapping[str, str] = field(default_factory=dict)
+    notes: tuple[str, ...] = ()
+    members_down: tuple[tuple[str, str], ...] = ()
+
+    def apply_to(self, scenario: Scenario) -> Scenario:
+        """Return a scenario that starts from this state. What is down now stays down until the horizon.
+
+        Leaders that the scenario names take precedence. A fault that stops something already down is dropped.
+
+        Examples
+        --------
+        >>> scenario = Observed(down=("master-1",)).apply_to(Scenario("idle", 600))
+        >>> [(fault.targets, fault.at) for fault in scenario.faults]
+        [(('master-1',), 0.0)]
+        """
+        present = [Fault.fail(name, 0.0) for name in self.down]
+        present += [Fault.fail(name, 0.0, machine=machine) for name, machine in self.members_down]
+        stopped = {(fault.targets, fault.machine) for fault in present}
+        later = [
+            fault
+            for fault in scenario.faults
+            if not (
+                fault.kind in KINDS and KINDS[fault.kind].stops and (fault.targets, fault.machine) in stopped
+            )
+        ]
+        return replace(scenario, faults=(*present, *later), initial={**self.leaders, **scenario.initial})
+
+
+def observe(survey: Survey) -> Observed:
+    """Return the observed state. Anything that could not be read is assumed healthy, and named in the notes."""
+    topology, states = survey.topology, Assessment(survey)
+    down = [name for name, one in states.machines.items() if one.failed]
+    unknown = [name for name, one in states.readings.items() if one.state == UNKNOWN]
+    members: dict[tuple[str, str], str] = {}
+    leaders = {}
+    for name, group in states.groups.items():
+        running = {machine: one for machine, one in group.members.items() if machine not in down}
+        # During an election no member has a leader, and none of them has failed.
+        lost = {
+            m: one for m, one in running.items() if one.failed and (group.leader or one.state != "no-leader")
+        }
+        members |= {(name, machine): one.state for machine, one in lost.items()}
+        if name not in unknown:
+            unknown += [f"{name} on {machine}" for machine, one in running.items() if one.state == UNKNOWN]
+        no_quorum = bool(lost) and len(running) - len(lost) < topology.raft_group(name).quorum
+        if group.reading.failed and (no_quorum or (group.reading.state == "sealed" and not lost)):
+            down.append(name)
+        elif group.leader in running.keys() - lost.keys():
+            leaders[name] = group.leader
+    for workload in (one for one in topology.workloads if one.role != "vault"):
+        hosts = [machine for machine in workload.machines[: workload.replicas] if machine not in down]
+        state = states.readings[workload.name].state
+        if state == "down" and hosts:
+            down.append(workload.name)
+        elif state == "degraded":
+            members |= {
+                (workload.name, m): "not Ready" for m in hosts if m not in states.ready_hosts(workload)
+            }
+    explained = {*down, *(name for name, _ in members)}
+    lines = {
+        "Already failed, and assumed not to recover": [
+            f"{name} ({states.readings[name].state})" for name in down
+        ],
+        "Members already failed (counted in simulations, not in steady-state results)": [
+            f"{name} on {machine} ({state})" for (name, machine), state in members.items()
+        ],
+        "Not observed, assumed healthy": unknown,
+        "Observed leaders": [f"{name} on {machine}" for name, machine in leaders.items()],
+        "Leader not identified, chosen at random": [
+            n for n in states.groups if n not in leaders and n not in down
+        ],
+        "Impaired now, but modelled as healthy unless a failure above affects them": [
+            f"{name} ({one.state})"
+            for name, one in states.readings.items()
+            if one.state not in ("up", UNKNOWN) and name not in explained
+        ],
+    }
+    notes = [f"{label}: {listed(names, 12)}." for label, names in lines.items() if names]
+    return Observed(tuple(down), leaders, (*notes, *survey.notes), tuple(members))

@@ -1,0 +1,68 @@
+"""Vault over the user's own `hvac.Client`: every request goes through that client's adapter."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import hvac
+import requests
+
+from meshlab.live.clients import client_raised, without_userinfo
+from meshlab.live.secret import Secret
+from meshlab.live.vault.client import Health, VaultClient, VaultError
+
+
+class BoundVaultClient(VaultClient):
+    """A `VaultClient` that borrows the user's client. Closing it leaves that client open."""
+
+    def __init__(self, client: Any, *, timeout_s: float) -> None:
+        self.url = self.name = without_userinfo(str(client.url))
+        self._dial = None
+        # hvac builds the requests; the session below hands them to the user's adapter.
+        self._session = _Forwarding(client.adapter)
+        self._client = hvac.Client(url=_PLACEHOLDER, token="", session=self._session, timeout=timeout_s)
+
+    def health(self) -> Health:
+        """Return the state of the server behind the client's URL."""
+        with self._errors(changing=False):
+            return self._health(self._client.sys.read_health_status(method="GET"))
+
+    def with_token(self, token: Secret[str] | Secret[bytes]) -> VaultClient:
+        """Refuse: the user's client sends only its own token."""
+        raise VaultError("invalid", "a bound client cannot use another token", self.name)
+
+    def revoke_self(self) -> None:
+        """Refuse: the token belongs to the user."""
+        raise VaultError("invalid", "the token of a bound client is never revoked", self.name)
+
+
+_PLACEHOLDER = "vault:"
+"""The base URL of forwarded requests; the user's adapter supplies the real one."""
+
+
+class _Forwarding(requests.Session):
+    """Passes path, body and timeout to an hvac adapter, which adds its URL, token, namespace, CA and proxy."""
+
+    def __init__(self, adapter: Any) -> None:
+        super().__init__()
+        self._adapter = adapter
+
+    def request(self, method: str, url: str, **options: Any) -> requests.Response:  # type: ignore[override]
+        passed = {k: v for k, v in options.items() if k in ("json", "data", "params", "stream", "timeout")}
+        try:
+            answer = self._adapter.request(
+                method, url.removeprefix(_PLACEHOLDER), raise_exception=False, **passed
+            )
+        except (requests.ConnectionError, requests.Timeout):
+            raise
+        except Exception as error:
+            reading = method.lower() in ("get", "list")
+            raise VaultError(
+                "failed" if reading else "unknown-outcome", client_raised("vault", error)
+            ) from None
+        if isinstance(answer, requests.Response):
+            return answer
+        response = requests.Response()  # hvac's default adapter has already decoded a 200 response
+        response.status_code, response._content = 200, json.dumps(answer).encode()
+        return response
