@@ -8,6 +8,21 @@ Progress = Callable[[int, int, str], None]
 """Called with how many steps are done, how many there are, and what comes next; at the end with nothing next."""
 
 
+def with_ticks(progress: Progress | None, tick: Callable[[], None], total: int) -> Progress:
+    """Return a callback that reports to `progress` and calls `tick` `total` times, in proportion to the work done."""
+    ticked = 0
+
+    def report(done: int, count: int, upcoming: str) -> None:
+        nonlocal ticked
+        while ticked < total * done // count:
+            ticked += 1
+            tick()
+        if progress is not None:
+            progress(done, count, upcoming)
+
+    return report
+
+
 class Steps:
     """Counts the steps of one computation and tells of each before it begins."""
 

@@ -29,7 +29,7 @@ class Action:
     after: int
     keeps_data: bool
     source: str
-    component: str
+    component: str = ""
 
 
 def actions(topology: Topology, parameters: Parameters, now: Situation) -> tuple[Action, ...]:

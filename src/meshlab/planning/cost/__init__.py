@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from meshlab.planning.cost.bill import CostItem, monthly_cost, monthly_total
-from meshlab.planning.cost.borrowed import borrowed
+from meshlab.planning.cost.borrowed import borrowed, elsewhere
 from meshlab.planning.cost.traffic import Flow
 
-__all__ = ["CostItem", "Flow", "borrowed", "monthly_cost", "monthly_total"]
+__all__ = ["CostItem", "Flow", "borrowed", "elsewhere", "monthly_cost", "monthly_total"]

@@ -10,6 +10,15 @@ from meshlab.planning.cost.line import paid_at, region_of
 from meshlab.planning.tables import PRICED_REGION, priced_in, prices
 
 
+def elsewhere(topology: Topology) -> tuple[str, ...]:
+    """Return the design's AWS regions other than the price table's default region, sorted.
+
+    `borrowed` reports which prices are actually missing for them.
+    """
+    regions = {site.region for site in topology.sites if site.place == "aws-region" and site.region}
+    return tuple(sorted(regions - {PRICED_REGION}))
+
+
 def borrowed(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
     """Says whose prices stand for those of a region, and that nothing is known of another cloud.
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.planning.report.answers import Answers, answers
+from meshlab.planning.report.answers import STEPS, Answers, answers
 from meshlab.planning.report.build import capacity_plan
 from meshlab.planning.report.chapters.signed import Signed
 from meshlab.planning.report.document import Figure, Report, Section, Sentence, Source, Table, numbered
@@ -10,6 +10,7 @@ from meshlab.planning.report.pages.html import html
 from meshlab.planning.report.pages.markdown import markdown
 
 __all__ = [
+    "STEPS",
     "Answers",
     "Figure",
     "Report",

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Topology
 from meshlab.planning.day import today
-from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.progress import Progress, Steps, with_ticks
 from meshlab.planning.worlds import WORLDS
 
 if TYPE_CHECKING:
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from meshlab.planning.report.dates import Runout
 
 TWO_YEARS = 730 * 86_400.0
+STEPS = 56
+"""How many times `answers` calls ``tick`` for each design."""
 
 
 @dataclass(frozen=True)
@@ -60,6 +62,7 @@ def answers(
     day: date | None = None,
     changed: Mapping[str, Topology] | None = None,
     progress: Progress | None = None,
+    tick: Callable[[], None] | None = None,
 ) -> Answers:
     """Gives the answers to every question of a capacity plan.
 
@@ -79,10 +82,14 @@ def answers(
         Other designs to hold beside it, by what they change.
     progress
         Called before each question with how many are answered, how many there are, and which comes next.
+    tick
+        Called without arguments as the work advances, `STEPS` times for each design.
     """
     from meshlab.planning.latency import REQUESTS
 
     others = changed or {}
+    if tick is not None:
+        progress = with_ticks(progress, tick, STEPS * (1 + len(others)))
     steps = Steps((len(REQUESTS) + len(_QUESTIONS)) * (1 + len(others)), progress)
     asked = _Asked(horizon, growth, load, samples, seed, day or today())
     found = _answered(topology, asked, steps, "")

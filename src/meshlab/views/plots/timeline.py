@@ -41,6 +41,7 @@ def plot_timeline(
     title: str = "",
     topology: Topology | None = None,
     span: tuple[float, float] | None = None,
+    now: float | None = None,
     zoom: bool = False,
     remarks: Mapping[str, str] | None = None,
     inches: float = WIDE,
@@ -62,6 +63,8 @@ def plot_timeline(
         Sorts machines by place when it is given.
     span
         The seconds to show; by default all.
+    now
+        Draws a vertical cursor at this time, in seconds.
     zoom
         Shows the stretch in which things happen, where that is much shorter than all; the axis says so.
     remarks
@@ -98,6 +101,8 @@ def plot_timeline(
     axes.set_ylim(max(1, len(lanes)) * band - GAP / 2, -GAP / 2)
     axes.set_xlim(start, end)
     time_axis(axes, start, end, of=whole[1] if (start, end) != whole else 0.0)
+    if now is not None:
+        axes.axvline(now, color=INK, lw=1.2, zorder=6)
     for side in ("top", "right", "left"):
         axes.spines[side].set_visible(False)
     axes.spines["bottom"].set_color(FAINT)
