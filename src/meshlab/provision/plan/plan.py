@@ -165,6 +165,19 @@ class Plan:
         sure = (step for step in self.changes if step not in self.unseen)
         return tuple(dict.fromkeys(step.cost.missing for step in sure if step.cost.missing))
 
+    @property
+    def executable(self) -> bool:
+        """Whether this release can execute the plan. Format 1 names operations that have since changed."""
+        return self.format > 1
+
+    def check_executable(self) -> None:
+        """Raise `BadPlan`, with the way to continue, unless this release can execute the plan."""
+        if not self.executable:
+            raise BadPlan(
+                f"plan {self.short} was made by an older meshlab (plan format {self.format}) and can be read but not"
+                " executed; plan again and approve the new plan, which starts from the current state of the cluster"
+            )
+
     def descendants(self, step: str) -> frozenset[str]:
         """Gives the steps that wait for this one, directly or not."""
         return frozenset(later for later, before in self._before.items() if step in before)
