@@ -9,7 +9,7 @@
 The source of truth is the py:percent file. A cell tagged `varies` comes out another way each time: the output of one
 recorded run is kept, so that whoever reads the notebook before running it sees the whole story, and is never compared.
 A recording executes a notebook twice and keeps the second time, in which panels show how it went. Widget views and
-widget state are never kept: what a panel says in plain HTML is. Notebooks 02 and 03 work on the embedded cluster and
+widget state are never kept: what a panel says in plain HTML is. Notebooks 02 and 05 work on the embedded cluster and
 change it, which `run` approves by MESHLAB_APPROVE=embedded.
 """
 

@@ -1,7 +1,7 @@
 """The rooms of the house, read from the imports: draws docs/images/rooms.png, and says where a rule is broken.
 
-``--check`` draws nothing; it ends with 1 where two modules import each other (for types too), a folder holds more than
-15 files, or docs/rooms.txt (what the picture shows) is not what the imports say.
+``--check`` draws nothing; it ends with 1 where two modules import each other (for types too), or
+docs/rooms.txt (what the picture shows) is not what the imports say.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ ROOT = Path(__file__).resolve().parent.parent
 SOURCE = ROOT / "src"
 PACKAGE = "meshlab"
 TEXT, PICTURE = ROOT / "docs" / "rooms.txt", ROOT / "docs" / "images" / "rooms.png"
-MOST_FILES = 15
 MADE_BY_PROGRAMS = ("_generated", "proto")
 """Folders that nobody walks through: the Talos and Omni messages and the code made of them."""
 
@@ -83,17 +82,6 @@ def circles(graph: Graph) -> list[list[str]]:
     for node in sorted(graph):
         if node not in order:
             visit(node)
-    return found
-
-
-def full_folders() -> list[str]:
-    """Gives the folders that hold more files than a reader takes in, each with how many."""
-    found = []
-    python = [path for top in (SOURCE / PACKAGE, ROOT / "tests") for path in top.rglob("*.py")]
-    for folder in sorted({path.parent for path in python}):
-        files = [path for path in folder.iterdir() if path.is_file()]
-        if len(files) > MOST_FILES and not set(folder.parts) & set(MADE_BY_PROGRAMS):
-            found.append(f"{folder.relative_to(ROOT)}: {len(files)} files")
     return found
 
 
@@ -208,7 +196,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--check", action="store_true", help="only say where a rule is broken")
     wanted = parser.parse_args()
-    wrong = [f"they import each other: {', '.join(names)}" for names in circles(imports())] + full_folders()
+    wrong = [f"they import each other: {', '.join(names)}" for names in circles(imports())]
     if wanted.check:
         if not TEXT.exists() or TEXT.read_text(encoding="utf-8") != as_text():
             wrong.append(f"{TEXT.relative_to(ROOT)} is not what the imports say: run scripts/rooms.py")

@@ -1,15 +1,14 @@
-"""Model, simulate, bring up and explain one hybrid Kubernetes cluster on Talos.
+"""Model, simulate, bring up and diagnose a hybrid Kubernetes cluster on Talos.
 
-Two nouns carry everything: a `Topology` says what there is, a `Timeline` says when. Names are loaded when they
-are first used, so that ``import meshlab`` costs nothing. The verbs that share their name with a package are
-imported from there: ``from meshlab.simulate import simulate``, ``from meshlab.availability import availability``.
+Get a `Cluster` from `load`, `import_design`, `new_cluster` or `reference`, and call its methods. Start a post-mortem
+with `load_incident`. Every result has ``to_frame()``. Names are imported on first use.
 
 Examples
 --------
 >>> import meshlab
 >>> cluster = meshlab.reference()
->>> cluster.raft_group("etcd").tolerance
-1
+>>> cluster.fail("master-1").to_frame().loc["etcd", "state"]
+'degraded'
 """
 
 from __future__ import annotations
@@ -17,41 +16,60 @@ from __future__ import annotations
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
+from meshlab.aliases import install as _install_aliases
 from meshlab.version import __version__
 
 if TYPE_CHECKING:
-    from meshlab.model import State, Timeline, Topology
-    from meshlab.model.exchange import import_design
+    from meshlab.api.accuracy import accuracy
+    from meshlab.api.cluster import Cluster, NotBound
+    from meshlab.api.incidents.incident import Incident, load_incident
+    from meshlab.api.loading import import_design, load, new_cluster, reference
+    from meshlab.api.result import Result
+    from meshlab.live.target import Target
+    from meshlab.model import InputError, LiveError, MeshlabError, State, Timeline, Topology, UnknownComponent
     from meshlab.model.review import review
-    from meshlab.model.spec.load import load, reference
+    from meshlab.parameters import Parameters
     from meshlab.simulate import Fault, Prediction, Scenario, load_scenario
 
-
-_HOME = {
-    "Fault": "meshlab.simulate",
-    "Prediction": "meshlab.simulate",
-    "Scenario": "meshlab.simulate",
-    "State": "meshlab.model",
-    "Timeline": "meshlab.model",
-    "Topology": "meshlab.model",
-    "import_design": "meshlab.model.exchange",
-    "load": "meshlab.model.spec",
-    "load_scenario": "meshlab.simulate",
-    "reference": "meshlab.model.spec",
-    "review": "meshlab.model.review",
+_EXPORTS = {
+    "api.accuracy": ("accuracy",),
+    "api.cluster": ("Cluster", "NotBound"),
+    "api.incidents.incident": ("Incident", "load_incident"),
+    "api.loading": ("import_design", "load", "new_cluster", "reference"),
+    "api.result": ("Result",),
+    "live.target": ("Target",),
+    "model": ("InputError", "LiveError", "MeshlabError", "State", "Timeline", "Topology", "UnknownComponent"),
+    "model.review": ("review",),
+    "parameters": ("Parameters",),
+    "simulate": ("Fault", "Prediction", "Scenario", "load_scenario"),
 }
+_HOME = {name: f"meshlab.{module}" for module, names in _EXPORTS.items() for name in names}
+_METHODS = ("availability", "bind", "capacity", "cost", "emulate", "explore", "latency", "plan", "simulate")
 
 __all__ = [
+    "Cluster",
     "Fault",
+    "Incident",
+    "InputError",
+    "LiveError",
+    "MeshlabError",
+    "NotBound",
+    "Parameters",
     "Prediction",
+    "Result",
     "Scenario",
     "State",
+    "Target",
     "Timeline",
     "Topology",
+    "UnknownComponent",
     "__version__",
+    "accuracy",
     "import_design",
     "load",
+    "load_incident",
     "load_scenario",
+    "new_cluster",
     "reference",
     "review",
 ]
@@ -60,8 +78,15 @@ __all__ = [
 def __getattr__(name: str) -> Any:
     if name in _HOME:
         return getattr(import_module(_HOME[name]), name)
-    raise AttributeError(f"module 'meshlab' has no attribute {name!r}")
+    from difflib import get_close_matches
+
+    near = [f"cluster.{name}()"] if name in _METHODS else get_close_matches(name, _HOME, n=1)
+    hint = f"; did you mean {near[0]!r}?" if near else ""
+    raise AttributeError(f"module 'meshlab' has no attribute {name!r}{hint}")
 
 
 def __dir__() -> list[str]:
-    return sorted([*globals(), *_HOME])
+    return sorted(__all__)
+
+
+_install_aliases()

@@ -93,7 +93,7 @@ def test_headings_of_a_notebook_leave_out_no_level(script: ModuleType, name: str
 
 
 def test_what_varies_is_recorded_and_not_compared(script: ModuleType) -> None:
-    kept, now = script.committed(NAMES[2]), script.committed(NAMES[2])
+    kept, now = script.committed(NAMES[3]), script.committed(NAMES[3])
     varying = next(c for c in now.cells if c.cell_type == "code" and script.varies(c) and c.outputs)
     varying.outputs = []
     assert script.differences(kept, now) == []
@@ -115,18 +115,31 @@ def test_capacity_planning_comes_out_the_same(script: ModuleType, tmp_path: Path
 def test_model_validation_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
     """With a real etcd of its own; what it measures is told as checks, which hold on any machine."""
     kept = script.committed(NAMES[3])
-    assert script.differences(kept, script.run(NAMES[3], tmp_path)) == []
+    now = script.run(NAMES[3], tmp_path)
+    assert script.differences(kept, now) == []
+    assert outputs_of(now)[-1].data["text/html"].count(">True<") == 5
 
 
-def test_day_two_on_paper_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
-    kept = script.committed(NAMES[4])
-    assert script.differences(kept, script.run(NAMES[4], tmp_path)) == []
+def test_the_post_mortem_of_the_example_logs_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
+    kept = script.committed(NAMES[2])
+    assert script.differences(kept, script.run(NAMES[2], tmp_path)) == []
+
+
+@pytest.mark.parametrize("name", NAMES)
+def test_a_notebook_has_one_parameter_cell_one_import_and_no_machine_names(
+    script: ModuleType, name: str
+) -> None:
+    cells = script.from_source(name).cells
+    code = "\n".join(cell.source for cell in cells if cell.cell_type == "code")
+    assert sum("parameters" in cell.metadata.get("tags", []) for cell in cells) == 1
+    assert re.findall(r"(?:from|import) meshlab.*", code) == ["import meshlab"]
+    assert not re.search(r"master-\d|worker-\d|us-east|dc-1", code)
 
 
 def test_another_output_is_told(script: ModuleType) -> None:
     kept, now = script.committed(NAMES[0]), script.committed(NAMES[0])
     table = next(
-        c for c in now.cells if c.cell_type == "code" and "The same questions" in c.source and c.outputs
+        c for c in now.cells if c.cell_type == "code" and "cluster.availability()" in c.source and c.outputs
     )
-    table.outputs[0].data["text/html"] = table.outputs[0].data["text/html"].replace("123 min", "124 min")
+    table.outputs[0].data["text/html"] = table.outputs[0].data["text/html"].replace("0.999", "0.998")
     assert any("text/html came out another way" in text for text in script.differences(kept, now))

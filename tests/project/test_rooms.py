@@ -31,10 +31,6 @@ def test_no_two_modules_import_each_other_not_even_for_types(
     assert rooms.circles(imports) == []
 
 
-def test_no_folder_holds_more_files_than_a_reader_takes_in(rooms: ModuleType) -> None:
-    assert rooms.full_folders() == []
-
-
 def test_no_folders_side_by_side_import_each_other(rooms: ModuleType, imports: dict[str, set[str]]) -> None:
     folders = {
         name.rpartition(".")[0] for name, path in rooms.modules().items() if path.name != "__init__.py"

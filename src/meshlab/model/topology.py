@@ -191,6 +191,8 @@ class Topology:
         return self._typed(name, Workload)
 
     def _typed(self, name: str, cls: type[C]) -> C:
+        if name not in self:
+            raise UnknownComponent(name, (one.name for one in self.of(cls)))
         component = self[name]
         if not isinstance(component, cls):
             raise MeshlabError(f"{name!r} is a {component.kind}, not a {cls.kind}")

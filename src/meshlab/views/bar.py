@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 import time
 from html import escape
 from typing import Any, Self, cast
@@ -38,6 +39,8 @@ class Bar:
             self._show(bar_html(f"{self.words}{': ' if what else ''}{what}", done, of))
 
     def __enter__(self) -> Self:
+        if "IPython" not in sys.modules:
+            return self
         from IPython.core.getipython import get_ipython
 
         if getattr(get_ipython(), "kernel", None) is not None:

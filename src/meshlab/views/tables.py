@@ -9,9 +9,7 @@ from typing import TYPE_CHECKING, cast
 
 import pandas as pd
 
-from meshlab.incident.report.words import UNKNOWN_CAUSE, percent, unknown_share
 from meshlab.model.units import duration, size
-from meshlab.provision.plan.preview import duration as how_long
 
 if TYPE_CHECKING:
     from meshlab.incident.explain.explain import Explanation
@@ -54,7 +52,8 @@ def _head(text: str) -> str:
 
 
 def _frame(rows: Iterable[Mapping[str, object]], index: str) -> Sheet:
-    return Sheet(list(rows)).set_index(index)
+    listed = list(rows)
+    return Sheet(listed, columns=None if listed else [index]).set_index(index)
 
 
 class Prose:
@@ -172,10 +171,10 @@ def outages(found: Iterable[Outage]) -> Sheet:
     """Gives each service's outage as it was predicted for the cause, and as it was observed."""
     rows = []
     for one in found:
-        low, mid, high = (
-            _short(value) for value in (one.predicted.low, one.predicted.mid, one.predicted.high)
-        )
-        seen = "not seen" if one.observed is None else f"{_short(one.observed)} ± {_short(one.uncertainty)}"
+        low, mid, high = map(_short, (one.expected.low, one.expected.mid, one.expected.high))
+        seen = "not seen"
+        if one.measured is not None and one.measured_range is not None:
+            seen = f"{_short(one.measured)} ({' to '.join(map(_short, one.measured_range))})"
         inside = {True: "● inside", False: "▲ outside", None: "– not judged"}[one.inside]
         rows.append(
             {
@@ -202,6 +201,8 @@ def _short(value: float) -> str:
 
 def plan(made: Plan) -> Sheet:
     """Gives a plan as a table: what each step does, why, how long it takes, and whether it can be undone."""
+    from meshlab.provision.plan.preview import duration as how_long
+
     rows = [
         {
             "step": step.id,
@@ -255,6 +256,8 @@ def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
 
 def causes(explanation: Explanation, most: int = 6) -> Sheet:
     """Gives the likeliest causes in order; those that would have looked the same stand beside each other."""
+    from meshlab.incident.report.words import UNKNOWN_CAUSE, percent, unknown_share
+
     rows = [
         {
             "cause": cause.name + (f", because {cause.behind.name}" if cause.behind else ""),

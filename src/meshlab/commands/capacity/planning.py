@@ -42,8 +42,7 @@ def latency(
     import time
 
     from meshlab.planning.assumed import assumed
-    from meshlab.planning.latency import REQUESTS, NoSuchRequest, choices, stretched, tunnel_cost
-    from meshlab.planning.latency import latency as of_request
+    from meshlab.planning.latency import choices, request_latencies, stretched, tunnel_cost
 
     spec_says, load = topology_of(spec), finite("--load", load)
     for note in assumed(spec_says, "the latency", "latency"):
@@ -53,24 +52,11 @@ def latency(
     down = [name.strip() for name in without.split(",") if name.strip()]
     changed = bool(down) or any(far.values())
     start = time.perf_counter()
-    found: list[Latency] = []
-    before: list[Latency] = []
-    tunnels = []
+    options = {"load": load, "samples": samples, "seed": seed}
     with working("following the requests"):
-        for kind in [request] if request else list(REQUESTS):
-            try:
-                found.append(
-                    of_request(
-                        topology, kind, load=load, without=down, relayed=relay, samples=samples, seed=seed
-                    )
-                )
-            except NoSuchRequest:
-                if request:
-                    raise
-                continue
-            tunnels.append(tunnel_cost(topology, kind, samples=samples, seed=seed))
-            if changed:
-                before.append(of_request(spec_says, kind, load=load, samples=samples, seed=seed))
+        found = request_latencies(topology, request, without=down, relayed=relay, **options)
+        before = request_latencies(spec_says, request, **options) if changed else ()
+        tunnels = [tunnel_cost(topology, one.request, samples=samples, seed=seed) for one in found]
         timed = []
         for group in topology.raft_groups:
             if group.engine == "etcd":
@@ -157,7 +143,7 @@ def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
     return table(f"timers of {group}", columns, rows)
 
 
-def _latency_told(found: list[Latency], before: list[Latency], tunnels: list[TunnelCost]) -> str:
+def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunnels: list[TunnelCost]) -> str:
     rows = []
     was = {one.request: one for one in before}
     for one, tunnel in zip(found, tunnels, strict=True):

@@ -165,6 +165,11 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
     }
 
 
+def applicable(topology: Topology) -> dict[str, tuple[str, ...]]:
+    """Return every dimension that can be varied in this topology, with all its values."""
+    return {name: d.values for name, d in DIMENSIONS.items() if _applies(d, topology)}
+
+
 def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
     where = f"--vary {word}"
     name, sign, values = word.partition("=")

@@ -117,7 +117,8 @@ def option(name: str, one: Measures, today: Measures, services: Sequence[str]) -
     }
     together = sum((today.downtime[s].worlds - one.downtime[s].worlds for s in services), start=np.zeros(1))
     point = sum(today.downtime[s].point - one.downtime[s].point for s in services)
-    months = one.exhausted - today.exhausted
+    with np.errstate(invalid="ignore"):
+        months = one.exhausted - today.exhausted
     months = np.where(np.isnan(months), 0.0, months)  # never less never is no difference
     later = one.exhaustion_quantile(0.5) - today.exhaustion_quantile(0.5)
     return Option(

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Any
 
 from meshlab.model import Topology
 from meshlab.planning.latency.all_pairs import all_pairs, relays
 from meshlab.planning.latency.commit import CommitLatency, commit_latency
 from meshlab.planning.latency.elections import Choice, choices
 from meshlab.planning.latency.hops import Hop, Latency, Quantile, Share, latency_of
+from meshlab.planning.latency.network import round_trip
 from meshlab.planning.latency.requests import REQUESTS, NoSuchRequest, walk
 from meshlab.planning.latency.stretch import stretched
 from meshlab.planning.latency.timers import Timers, advised, timers
@@ -32,6 +34,8 @@ __all__ = [
     "commit_latency",
     "latency",
     "relays",
+    "request_latencies",
+    "round_trip",
     "stretched",
     "timers",
     "tunnel_cost",
@@ -89,3 +93,15 @@ def latency(
         saturated=path.saturated,
         method=f"{samples} samples, seed {seed}",
     )
+
+
+def request_latencies(topology: Topology, request: str | None = None, **options: Any) -> tuple[Latency, ...]:
+    """Return the `latency` of one kind of request, or of every kind that the topology serves."""
+    found = []
+    for kind in [request] if request else REQUESTS:
+        try:
+            found.append(latency(topology, kind, **options))
+        except NoSuchRequest:
+            if request:
+                raise
+    return tuple(found)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import math
+from collections.abc import Iterable
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from meshlab.model import Distribution, Topology
 from meshlab.model.meeting import never_meet
 from meshlab.planning.latency.all_pairs import NEIGHBOUR, relayed_ways
+from meshlab.planning.latency.hops import Hop, Latency, latency_of
 
 if TYPE_CHECKING:
     import numpy as np
@@ -101,3 +104,17 @@ class Ways:
         packets = max(1, -(-int(size) // (mtu - SEGMENT_OVERHEAD)))
         each = SEGMENT_OVERHEAD + (WIREGUARD_OVERHEAD if self.topology.overlay is not None else 0)
         return 8.0 * (size + packets * each)
+
+
+def round_trip(
+    topology: Topology, a: str, b: str, *, without: Iterable[str] = (), samples: int, seed: int
+) -> Latency:
+    """Return the round-trip time of a small packet between two machines while some components are down."""
+    import numpy as np
+
+    down, ends = frozenset(without), {topology.machine(a).name, topology.machine(b).name}
+    seconds = Ways(topology, down, samples, np.random.default_rng(seed)).round_trip(a, b)
+    if any(machine.name in ends for name in down for machine in topology.machines_in(name)):
+        seconds = np.full(samples, np.inf)
+    hops, method = [Hop("round trip", "network", seconds)], f"{samples} samples, seed {seed}"
+    return latency_of(f"{a} to {b}", 0.0, hops, most=math.inf, saturated="", method=method)

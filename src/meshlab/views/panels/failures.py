@@ -5,7 +5,7 @@ The verdicts come at once; the picture takes a moment and follows, grey until it
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from html import escape
 from typing import TYPE_CHECKING, Any
 
@@ -29,6 +29,8 @@ class FailurePanel(Panel):
         The cluster to ask about; it is never changed.
     down
         What is down to begin with.
+    stopped
+        By service, the running machines on which its process is stopped or sealed.
 
     Examples
     --------
@@ -40,13 +42,20 @@ class FailurePanel(Panel):
 
     name = "meshlab-failure-panel"
 
-    def __init__(self, topology: Topology, down: Iterable[str] = ()) -> None:
+    def __init__(
+        self,
+        topology: Topology,
+        down: Iterable[str] = (),
+        *,
+        stopped: Mapping[str, Sequence[str]] | None = None,
+    ) -> None:
         super().__init__()
         self.topology = topology
         self._down = set(down)
         for name in self._down:
             topology[name]
-        self.states: dict[str, State] = standing(topology, self._down)
+        self._stopped = stopped or {}
+        self.states = self._evaluate()
         self._pictures: Later[tuple[dict[str, State], str], str] = Later(self._draw, self._show, self._turn)
 
     @property
@@ -60,8 +69,14 @@ class FailurePanel(Panel):
         self.topology[name]
         (self._down.add if failed else self._down.discard)(name)
         with set_aside():
-            self.states = standing(self.topology, self._down)
+            self.states = self._evaluate()
             self._refresh()
+
+    def _evaluate(self) -> dict[str, State]:
+        own = {
+            name: standing(self.topology, {*self._down, *more})[name] for name, more in self._stopped.items()
+        }
+        return standing(self.topology, self._down) | own
 
     def verdicts(self) -> list[tuple[str, State, str]]:
         """Gives for each service its state and, for a raft group, how far it is from losing its quorum."""
@@ -85,7 +100,11 @@ class FailurePanel(Panel):
 
     def voters_up(self, group: RaftGroup) -> tuple[str, ...]:
         """Gives the voters of a group whose machine, zone and site are not taken down."""
-        machines = (self.topology.machine(voter) for voter in group.voters)
+        machines = (
+            self.topology.machine(voter)
+            for voter in group.voters
+            if voter not in self._stopped.get(group.name, ())
+        )
         return tuple(m.name for m in machines if not {m.name, m.zone, m.site} & self._down)
 
     def picture(self) -> bytes:
@@ -102,7 +121,7 @@ class FailurePanel(Panel):
         from meshlab.views.topology.plot import plot_topology
 
         states, said = asked
-        return sharp_html(plot_topology(self.topology, timeline_state=states), said)
+        return sharp_html(plot_topology(self.topology, timeline_state=states, compact=True), said)
 
     def _show(self, picture: str) -> None:
         self._image.value = picture
@@ -138,7 +157,7 @@ class FailurePanel(Panel):
         """Gives what can be toggled, by heading."""
         t = self.topology
         providers = [c.name for c in (t.orchestrator, t.discovery) if c]
-        between = [link.name for link in t.of(Link) if link.a != link.b]
+        between = [link.name for link in t.of(Link)]
         return {
             "sites and zones": [c.name for c in (*t.of(Site), *t.of(Zone))],
             "machines": [c.name for c in t.of(Machine)],
@@ -155,11 +174,11 @@ class FailurePanel(Panel):
             description="Bring everything back", tooltip="clear every toggle", layout=box(width="auto")
         )
         back.on_click(lambda _: self.reset())
-        self._verdicts, self._image = widgets.HTML(), widgets.HTML(layout=box(flex="0 1 auto"))
+        self._verdicts, self._image = widgets.HTML(), widgets.HTML().add_class("meshlab-diagram")
         toggles = widgets.HBox(columns, layout=box(flex_flow="row wrap"))
         # Toggles and verdicts stand beside the picture where the page is wide enough, above it where it is not.
-        words = widgets.VBox([toggles, back, self._verdicts], layout=box(flex="1 1 290px"))
-        return [widgets.HBox([words, self._image], layout=box(flex_flow="row wrap"))]
+        words = widgets.VBox([toggles, back, self._verdicts]).add_class("meshlab-controls")
+        return [widgets.Box([words, self._image]).add_class("meshlab-split")]
 
     @in_turn
     def reset(self) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from html import escape
 from pathlib import Path
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
 from meshlab.model.units import duration
-from meshlab.simulate import Prediction, load_scenario, simulate
+from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
 from meshlab.views.marks import html_table, png, sharp_html, text_cell
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
@@ -18,6 +18,8 @@ from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
 if TYPE_CHECKING:
     import ipywidgets as widgets
     from matplotlib.figure import Figure
+
+    from meshlab.parameters import Parameters
 
 REPLICATES = (5, 20, 50, 200)
 
@@ -45,7 +47,9 @@ class ScenarioPanel(Panel):
     Parameters
     ----------
     scenarios
-        Scenario files; their stems are what is chosen from.
+        Scenario files, or scenarios and files by label.
+    prepare
+        Applied to each scenario before it is simulated, for example to start from the observed state.
     """
 
     name = "meshlab-scenario-panel"
@@ -53,15 +57,22 @@ class ScenarioPanel(Panel):
     def __init__(
         self,
         topology: Topology,
-        scenarios: Sequence[Path],
+        scenarios: Sequence[Path] | Mapping[str, Scenario | Path],
         chosen: str = "",
         *,
         replicates: int = 20,
         seed: int = 0,
+        parameters: Parameters | None = None,
+        prepare: Callable[[Scenario], Scenario] = lambda scenario: scenario,
     ) -> None:
         super().__init__()
         self.topology = topology
-        self.scenarios = {path.stem: path for path in sorted(scenarios)}
+        self.scenarios: dict[str, Scenario | Path] = (
+            dict(scenarios)
+            if isinstance(scenarios, Mapping)
+            else {path.stem: path for path in sorted(scenarios)}
+        )
+        self._parameters, self._prepare = parameters, prepare
         self.seed = seed
         self.asked = Question(chosen or next(iter(self.scenarios)), replicates)
         self.answer = self._play(self.asked)
@@ -102,8 +113,13 @@ class ScenarioPanel(Panel):
         self._answers.ask(self.asked)
 
     def _play(self, asked: Question) -> Answer:
-        scenario = load_scenario(self.scenarios[asked.scenario], self.topology)
-        prediction = simulate(self.topology, scenario, replicates=asked.replicates, seed=self.seed)
+        chosen = self.scenarios[asked.scenario]
+        scenario = self._prepare(
+            chosen if isinstance(chosen, Scenario) else load_scenario(chosen, self.topology)
+        )
+        prediction = simulate(
+            self.topology, scenario, replicates=asked.replicates, seed=self.seed, parameters=self._parameters
+        )
         answer = Answer(asked, prediction)
         return answer if self._whole is None else self._drawn(answer)
 
@@ -124,9 +140,16 @@ class ScenarioPanel(Panel):
         rows = []
         for name, one in self.prediction.services.items():
             spread = f"{_seconds(one.p05)} to {_seconds(one.p95)}"
-            rows.append((name, [text_cell(_seconds(one.p50)), text_cell(spread)]))
+            end = "no: downtime is a lower bound" if one.truncated else "yes"
+            cells = (_seconds(one.p50), spread, _seconds(one.degraded_p50), end)
+            rows.append((name, [text_cell(text) for text in cells]))
         caption = f"{self.chosen}: {self.replicates} histories of {duration(self.prediction.horizon)} each"
-        return html_table("meshlab-outlook", caption, ["service", "down (median)", "90 % between"], rows)
+        return html_table(
+            "meshlab-outlook",
+            caption,
+            ["service", "down (median)", "90 % between", "degraded (median)", "recovered"],
+            rows,
+        )
 
     def html(self) -> str:
         """Gives the downtimes: what a saved notebook shows."""

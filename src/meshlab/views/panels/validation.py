@@ -16,6 +16,7 @@ from meshlab.views.plots.curves import LONG_MS, plot_curves
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
 SIMULATED, PUTS = 300, 4000
@@ -97,19 +98,19 @@ class ValidationPanel(Panel):
             self._table.add_class(STALE)
         self._answers.ask(self.asked)
 
-    def figure(self) -> Figure:
+    def figure(self, ax: Axes | None = None) -> Figure:
         """Gives the two curves."""
         if not self.shown.samples:
             self._answers.ask(self.asked)
             self._answers.settle(600.0)
-        return self._figure(self.shown)
+        return self._figure(self.shown, ax)
 
-    def _figure(self, curves: Curves) -> Figure:
+    def _figure(self, curves: Curves, ax: Axes | None = None) -> Figure:
         document, quantity = self.documents[curves.question.cell], curves.question.quantity
         setting = document["setting"]
         title = f"{SYSTEMS[setting['system']]}: {TITLES[quantity]}, as simulated?\n{cell_name(setting)}"
         real = document["real"][quantity]
-        return plot_curves(real, curves.samples[quantity], title, TITLES[quantity])
+        return plot_curves(real, curves.samples[quantity], title, TITLES[quantity], ax)
 
     def _simulate(self, asked: Question) -> Curves:
         from meshlab.validation.cell import simulated_side

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from meshlab.views.style import FAINT, INK, MUTED
 
@@ -17,7 +17,9 @@ LONG_MS = 5000.0
 """Above this, an axis in seconds reads better."""
 
 
-def plot_curves(real: Sequence[float], simulated: Sequence[float], title: str, quantity: str) -> Figure:
+def plot_curves(
+    real: Sequence[float], simulated: Sequence[float], title: str, quantity: str, ax: Axes | None = None
+) -> Figure:
     """Plots the share of faults that were over after so long; samples in milliseconds.
 
     The real curve is a thick line in a band that holds the true one with 95 % probability (Dvoretzky, Kiefer and
@@ -27,7 +29,7 @@ def plot_curves(real: Sequence[float], simulated: Sequence[float], title: str, q
     from matplotlib.figure import Figure
 
     figure = Figure(figsize=(7.4, 4.2), layout="constrained")
-    axes = figure.subplots()
+    axes = ax or figure.subplots()
     unit, scale = ("s", 1000.0) if max(*real, *simulated) > LONG_MS else ("ms", 1.0)
     _band(axes, [v / scale for v in real])
     _curve(axes, [v / scale for v in simulated], "--", 1.8, MUTED, f"simulated (n = {len(simulated)})")
@@ -39,6 +41,9 @@ def plot_curves(real: Sequence[float], simulated: Sequence[float], title: str, q
     axes.set_xlim(low, high)
     axes.grid(color=FAINT, linewidth=0.5)
     axes.spines[["top", "right"]].set_visible(False)
+    if ax is not None:
+        ax.legend(frameon=False)
+        return cast("Figure", ax.figure)
     figure.legend(loc="outside lower center", ncols=3, frameon=False)
     return figure
 

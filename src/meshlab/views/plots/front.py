@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from meshlab.planning.explore import Exploration, Explored
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.views import style
 
 if TYPE_CHECKING:
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
 _LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "on the front": ("o", "#4c7ba6")}
@@ -16,15 +17,14 @@ _LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "on the fr
 _BEST, _TODAY = "#f0b95a", "today"
 
 
-def front_figure(found: Exploration) -> Figure:
+def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
     """Gives minutes a year that the compared services are down together, over USD a month (bars: 90 %).
 
     A design on the front may lie above another one: latency and the date of exhaustion, which are not drawn, count too.
     """
     from matplotlib.figure import Figure
 
-    figure = Figure(figsize=(9.0, 5.0), layout="constrained")
-    ax = figure.add_subplot()
+    ax = ax or Figure(figsize=(9.0, 5.0), layout="constrained").add_subplot()
     told: set[str] = set()
     for one in found.designs:
         fate = "rejected" if one.rejected else "on the front" if one.front else "dominated"
@@ -64,7 +64,7 @@ def front_figure(found: Exploration) -> Figure:
     ax.legend(frameon=False, loc="upper right")
     for side in ("top", "right"):
         ax.spines[side].set_visible(False)
-    return figure
+    return cast("Figure", ax.figure)
 
 
 def _told(found: Exploration) -> list[str]:

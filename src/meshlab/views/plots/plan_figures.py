@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, cast
 
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.words import (
@@ -27,8 +27,15 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
     from matplotlib.text import Text
 
+    from meshlab.availability import ServiceAvailability
+    from meshlab.planning.cost import CostItem
+    from meshlab.planning.latency import Latency
+    from meshlab.planning.report.dates import Runout
+
 DPI = 150
 _BESIDE = "beside"
+_OURS = "meshlab-chart"
+"""Marks axes that were created here, whose figure may be laid out freely."""
 _GAP = 0.2
 """Inches between a name and the axes, or the axes and the words beside them, to the edge."""
 WIDTH = 10.0
@@ -66,10 +73,33 @@ def drawings(a: Answers) -> dict[str, Callable[[], Figure]]:
 
 
 def availability_figure(a: Answers) -> Figure:
+    """Draw `plot_availability` for a plan."""
+    return plot_availability(a.services)
+
+
+def latency_figure(a: Answers) -> Figure:
+    """Draw `plot_latency` for a plan."""
+    return plot_latency(a.requests)
+
+
+def runout_figure(a: Answers) -> Figure:
+    """Draw `plot_runouts` for a plan."""
+    return plot_runouts(a.runouts, a.horizon)
+
+
+def cost_figure(a: Answers) -> Figure:
+    """Draw `plot_cost` for a plan."""
+    return plot_cost(a.bill, a.total)
+
+
+def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | None = None) -> Figure:
     """Minutes a year that each service is down, with the interval, on a scale of the nines."""
-    found = sorted(a.services.values(), key=lambda one: (one.unavailability, one.service))
+    known = (one for one in services.values() if not one.unknown)
+    found = sorted(known, key=lambda one: (one.unavailability, one.service))
+    if not found:
+        return _empty("Availability is unknown: the spec has no service with failure rates", ax)
     least = 0.01
-    figure, ax = _canvas(len(found), left=1.3, right=2.7)
+    figure, ax = _canvas(ax, len(found), left=1.3, right=2.7)
     for y, one in enumerate(found):
         low, high = (max(least, bound * 525_960) for bound in one.interval)
         mid = max(least, one.downtime_minutes_per_year)
@@ -89,18 +119,23 @@ def availability_figure(a: Answers) -> Figure:
     return _finished(figure, ax, title, [service(one.service) for one in found])
 
 
-def latency_figure(a: Answers) -> Figure:
+def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
     """Where the time of each request goes, hop by hop, and its p99; much slower ones on a scale of their own."""
     from matplotlib.figure import Figure
     from matplotlib.patches import Patch
 
-    usable = [one for one in a.requests if math.isfinite(one.p99.value)]
+    usable = [one for one in requests if math.isfinite(one.p99.value)]
+    if not usable:
+        return _empty("No request succeeds, so there is no latency to show", ax)
+    given = ax
     ranked = sorted(usable, key=lambda one: (one.p99.value, one.request))
-    apart = len(ranked) > 1 and ranked[-1].p99.value > 4 * ranked[-2].p99.value
+    apart = given is None and len(ranked) > 1 and ranked[-1].p99.value > 4 * ranked[-2].p99.value
     groups = [ranked[:-1], ranked[-1:]] if apart else [ranked]
     heights = [len(group) + 0.6 for group in groups]
     figure = Figure(figsize=(WIDTH, 1.6 + 0.36 * sum(heights) + 0.4 * len(groups)), facecolor=style.PAPER)
-    axes = figure.subplots(len(groups), 1, height_ratios=heights, squeeze=False)[:, 0]
+    axes = (
+        [given] if given else list(figure.subplots(len(groups), height_ratios=heights, squeeze=False)[:, 0])
+    )
     for ax, group in zip(axes, groups, strict=True):
         for y, one in enumerate(group):
             at = 0.0
@@ -130,8 +165,11 @@ def latency_figure(a: Answers) -> Figure:
         Patch(facecolor=KINDS[k][0], hatch=KINDS[k][1], edgecolor="white", label=names.get(k, k))
         for k in kinds
     ]
-    inside = ranked[-2] if apart else ranked[-1]
+    inside = next((one for one in reversed(ranked) if one.request != "kubectl-omni"), ranked[-1])
     title = f"Within the cluster {inside.request} takes longest: {milliseconds(inside.p99.value)} at p99"
+    if given:
+        given.legend(handles=patches, fontsize=8.5, frameon=False)
+        return _finished(cast("Figure", given.figure), given, title, [one.request for one in ranked])
     figure.subplots_adjust(
         left=1.3 / WIDTH,
         right=1 - 3.5 / WIDTH,
@@ -152,12 +190,12 @@ def latency_figure(a: Answers) -> Figure:
     return figure
 
 
-def runout_figure(a: Answers) -> Figure:
+def plot_runouts(runouts: Sequence[Runout], seconds: float, ax: Axes | None = None) -> Figure:
     """When each resource is used up: p10 to p90 with the median, and the horizon asked for."""
     most = MOST_YEARS
-    found = [out for out in a.runouts if out.p10 < most * DAYS][::-1]
-    never = len(a.runouts) - len(found)
-    figure, ax = _canvas(max(1, len(found)), left=2.0, right=2.4)
+    found = [out for out in runouts if out.p10 < most * DAYS][::-1]
+    never = len(runouts) - len(found)
+    figure, ax = _canvas(ax, max(1, len(found)), left=2.0, right=2.4)
     for y, out in enumerate(found):
         low, high = out.p10 / DAYS, min(out.p90 / DAYS, most)
         ax.plot([low, high], [y, y], color=_FILL, lw=9, solid_capstyle="butt", zorder=2)
@@ -166,12 +204,12 @@ def runout_figure(a: Answers) -> Figure:
         if out.p50 / DAYS <= most:
             ax.plot([out.p50 / DAYS] * 2, [y - 0.25, y + 0.25], color=style.INK, lw=2.2, zorder=3)
         _beside(ax, y, f"  {years_between(out.p10, out.p50, out.p90)}")
-    horizon = a.horizon / 86_400 / DAYS
+    horizon = seconds / 86_400 / DAYS
     ax.axvline(horizon, color="#b3261e", lw=1.4, ls=(0, (5, 3)), zorder=1)
     ax.text(
         horizon,
         len(found) - 0.35,
-        f"horizon, {span(a.horizon)}",
+        f"horizon, {span(seconds)}",
         color="#b3261e",
         fontsize=8,
         ha="center",
@@ -190,10 +228,10 @@ def runout_figure(a: Answers) -> Figure:
     return _finished(figure, ax, title, [f"{o.resource.subject}: {o.resource.resource}" for o in found])
 
 
-def cost_figure(a: Answers) -> Figure:
+def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = None) -> Figure:
     """The items of the bill, the biggest first, with what is not known of each."""
-    items = sorted((i for i in a.bill if i.monthly.mid), key=lambda i: (i.monthly.mid, i.item))
-    big = [item for item in items if item.monthly.mid >= 0.01 * a.total.monthly.mid]
+    items = sorted((i for i in bill if i.monthly.mid), key=lambda i: (i.monthly.mid, i.item))
+    big = [item for item in items if item.monthly.mid >= 0.01 * overall.monthly.mid]
     small = [item for item in items if item not in big]
     rows: list[tuple[str, float, float, float]] = [
         (i.item, i.monthly.low, i.monthly.mid, i.monthly.high) for i in big
@@ -201,7 +239,7 @@ def cost_figure(a: Answers) -> Figure:
     if small:
         together = sum(i.monthly.mid for i in small)
         rows.insert(0, (counted(len(small), "smaller item"), together, together, together))
-    figure, ax = _canvas(max(1, len(rows)), left=2.7, right=1.6)
+    figure, ax = _canvas(ax, max(1, len(rows)), left=2.7, right=1.6)
     for y, (_, low, mid, high) in enumerate(rows):
         ax.barh(y, mid, height=0.6, color=_FILL, edgecolor=_BAR, lw=0.8, zorder=2)
         if high > low:
@@ -210,22 +248,34 @@ def cost_figure(a: Answers) -> Figure:
         _beside(ax, y, f"{money(mid)}" + (f" ({money(low)} to {money(high)})" if high > low else ""))
     ax.set_xlim(0, 1.05 * max((row[3] for row in rows), default=1.0))
     ax.set_xlabel("USD a month (bar: median; line: p05 to p95)")
-    total = a.total.monthly
-    title = f"A month costs {money(total.mid)} USD ({money(total.low)} to {money(total.high)})"
+    total = overall.monthly
+    bound = "at least " if overall.missing else ""
+    title = f"A month costs {bound}{money(total.mid)} USD ({money(total.low)} to {money(total.high)})"
     return _finished(figure, ax, title, [row[0] for row in rows])
 
 
-def _canvas(rows: int, *, left: float, right: float) -> tuple[Figure, Axes]:
+def _empty(title: str, ax: Axes | None) -> Figure:
+    figure, ax = _canvas(ax, 0, left=1.0, right=1.0)
+    ax.set_axis_off()
+    return _finished(figure, ax, title, [])
+
+
+def _canvas(ax: Axes | None, rows: int, *, left: float, right: float) -> tuple[Figure, Axes]:
     from matplotlib.figure import Figure
 
+    if ax is not None:
+        return cast("Figure", ax.figure), ax
     height = 1.45 + 0.34 * rows
     figure = Figure(figsize=(WIDTH, height), facecolor=style.PAPER)
     box = (left / WIDTH, 0.6 / height, 1 - (left + right) / WIDTH, 1 - 1.25 / height)
-    return figure, figure.add_axes(box)
+    return figure, figure.add_axes(box, gid=_OURS)
 
 
 def _finished(figure: Figure, ax: Axes, title: str, names: Sequence[str]) -> Figure:
     _dress(ax, names)
+    if ax.get_gid() != _OURS:
+        ax.set_title(title, loc="left", weight="bold", pad=16)
+        return figure
     _fit(figure, [ax])
     _title(figure, title)
     return figure

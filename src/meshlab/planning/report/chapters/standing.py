@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
+from meshlab.availability import availability_notes
 from meshlab.availability.exact.exact import MINUTES_PER_YEAR
 from meshlab.planning.report import words
 from meshlab.planning.report.answers import Answers
@@ -39,14 +40,20 @@ def basis_of(one: ServiceAvailability, s: Sources) -> Basis:
 
 
 def downtime(one: ServiceAvailability) -> str:
+    if one.unknown:
+        return "unknown"
     low, high = (bound * MINUTES_PER_YEAR for bound in one.interval)
-    return words.minutes_between(low, one.downtime_minutes_per_year, high)
+    return ("at least " if one.unrated else "") + words.minutes_between(
+        low, one.downtime_minutes_per_year, high
+    )
 
 
 def availability(a: Answers, s: Sources) -> Section:
     """How long each service is down in a year, and what limits it."""
     rows, cuts = [], []
     for name, one in a.services.items():
+        if not one.unavailability:
+            continue  # the notes below explain why
         basis = basis_of(one, s)
         rows.append(
             (
@@ -60,7 +67,8 @@ def availability(a: Answers, s: Sources) -> Section:
         )
     alike: dict[tuple[RankedCutSet, ...], list[ServiceAvailability]] = {}
     for one in a.services.values():
-        alike.setdefault(one.cut_sets, []).append(one)
+        if one.unavailability:
+            alike.setdefault(one.cut_sets, []).append(one)
     for same in alike.values():
         one, basis = same[0], basis_of(same[0], s)
         for rank, cut in enumerate(one.cut_sets[:_SHOWN]):
@@ -86,7 +94,11 @@ def availability(a: Answers, s: Sources) -> Section:
             tuple(cuts),
         ),
     ]
-    return Section("Is it available, and what limits that?", tuple(blocks))
+    notes = [
+        Sentence(numbered(note, s.basis("availability", s.stated("failure rates", note))))
+        for note in availability_notes(a.services)
+    ]
+    return Section("Is it available, and what limits that?", (*notes, *(blocks if rows else ())))
 
 
 def margin(a: Answers, s: Sources) -> Section:

@@ -49,18 +49,24 @@ def available(a: Answers, s: Sources) -> Row | None:
     if never := [words.service(one.service) for one in ranked if one.unavailability == 1]:
         said = f"With nothing down, this does not serve: {', '.join(never)}; see the review"
         return (("Is it available?",), (BAD,), (said,))
+    if worst.unknown:
+        return (
+            ("Is it available?",),
+            (LOOK,),
+            ("Unknown: the spec has no failure rates (`fails`, `repair`)",),
+        )
     line: Line = (
         f"{words.service(worst.service)} is down the longest, ",
         Number(standing.downtime(worst), standing.basis_of(worst, s)),
         f" a year, mostly by {standing.parts(worst.cut_sets[0].events)}" if worst.cut_sets else "",
     )
-    api = a.services.get("kubernetes-api")
+    api = next((a.services.get(one.name) for one in a.topology.services if one.role == "api"), None)
     if api is not None and api is not worst:
         line = (*line, "; the Kubernetes API ", Number(standing.downtime(api), standing.basis_of(api, s)))
     alone = any(len(cut.events) == 1 for one in ranked for cut in one.cut_sets[:1])
     if alone:
         line = (*line, ". One failure is enough to take a service: see what limits each")
-    return (("Is it available?",), (LOOK if alone else GOOD,), line)
+    return (("Is it available?",), (LOOK if alone or any(one.unrated for one in ranked) else GOOD,), line)
 
 
 def fast(a: Answers, s: Sources) -> Row | None:
@@ -90,7 +96,7 @@ def fast(a: Answers, s: Sources) -> Row | None:
         beat, worst = s.topology.raft_group(group).heartbeat, max(one.p99 for one in found)
         if worst > beat:
             mark = LOOK
-        if group == "etcd" or worst > beat:
+        if s.topology.raft_group(group).engine == "etcd" or worst > beat:
             commit = demand.commit_basis(group, s)
             line = (
                 *line,

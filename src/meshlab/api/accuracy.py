@@ -1,0 +1,79 @@
+"""How well the simulator matches real etcd, OpenBao, WireGuard and kube-apiserver processes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from meshlab.api import arguments
+from meshlab.api.result import Table, frame_of, plotted
+from meshlab.model import UnknownComponent
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from meshlab.views.panels.validation import ValidationPanel
+
+_LEADER_KILL = "etcd-3-kill-leadership-100-1000-delay0"
+
+
+def accuracy() -> Accuracy:
+    """Compare the simulator with the bundled measurements of real processes.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> list(meshlab.accuracy().to_frame().columns)
+    ['experiments', 'met', 'worst']
+    """
+    return Accuracy()
+
+
+class Accuracy(Table):
+    """The accuracy targets, and in how many experiments each is met. Returned by `meshlab.accuracy`."""
+
+    def __init__(self) -> None:
+        from meshlab.validation.stored import compared, goals, target
+
+        self.experiments = compared()
+        rows = [
+            (title, len(results), sum(met for *_, met in results), target(title, results)[3])
+            for title, results in goals(self.experiments)
+        ]
+        faults = sum(d["real"]["n"] for d in self.experiments.values() if d["setting"]["measure"] != "commit")
+        super().__init__(
+            f"{sum(0 < count == met for _, count, met, _ in rows)} of {len(rows)} targets are met in every "
+            f"experiment ({len(self.experiments)} experiments, {faults:,} injected faults)",
+            frame_of(rows, {"target": str, "experiments": int, "met": int, "worst": str}),
+        )
+
+    def widget(self, experiment: str = _LEADER_KILL) -> ValidationPanel:
+        """Return a panel that shows measured against simulated times for any of the `experiments`."""
+        from meshlab.views.panels.validation import ValidationPanel
+
+        timed = ValidationPanel(self.experiments).documents
+        if experiment not in timed:
+            raise UnknownComponent(experiment, timed, "timed experiment")
+        return ValidationPanel(timed, experiment)
+
+    def plot(
+        self, ax: Axes | None = None, *, experiment: str = _LEADER_KILL, quantity: str = ""
+    ) -> Figure | Axes:
+        """Draw the measured and simulated distributions of one experiment, on `ax` or on a new figure."""
+        panel = self.widget(experiment)
+        panel.choose(experiment, quantity)
+        if quantity and panel.quantity != quantity:
+            raise UnknownComponent(quantity, panel.shown.samples, "quantity")
+        return plotted(panel.figure(ax), ax)
+
+    async def measure(self) -> Table:
+        """Kill the leader of three local etcd processes three times, and check the elections against Raft's bounds.
+
+        Takes about ten seconds, on loopback only, and needs the ``emulate`` extra.
+        """
+        with arguments.extras_named():
+            from meshlab.validation.live import checks, quick_run
+
+            run = await quick_run()
+        times = ", ".join(f"{ms:,.0f} ms" for ms in run["real"]["leader_after_ms"])
+        return Table(f"Time to a new leader: {times}", frame_of(checks(run), {"check": str, "passed": bool}))

@@ -1,0 +1,446 @@
+"""The part of `Cluster` that answers questions about the design. The work is in `api.analysis`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import TYPE_CHECKING, Any, Self
+
+from meshlab.api import arguments
+from meshlab.api.arguments import Duration, Names
+from meshlab.api.design import Design
+
+if TYPE_CHECKING:
+    from datetime import date
+    from pathlib import Path
+
+    from meshlab.api.analysis.availability import Availability
+    from meshlab.api.analysis.capacity import Capacity, Cost
+    from meshlab.api.analysis.designs import Comparison, Sweep
+    from meshlab.api.analysis.failures import Simulation, SteadyState
+    from meshlab.api.analysis.latency import Latencies
+    from meshlab.api.analysis.report import CapacityReport
+    from meshlab.api.live.binding import Observed
+    from meshlab.api.result import Result, Table
+    from meshlab.model import Component, Topology
+    from meshlab.parameters import Parameters
+    from meshlab.simulate import Scenario
+
+
+class Analyses(Design):
+    """A design that can be simulated and evaluated; see `Cluster`."""
+
+    def _observed(self) -> Observed | None:
+        """The live state to start from, if there is one."""
+        return None
+
+    def fail(self, *components: Names) -> SteadyState:
+        """Compute the steady state of each service while components are down.
+
+        Failed members still count towards the quorum size. A bound cluster adds what is already down.
+
+        Parameters
+        ----------
+        *components
+            Machines, zones, sites, links, groups or services.
+
+        Raises
+        ------
+        UnknownComponent
+            A component does not exist.
+        InputError
+            Failures of this kind of component are not modelled.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().fail("us-east-1a", "us-east-1b").to_frame().loc["etcd", "state"]
+        'no-quorum'
+        """
+        from meshlab.api.analysis.failures import SteadyState, failable
+
+        return SteadyState(self._valid, failable(self, *components), self._observed())
+
+    def scenarios(self) -> dict[str, Scenario]:
+        """Return the bundled scenarios that apply to this cluster, with their targets chosen by role.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> "lose-zone" in meshlab.reference().scenarios()
+        True
+        """
+        from meshlab.simulate.scenario.bundled import bundled_scenarios
+
+        return bundled_scenarios(self._valid)
+
+    def simulate(
+        self,
+        scenario: Scenario | str | Path | None = None,
+        *,
+        fail: Names = (),
+        duration: Duration | None = None,
+        at: Duration | None = None,
+        horizon: Duration | None = None,
+        leaders: Mapping[str, str] | None = None,
+        replicates: int = 100,
+        seed: int = 0,
+        parameters: Parameters | None = None,
+        workers: int = 1,
+    ) -> Simulation:
+        """Simulate a failure over time: elections, timeouts, reboots and recovery.
+
+        A bound cluster starts from its observed state: the current leaders, and members that are already down.
+
+        Parameters
+        ----------
+        scenario
+            A `Scenario`, a scenario file, or a name from `scenarios`. Pass this or `fail`.
+        fail
+            Components that fail together.
+        duration, at
+            How long they stay down (``"20m"``; by default permanently), and when they fail (default ``"1m"``).
+        horizon
+            Simulated time. The default is the scenario's; with `fail`, it leaves at least four hours for
+            recovery, or one hour after a permanent failure.
+        leaders
+            The initial leader of each Raft group; others are drawn at random.
+        replicates, seed
+            Number of runs, and the random seed. The same seed gives the same result.
+        parameters, workers
+            Calibrated timings instead of the defaults, and the number of processes.
+
+        Raises
+        ------
+        InputError
+            The scenario does not apply, or an argument is invalid.
+        UnknownComponent
+            A component does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> outage = meshlab.reference().simulate(fail="us-east-1a", duration="20m", replicates=3)
+        >>> bool(outage.to_frame().loc["etcd", "degraded_p50_s"] > 1200)
+        True
+        """
+        from meshlab.api.analysis.failures import Simulation, scenario_of
+
+        chosen = scenario_of(self._valid, scenario, fail, duration, at, horizon, leaders)
+        return Simulation(self._valid, chosen, self._observed(), replicates, seed, parameters, workers)
+
+    def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
+        """Compute the exact long-run availability of each service from the failure and repair rates.
+
+        Parameters
+        ----------
+        service
+            One service instead of all.
+        seed
+            Random seed for the 90 % interval that uncertain rates give.
+
+        Raises
+        ------
+        UnknownComponent
+            There is no such service.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> round(meshlab.reference().availability().to_frame().loc["etcd", "downtime_min_per_year"])
+        7
+        """
+        from meshlab.api.analysis.availability import Availability
+
+        return Availability(self._valid, service, arguments.integer("seed", seed, 0))
+
+    def latency(
+        self,
+        a: str | Component | None = None,
+        b: str | Component | None = None,
+        *,
+        request: str | None = None,
+        load: float = 0.0,
+        fail: Names = (),
+        samples: int = 20_000,
+        seed: int = 0,
+    ) -> Latencies:
+        """Estimate the round trip between two machines, or the latency of requests, in milliseconds.
+
+        Parameters
+        ----------
+        a, b
+            Two machines. Without them, requests are estimated.
+        request
+            One kind instead of all: ``api-read``, ``api-write``, ``etcd-put``, ``vault-read``, ``vault-write``,
+            ``kubectl-omni``, ``kubelet-api`` or ``chain-rpc``.
+        load
+            Requests per second, of one kind at a time.
+        fail
+            Machines, groups, zones, sites, links or the orchestrator, taken to be down.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+
+        Raises
+        ------
+        MeshlabError
+            A name is unknown, or nothing in the cluster serves the request.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> round(meshlab.reference().latency("worker-1", "master-1").to_frame()["p50_ms"].item())
+        8
+        """
+        from meshlab.api.analysis.latency import Latencies
+
+        ends = [arguments.names(self, end)[0] for end in (a, b) if end is not None]
+        down, load = arguments.names(self, fail), arguments.number("load", load)
+        return Latencies(self._valid, ends, request, load, down, **arguments.sampling(samples, seed))
+
+    def review(self, *, upgrade: str | None = None) -> Table:
+        """Check the design against known pitfalls: ``severity``, ``message`` and ``fix`` by rule.
+
+        Parameters
+        ----------
+        upgrade
+            Review an upgrade instead, such as ``"talos=1.14,kubernetes=1.37"``.
+
+        Raises
+        ------
+        InputError
+            A version is unknown, or older than the current one.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().review().to_frame().loc["asg-around-etcd", "severity"]
+        'error'
+        """
+        from meshlab.api.analysis.review import Review
+
+        return Review(self._valid, upgrade)
+
+    def advise(self, *down: Names) -> Table:
+        """List the recovery options of each Raft group, safest first, and what not to do.
+
+        Parameters
+        ----------
+        *down
+            Components that are down. A bound cluster adds those observed to be down.
+
+        Raises
+        ------
+        UnknownComponent
+            A component does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> bool(meshlab.reference().advise("master-2").to_frame()["keeps_data"].all())
+        True
+        """
+        from meshlab.api.analysis.review import advice
+
+        state = self.fail(*down)
+        return advice(self._valid, state.down, state.stopped, state.notes)
+
+    def capacity(
+        self,
+        *,
+        horizon: Duration = "24mo",
+        growth: float = 1.0,
+        on: date | str | None = None,
+        samples: int = 20_000,
+        seed: int = 0,
+    ) -> Capacity:
+        """Check that the workloads fit, and forecast in how many days each resource runs out.
+
+        Parameters
+        ----------
+        horizon
+            How long the cluster has to last.
+        growth
+            Factor applied to the bundled growth rates.
+        on
+            The date to start from; by default today.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+
+        Raises
+        ------
+        InputError
+            An argument is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().update("worker-1", memory="64GiB").capacity(samples=200).fits
+        False
+        """
+        from meshlab.api.analysis.capacity import Capacity
+
+        ahead, growth = arguments.seconds("horizon", horizon), arguments.number("growth", growth)
+        return Capacity(self._valid, ahead, growth, arguments.day(on), **arguments.sampling(samples, seed))
+
+    def cost(self, *, samples: int = 20_000, seed: int = 0) -> Cost:
+        """Estimate the monthly bill in USD from the bundled price list. An unknown price is NaN.
+
+        Parameters
+        ----------
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+
+        Raises
+        ------
+        InputError
+            An argument is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().cost(samples=200).total_usd_per_month > 1000
+        True
+        """
+        from meshlab.api.analysis.capacity import Cost
+
+        return Cost(self._valid, **arguments.sampling(samples, seed))
+
+    def explore(
+        self,
+        *,
+        horizon: Duration = "24mo",
+        budget: float | None = None,
+        min_availability: Mapping[str, float | str] | None = None,
+        max_latency: Mapping[str, Duration] | None = None,
+        load: float = 0.0,
+        service: str = "",
+        samples: int = 4_000,
+        seed: int = 0,
+        **dimensions: Any,
+    ) -> Comparison:
+        """Compare variants of the design by downtime, latency, headroom and cost, and recommend one.
+
+        Parameters
+        ----------
+        horizon, budget, min_availability, max_latency
+            Limits: how long resources must last, USD per month, availability by service, p99 by request.
+        load
+            Requests per second at which latency is compared.
+        service
+            Compare by this service's downtime only.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+        **dimensions
+            Values to try, such as ``masters=[3, 5]``; see `dimensions`. By default, the usual ones.
+
+        Raises
+        ------
+        InputError
+            A dimension, value or limit is unknown, or does not apply to this cluster.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> list(meshlab.reference().explore(masters=[3, 5], samples=200).to_frame().index)
+        ['today', 'masters=5']
+        """
+        from meshlab.api.analysis.designs import compare
+
+        options = {"load": arguments.number("load", load), "service": service} | arguments.sampling(
+            samples, seed
+        )
+        return compare(
+            self._valid, dimensions, horizon, budget, min_availability or {}, max_latency or {}, options
+        )
+
+    def dimensions(self) -> dict[str, tuple[str, ...]]:
+        """Return what `explore` can vary in this cluster, with the possible values.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().dimensions()["masters"]
+        ('3', '5')
+        """
+        from meshlab.planning.explore.dimensions import applicable
+
+        return {name.replace("-", "_"): values for name, values in applicable(self._valid).items()}
+
+    def sweep(
+        self, component: str | Component, measure: Callable[[Self], Result], **field: Iterable[Any]
+    ) -> Sweep:
+        """Evaluate the cluster for each value of one field, and stack the results.
+
+        Parameters
+        ----------
+        component
+            What to change, as in `update`.
+        measure
+            Takes a changed cluster and returns a result.
+        **field
+            Exactly one spec key, with its values.
+
+        Raises
+        ------
+        InputError
+            There is not exactly one field, or a value is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> sweep = meshlab.reference().sweep(
+        ...     "us-east-1--dc-1", lambda c: c.latency("worker-1", "master-1"), latency=["5ms", "45ms"]
+        ... )
+        >>> sweep.to_frame()["p50_ms"].round().tolist()
+        [10.0, 90.0]
+        """
+        from meshlab.api.analysis.designs import Sweep
+
+        return Sweep(
+            str(getattr(component, "name", component)),
+            lambda fields: self.update(component, **fields),
+            measure,
+            field,
+        )
+
+    def report(
+        self,
+        *files: str | Path,
+        horizon: Duration = "24mo",
+        against: Mapping[str, Topology] | None = None,
+        comparison: Comparison | None = None,
+        samples: int = 20_000,
+        seed: int = 0,
+    ) -> CapacityReport:
+        """Answer all capacity-planning questions at once, and optionally write the plan with its sources.
+
+        Parameters
+        ----------
+        *files
+            ``.html`` or ``.md`` files to write.
+        horizon
+            How long the cluster has to last.
+        against
+            Other designs to compare with, by label.
+        comparison
+            A result of `explore` to include.
+        samples, seed
+            Number of Monte Carlo samples, and the random seed.
+
+        Raises
+        ------
+        InputError
+            A file cannot be written, or an argument is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> list(meshlab.reference().report(samples=200).to_frame().columns)
+        ['verdict', 'answer']
+        """
+        from meshlab.api.analysis.report import CapacityReport
+
+        ahead, found = arguments.seconds("horizon", horizon), comparison.exploration if comparison else None
+        return CapacityReport(
+            self._valid, files, ahead, against or {}, found, **arguments.sampling(samples, seed)
+        )

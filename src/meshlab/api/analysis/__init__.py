@@ -1,0 +1,1 @@
+"""Results of the `Cluster` methods that need no live system."""

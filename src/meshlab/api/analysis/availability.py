@@ -1,0 +1,82 @@
+"""Long-run availability as a result."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.availability.exact.exact import MINUTES_PER_YEAR, availability, availability_notes
+from meshlab.model import Topology
+from meshlab.planning.assumed import assumed
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+_NUMBERS = (
+    *("availability", "downtime_min_per_year", "downtime_p05_min_per_year", "downtime_p95_min_per_year"),
+    *("nines", "outages_per_year"),
+)
+
+
+class Availability(Result):
+    """The exact availability of each service. Returned by `Cluster.availability`."""
+
+    def __init__(self, topology: Topology, service: str | None, seed: int) -> None:
+        self._topology = topology
+        self.services = availability(topology, service, seed=seed)
+
+    @property
+    def title(self) -> str:
+        known = [one for one in self.services.values() if not one.unknown]
+        if not known:
+            return "Availability is unknown"
+        worst = max(known, key=lambda one: one.unavailability)
+        bound = "at least " if worst.unrated else ""
+        return (
+            f"Most downtime: {worst.service}, {bound}{worst.downtime_minutes_per_year:,.1f} minutes per year"
+        )
+
+    @property
+    def notes(self) -> Sequence[str]:
+        return (
+            *availability_notes(self.services),
+            *assumed(self._topology, "Failure rates", "fails"),
+            "Recovery time (elections, reboots, unsealing, resync) is not included; simulate() shows it.",
+        )
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return availability (0 to 1) and downtime by service; NaN where no failure rate determines them."""
+        rows = []
+        for name, one in self.services.items():
+            minutes = (MINUTES_PER_YEAR * share for share in (one.unavailability, *one.interval))
+            values = (1 - one.unavailability, *minutes, one.nines, one.outages_per_year)
+            numbers = (math.nan if one.unknown else value for value in values)
+            rows.append((name, *numbers, len(one.unrated), listed(one.single_points_of_failure, 10)))
+        numeric = dict.fromkeys(_NUMBERS, float)
+        return frame_of(
+            rows, {"service": str, **numeric, "unrated_components": int, "single_points_of_failure": str}
+        )
+
+    def _display_frame(self) -> pd.DataFrame:
+        return self.to_frame()[["availability", "downtime_min_per_year", "single_points_of_failure"]]
+
+    def cut_sets(self) -> pd.DataFrame:
+        """Return the ten most likely minimal sets of failures that take each service down."""
+        rows = (
+            (name, " + ".join(cut.events), len(cut.events), cut.probability * MINUTES_PER_YEAR)
+            for name, one in self.services.items()
+            for cut in one.cut_sets
+        )
+        return frame_of(
+            rows, {"service": str, "components": str, "size": int, "downtime_min_per_year": float}, 2
+        )
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw yearly downtime with its 90 % interval, on `ax` or on a new figure."""
+        from meshlab.views.plots.plan_figures import plot_availability
+
+        return plotted(plot_availability(self.services, ax), ax)

@@ -1,0 +1,169 @@
+"""Results that compare several designs: a search over dimensions, and a sweep of one field."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments
+from meshlab.api.arguments import Duration
+from meshlab.api.result import Result, Table, frame_of, plotted
+from meshlab.model import InputError, Topology, UnknownComponent
+from meshlab.planning.explore import Exploration, explore, limits, words
+from meshlab.planning.explore.limits import MINUTES_PER_YEAR
+from meshlab.planning.explore.measures import DAYS_PER_MONTH
+from meshlab.views.bar import Bar
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+
+def compare(
+    topology: Topology,
+    dimensions: Mapping[str, Any],
+    horizon: Duration,
+    budget: float | None,
+    min_availability: Mapping[str, float | str],
+    max_latency: Mapping[str, Duration],
+    options: Mapping[str, Any],
+) -> Comparison:
+    """Run the search that the arguments of `Cluster.explore` describe."""
+    varied = [f"{k.replace('_', '-')}={','.join(map(str, _values(v)))}" for k, v in dimensions.items()]
+    try:
+        asked = limits(
+            arguments.seconds("horizon", horizon) / 86_400 / DAYS_PER_MONTH,
+            None if budget is None else arguments.number("budget", budget),
+            [f"{name}={share}" for name, share in min_availability.items()],
+            [f"{name}={arguments.seconds('max_latency', most)}s" for name, most in max_latency.items()],
+            topology.service_names,
+        )
+        with Bar("Comparing designs") as bar:
+            return Comparison(explore(topology, varied, asked=asked, progress=bar.at, **options))
+    except InputError as error:
+        # The engine reports against command-line options.
+        raise InputError(
+            replace(p, file=f"explore({p.file.partition(' ')[2]})") if p.file.startswith("--") else p
+            for p in error.problems
+        ) from None
+
+
+def _values(given: Any) -> list[Any]:
+    return list(given) if isinstance(given, Iterable) and not isinstance(given, (str, Mapping)) else [given]
+
+
+class Comparison(Result):
+    """Design variants with their downtime, latency, headroom and cost. Returned by `Cluster.explore`."""
+
+    def __init__(self, exploration: Exploration) -> None:
+        self.exploration = exploration
+
+    @property
+    def recommended(self) -> str | None:
+        """The recommended design's name; None if no design meets the limits."""
+        return self.exploration.recommendation.design
+
+    @property
+    def title(self) -> str:
+        count = len(self.exploration.designs)
+        if self.recommended is None:
+            return f"None of {count} designs meets the limits"
+        return f"Recommended out of {count} designs: {self.recommended}"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        found = self.exploration
+        advice = words.advice(found.recommendation)
+        return (*advice, *words.said_in_full(found), *words.rejections(found), *words.not_priced(found))
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per design. ``downtime_min_per_year`` sums the services that the choices affect."""
+        found, rows = self.exploration, []
+        requests = list(found.today.measures.latency)
+        for one in found.designs:
+            m = one.measures
+            verdict = (
+                f"rejected: {one.rejected.constraint}"
+                if one.rejected
+                else "Pareto-optimal"
+                if one.front
+                else "dominated"
+            )
+            rows.append(
+                (
+                    one.design.name,
+                    "recommended" if one.design.name == self.recommended else verdict,
+                    MINUTES_PER_YEAR * sum(m.downtime[name].point for name in found.services),
+                    *(m.cost_mid, m.exhaustion_quantile(0.5)),
+                    *(1000 * m.latency[kind].p99 if kind in m.latency else None for kind in requests),
+                )
+            )
+        numbers = ["downtime_min_per_year", "usd_per_month", "runs_out_p50_months"]
+        numbers += [f"{kind.replace('-', '_')}_p99_ms" for kind in requests]
+        return frame_of(rows, {"design": str, "verdict": str, **dict.fromkeys(numbers, float)})
+
+    def _display_frame(self) -> pd.DataFrame:
+        return self.to_frame().loc[[one.design.name for one in words.shown(self.exploration)]].iloc[:, :4]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab explore --json``."""
+        return self.exploration.to_dict()
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw downtime against cost, on `ax` or on a new figure."""
+        from meshlab.views.plots.front import front_figure
+
+        return plotted(front_figure(self.exploration, ax), ax)
+
+
+class Sweep(Table):
+    """One result per value of a field, stacked under that value. Returned by `Cluster.sweep`."""
+
+    def __init__(
+        self,
+        component: str,
+        change: Callable[[dict[str, Any]], Any],
+        measure: Callable[[Any], Result],
+        field: Mapping[str, Any],
+    ) -> None:
+        import pandas as pd
+
+        values = _values(next(iter(field.values()))) if len(field) == 1 else []
+        if not values:
+            raise InputError.single(
+                "sweep", "pass one field with its values", 'for example latency=["5ms", "45ms"]'
+            )
+        [name] = field
+        clusters = [change({name: value}) for value in values]
+        self.results: list[Result] = []
+        with Bar(f"Sweeping {name}") as bar:
+            for cluster in clusters:
+                self.results.append(measure(cluster))
+                if not hasattr(self.results[-1], "notes"):
+                    hint = "for example lambda c: c.availability()"
+                    raise InputError.single("sweep", "measure must return a meshlab result", hint)
+                bar.at(len(self.results), len(clusters))
+        keys = [value if pd.api.types.is_scalar(value) else str(value) for value in values]
+        frame = pd.concat([result.to_frame() for result in self.results], keys=keys, names=[name])
+        notes = dict.fromkeys(note for result in self.results for note in result.notes)
+        super().__init__(f"Effect of the {name} of {component}", frame, notes)
+
+    def plot(self, ax: Axes | None = None, *, column: str | None = None) -> Figure | Axes:
+        """Draw one numeric column (by default the first) against the values, on `ax` or on a new figure."""
+        from matplotlib.figure import Figure
+
+        frame = self.to_frame().select_dtypes("number")
+        column = column or next(iter(frame.columns), "")
+        if column not in frame:
+            raise UnknownComponent(column, frame.columns, "numeric column")
+        figure = Figure(figsize=(8, 4), layout="constrained")
+        axes = ax or figure.add_subplot()
+        labels = [" ".join(map(str, key[1:])) for key in frame.index]
+        for label, line in frame[column].groupby(labels, sort=False):
+            axes.plot(line.index.get_level_values(0), line.to_numpy(), marker="o", label=label)
+        axes.set(xlabel=frame.index.names[0], ylabel=column, title=self.title)
+        if labels:
+            axes.legend(frameon=False, loc="upper left", bbox_to_anchor=(1, 1))
+        return plotted(figure, ax)

@@ -1,0 +1,251 @@
+"""What a failure does: in the steady state, and over time."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments
+from meshlab.api.arguments import Duration, Names
+from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.availability import tolerance
+from meshlab.model import InputError, State, Topology, units
+from meshlab.model.serving import NO_SERVICES
+from meshlab.simulate import Fault, Scenario, simulate, standing
+from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
+from meshlab.simulate.scenario.kinds.table import KINDS
+from meshlab.views.bar import Bar
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from meshlab.api.live.binding import Observed
+    from meshlab.parameters import Parameters
+    from meshlab.views.panels.failures import FailurePanel
+    from meshlab.views.panels.scenarios import ScenarioPanel
+
+HOUR = 3600.0
+
+
+def failable(topology: Topology, *components: Names) -> tuple[str, ...]:
+    """Return the components' names, refusing those whose failure the model would silently ignore."""
+    names = arguments.names(topology, *components)
+    for name in names:
+        if KINDS["fail"].objection(topology[name], topology):
+            message = f"the failure of {name!r} ({topology[name].kind}) is not modelled"
+            raise InputError.single("fail", message, "fail the machines or links behind it instead")
+    return names
+
+
+def _stopped(topology: Topology, members: Sequence[tuple[str, str]]) -> dict[str, list[str]]:
+    """Return, by service, the running machines that it has lost to a stopped or sealed process."""
+    lost: dict[str, list[str]] = {}
+    for component, machine in members:
+        owner = getattr(topology[component], "group", "") or component
+        for name in (owner, *(service.name for service in topology.services if owner in service.needs)):
+            if name in topology.service_names:
+                lost.setdefault(name, []).append(machine)
+    return lost
+
+
+class SteadyState(Result):
+    """The state of each service once the cluster has settled. Returned by `Cluster.fail`."""
+
+    def __init__(self, topology: Topology, down: Sequence[str], observed: Observed | None = None) -> None:
+        self._topology, self._observed = topology, observed
+        self.down = tuple(dict.fromkeys((*down, *(observed.down if observed else ()))))
+        self.stopped = _stopped(topology, observed.members_down if observed else ())
+        states = standing(topology, self.down)
+        states |= {name: standing(topology, (*self.down, *more))[name] for name, more in self.stopped.items()}
+        self.states = {name: states[name] for name in topology.service_names}
+
+    @property
+    def title(self) -> str:
+        lost = [name for name, state in self.states.items() if not state.serving]
+        degraded = [name for name, state in self.states.items() if state is State.DEGRADED]
+        outcome = f"{listed(lost)} unavailable" if lost else "no outage" if self.states else "no services"
+        return f"With {listed(self.down) or 'nothing'} down: {outcome}" + (
+            f"; {listed(degraded)} degraded" if degraded else ""
+        )
+
+    @property
+    def notes(self) -> Sequence[str]:
+        return (*(self._observed.notes if self._observed else ()), *(() if self.states else (NO_SERVICES,)))
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return ``state``, ``serving`` and ``tolerates`` (further machine failures survived; 0 if down)."""
+        spare = tolerance(self._topology, self.down)
+        spare |= {
+            name: tolerance(self._topology, (*self.down, *more))[name] for name, more in self.stopped.items()
+        }
+        rows = ((name, str(state), state.serving, spare[name] or 0) for name, state in self.states.items())
+        return frame_of(rows, {"service": str, "state": str, "serving": bool, "tolerates": int})
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw the diagram with each component's state, on `ax` or on a new figure."""
+        from meshlab.views.topology.plot import plot_topology
+
+        machines = [machine.name for name in self.down for machine in self._topology.machines_in(name)]
+        states = self.states | dict.fromkeys((*self.down, *machines), State.DOWN)
+        return plotted(plot_topology(self._topology, timeline_state=states, ax=ax), ax, self.title)
+
+    def widget(self) -> FailurePanel:
+        """Return a panel with a checkbox for each component that can fail. Needs the ``lab`` extra."""
+        from meshlab.views.panels.failures import FailurePanel
+
+        arguments.require_widgets()
+        return FailurePanel(self._topology, self.down, stopped=self.stopped)
+
+
+def scenario_of(
+    topology: Topology,
+    scenario: Scenario | str | Path | None,
+    fail: Names,
+    duration: Duration | None,
+    at: Duration | None,
+    horizon: Duration | None,
+    leaders: Mapping[str, str] | None,
+) -> Scenario:
+    """Build the scenario that the arguments of `Cluster.simulate` describe."""
+    names = failable(topology, fail)
+    if (scenario is None) == (not names):
+        raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
+    if scenario is None:
+        start = 60.0 if at is None else arguments.seconds("at", at, allow_zero=True)
+        lasts = math.inf if duration is None else arguments.seconds("duration", duration)
+        end = start + (HOUR if duration is None else lasts + max(4 * HOUR, lasts))
+        title = f"{listed(names)} down" + ("" if duration is None else f" for {units.duration(lasts)}")
+        scenario = Scenario(title, end, tuple(Fault.fail(name, start, lasts) for name in names))
+    elif duration is not None or at is not None:
+        raise InputError.single(
+            "simulate", "duration= and at= apply to fail=", "a scenario has its own times"
+        )
+    elif not isinstance(scenario, (Scenario, str, Path)) or (
+        scenario in topology and not Path(str(scenario)).exists()
+    ):
+        hint = "to fail components, use simulate(fail=...)"
+        raise InputError.single(
+            "simulate", f"{getattr(scenario, 'name', scenario)!r} is not a scenario", hint
+        )
+    elif not isinstance(scenario, Scenario):
+        scenario = load_scenario(scenario, topology)
+    end = scenario.horizon if horizon is None else arguments.seconds("horizon", horizon)
+    return replace(scenario, horizon=end, initial={**scenario.initial, **(leaders or {})})
+
+
+class Simulation(Result):
+    """Downtime per service over many runs of a scenario. Returned by `Cluster.simulate`.
+
+    Attributes
+    ----------
+    scenario
+        What was simulated, including the observed state.
+    prediction
+        The timeline of every replicate.
+    """
+
+    def __init__(
+        self,
+        topology: Topology,
+        scenario: Scenario,
+        observed: Observed | None,
+        replicates: int,
+        seed: int,
+        parameters: Parameters | None,
+        workers: int,
+    ) -> None:
+        self._topology, self._observed, self._parameters = topology, observed, parameters
+        self.scenario = self._from_now(scenario)
+        with Bar("Simulating") as bar:
+            self.prediction = simulate(
+                topology,
+                self.scenario,
+                replicates=arguments.integer("replicates", replicates, 1, 1_000_000),
+                seed=arguments.integer("seed", seed, 0),
+                parameters=parameters,
+                workers=arguments.integer("workers", workers, 1, 1024),
+                progress=bar.at,
+            )
+
+    def _from_now(self, scenario: Scenario) -> Scenario:
+        return self._observed.apply_to(scenario) if self._observed else scenario
+
+    @property
+    def title(self) -> str:
+        services = self.prediction.services
+        down = [
+            f"{name} {'at least ' if one.truncated else ''}{units.duration(one.p95)}"
+            for name, one in sorted(services.items(), key=lambda item: -item[1].p95)
+            if one.p95
+        ]
+        degraded = [name for name, one in services.items() if one.degraded_p50]
+        outcome = (
+            f"p95 downtime {listed(down, 3)}" if down else "no downtime at p95" if services else "no services"
+        )
+        return f"{self.scenario.name}: {outcome}" + (f"; degraded: {listed(degraded)}" if degraded else "")
+
+    @property
+    def notes(self) -> Sequence[str]:
+        found = self.prediction
+        method = f"{found.replicates} replicates of {units.duration(found.horizon)}, seed {found.seed}."
+        return (*found.notes, *(self._observed.notes if self._observed else ()), method)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return downtime and time degraded in seconds, by service.
+
+        ``recovered`` is False if any replicate ended during an outage; the downtime is then a lower bound.
+        """
+        rows = (
+            (name, one.p05, one.p50, one.p95, one.mean, one.degraded_p50, not one.truncated)
+            for name, one in self.prediction.services.items()
+        )
+        times = {f"downtime_{statistic}_s": float for statistic in ("p05", "p50", "p95", "mean")}
+        return frame_of(rows, {"service": str, **times, "degraded_p50_s": float, "recovered": bool})
+
+    def _display_frame(self) -> pd.DataFrame:
+        return self.to_frame().drop(columns=["downtime_p05_s", "downtime_mean_s"])
+
+    def intervals(self) -> pd.DataFrame:
+        """Return every state interval: ``replicate``, ``component``, ``state``, ``start_s``, ``end_s``, ``cause``."""
+        import pandas as pd
+
+        return pd.DataFrame(self.to_dict()["intervals"])
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the document of ``meshlab simulate --json``."""
+        return self.prediction.to_dict()
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw the timeline of the replicate nearest to the median, on `ax` or on a new figure."""
+        from meshlab.views.plots.timeline import plot_timeline
+
+        title = f"{self.scenario.name}: a typical run"
+        typical = self.prediction.typical()
+        return plotted(
+            plot_timeline(typical, topology=self._topology, title=title, zoom=True, ax=ax), ax, self.title
+        )
+
+    def widget(self, folder: str | Path | None = None) -> ScenarioPanel:
+        """Return a panel to choose among this scenario, the bundled ones and the YAML files in `folder`."""
+        from meshlab.views.panels.scenarios import ScenarioPanel
+
+        arguments.require_widgets()
+        files = sorted(Path(folder).glob("*.y*ml")) if folder else []
+        choices: dict[str, Scenario | Path] = {
+            **bundled_scenarios(self._topology),
+            **{f.name: f for f in files},
+        }
+        return ScenarioPanel(
+            self._topology,
+            choices | {self.scenario.name: self.scenario},
+            self.scenario.name,
+            replicates=self.prediction.replicates,
+            seed=self.prediction.seed,
+            parameters=self._parameters,
+            prepare=lambda scenario: scenario if scenario is self.scenario else self._from_now(scenario),
+        )

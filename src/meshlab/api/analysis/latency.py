@@ -1,0 +1,95 @@
+"""Round-trip and request latency as a result."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.model import InputError, Topology, UnknownComponent, units
+from meshlab.planning.assumed import assumed
+from meshlab.planning.latency import REQUESTS, request_latencies, round_trip
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+_ON_THE_PATH = ("machine", "group", "zone", "site", "link", "orchestrator")
+
+
+class Latencies(Result):
+    """Latency quantiles of a round trip or of requests. Returned by `Cluster.latency`."""
+
+    def __init__(
+        self,
+        topology: Topology,
+        ends: Sequence[str],
+        request: str | None,
+        load: float,
+        down: Sequence[str],
+        *,
+        samples: int,
+        seed: int,
+    ) -> None:
+        if ends and (len(ends) != 2 or request or load):
+            raise InputError.single("latency", "pass either two machines, or request= and load=")
+        if request is not None and request not in REQUESTS:
+            raise UnknownComponent(request, REQUESTS, "request")
+        if ignored := [name for name in down if topology[name].kind not in _ON_THE_PATH]:
+            message = f"the latency model does not cover the failure of {listed(ignored)}"
+            raise InputError.single(
+                "fail", message, "use cluster.fail() to see which services stay available"
+            )
+        self._topology = topology
+        self.requests = (
+            (round_trip(topology, ends[0], ends[1], without=down, samples=samples, seed=seed),)
+            if ends
+            else request_latencies(topology, request, load=load, without=down, samples=samples, seed=seed)
+        )
+
+    @property
+    def title(self) -> str:
+        if failing := [one.request for one in self.requests if one.failing or one.saturated]:
+            return f"Some or all requests fail: {listed(failing)}"
+        if not self.requests:
+            return "The spec has no service whose requests are modelled"
+        slowest = max(self.requests, key=lambda one: one.p99.value)
+        lead = "Slowest: " if len(self.requests) > 1 else ""
+        return f"{lead}{slowest.request}, {units.duration(slowest.p99.value)} at p99"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        saturated = (
+            f"{one.request}: {one.saturated} saturates at {one.most:,.0f} requests per second."
+            for one in self.requests
+            if one.saturated
+        )
+        return (*saturated, *assumed(self._topology, "Latency", "latency"))
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return quantiles in milliseconds of the requests that succeed; infinite if none does."""
+        rows = (
+            (
+                one.request,
+                *(1000 * quantile.value for quantile in (one.p50, one.p95, one.p99)),
+                *(one.failing, one.most if math.isfinite(one.most) else math.nan, one.dominant),
+            )
+            for one in self.requests
+        )
+        numeric = dict.fromkeys(("p50_ms", "p95_ms", "p99_ms", "failed_fraction", "max_per_s"), float)
+        return frame_of(rows, {"request": str, **numeric, "slowest_hop": str})
+
+    def hops(self) -> pd.DataFrame:
+        """Return the mean time of each hop of each request, in milliseconds."""
+        rows = (
+            (one.request, hop.name, hop.kind, 1000 * hop.mean) for one in self.requests for hop in one.shares
+        )
+        return frame_of(rows, {"request": str, "hop": str, "kind": str, "mean_ms": float}, 2)
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw where each request spends its time, on `ax` or on a new figure."""
+        from meshlab.views.plots.plan_figures import plot_latency
+
+        return plotted(plot_latency(self.requests, ax), ax)

@@ -1,0 +1,82 @@
+"""Argument checks shared by the public methods. Errors name the Python argument."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from datetime import date, timedelta
+from numbers import Integral, Real
+from typing import Any
+
+from meshlab.model import Component, InputError, Topology
+from meshlab.model.extras import missing, require
+from meshlab.model.units import UnitError, parse
+
+Duration = str | timedelta
+"""A duration with its unit (``"20m"``, ``"1h30m"``, ``"24mo"``) or a `datetime.timedelta`."""
+Names = str | Component | Iterable[str | Component]
+"""One component or several, by name or as objects."""
+
+
+def seconds(argument: str, value: Duration, *, allow_zero: bool = False) -> float:
+    """Convert a positive duration to seconds."""
+    try:
+        found = value.total_seconds() if isinstance(value, timedelta) else parse(str(value), "duration")
+    except UnitError as error:
+        raise InputError.single(argument, str(error)) from None
+    if found < 0 or (found == 0 and not allow_zero):
+        raise InputError.single(argument, f"must be a positive duration, got {value!r}")
+    return found
+
+
+def integer(argument: str, value: Any, minimum: int, maximum: int = 2**63 - 1) -> int:
+    """Check an integer against its limits."""
+    if isinstance(value, bool) or not isinstance(value, Integral) or int(value) < minimum:
+        raise InputError.single(argument, f"must be an integer of at least {minimum}, got {value!r}")
+    if int(value) > maximum:
+        raise InputError.single(argument, f"must be at most {maximum:,}, got {value!r}")
+    return int(value)
+
+
+def number(argument: str, value: Any) -> float:
+    """Check that a number is finite and not negative."""
+    if not isinstance(value, Real) or not 0 <= float(value) < math.inf:
+        raise InputError.single(argument, f"must be a finite number of at least 0, got {value!r}")
+    return float(value)
+
+
+def sampling(samples: int, seed: int) -> dict[str, Any]:
+    """Check a Monte Carlo sample count and seed, and return them as keyword arguments."""
+    return {"samples": integer("samples", samples, 100, 10_000_000), "seed": integer("seed", seed, 0)}
+
+
+def day(value: date | str | None) -> date:
+    """Convert the `on` argument to a date; the default is today."""
+    from meshlab.planning.day import day_of, today
+
+    if isinstance(value, date):
+        return date(value.year, value.month, value.day)
+    return day_of("on", str(value or "")) or today()
+
+
+def names(topology: Topology, *given: Names) -> tuple[str, ...]:
+    """Flatten components to their names, each once. A name that is not in the topology raises."""
+    found: list[object] = []
+    for one in given:
+        found += list(one) if isinstance(one, Iterable) and not isinstance(one, str) else [one]
+    return tuple(dict.fromkeys(topology[str(getattr(one, "name", one))].name for one in found))
+
+
+@contextmanager
+def extras_named() -> Iterator[None]:
+    """Turn a failed import into an error that names the extra to install."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        raise missing(error) from None
+
+
+def require_widgets() -> None:
+    """Name the missing extra now, rather than when the widget is displayed."""
+    require("ipywidgets", "anywidget")

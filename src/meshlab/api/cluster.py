@@ -1,0 +1,281 @@
+"""`Cluster`: one object for modelling, simulating and provisioning. Its methods only delegate."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field, replace
+from typing import TYPE_CHECKING, Any, Self
+
+from meshlab.api.analyses import Analyses
+from meshlab.api.arguments import extras_named
+from meshlab.model import Machine, MeshlabError
+from meshlab.views.bar import Bar
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from meshlab.api.live.binding import Binding, Observed
+    from meshlab.api.live.drift import DriftReport
+    from meshlab.api.live.status import Status
+    from meshlab.api.provisioning.plans import ClusterPlan
+    from meshlab.live.target import Target
+    from meshlab.model.exchange.stated import Question
+    from meshlab.provision.plan.draft import Mode
+
+
+class NotBound(MeshlabError):
+    """A method needs live systems, but the cluster is not bound to any."""
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class Cluster(Analyses):
+    """A cluster design that can be edited, simulated and bound to live systems.
+
+    Get one from `meshlab.load`, `meshlab.import_design`, `meshlab.new_cluster` or `meshlab.reference`. It is
+    immutable: every edit returns a new cluster, with the same binding.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> cluster = meshlab.reference()
+    >>> cluster.fail("us-east-1a").to_frame().loc["etcd", "state"]
+    'degraded'
+    """
+
+    binding: Binding | None = field(default=None, kw_only=True)
+    """The live systems, after `bind`."""
+    questions: tuple[Question, ...] = field(default=(), kw_only=True)
+    """Parts of an imported design that were not recognised; answer them with ``said_as``."""
+
+    def bind(
+        self,
+        target: str | Path | Target | None = None,
+        *,
+        aws: Any = None,
+        talos: Any = None,
+        kubernetes: Any = None,
+        vault: Any = None,
+        omni: Any = None,
+        state_dir: str | Path | None = None,
+    ) -> Self:
+        """Return this cluster bound to live systems. Binding makes no call.
+
+        Pass a target, or any subset of clients. Your client objects are the ones used. A system that you do not
+        pass is never contacted, and its components have state ``unknown``.
+
+        Parameters
+        ----------
+        target
+            ``"embedded"``, a `Target` or a target file.
+        aws
+            A ``boto3.Session``.
+        talos
+            The path of a talosconfig, or ``(path, context)``.
+        kubernetes
+            A ``kubernetes.client.ApiClient``.
+        vault
+            An ``hvac.Client``.
+        omni
+            A service account key, or ``(url, key)``.
+        state_dir
+            Where plans keep their journal and encrypted secrets. Reads do not need it.
+
+        Raises
+        ------
+        MeshlabError
+            Nothing was passed, an argument has the wrong type, or the ``live`` extra is not installed.
+
+        Examples
+        --------
+        >>> import hvac, meshlab
+        >>> live = meshlab.reference().bind(vault=hvac.Client("https://127.0.0.1:8200", token="example"))
+        >>> isinstance(live, meshlab.Cluster)
+        True
+        """
+        clients = {"aws": aws, "talos": talos, "kubernetes": kubernetes, "vault": vault, "omni": omni}
+        with extras_named():
+            from meshlab.api.live.binding import bind
+
+            return replace(self, binding=bind(self._valid, target, state_dir=state_dir, **clients))
+
+    def emulate(self, *, mode: Mode | None = None, state_dir: str | Path | None = None) -> Self:
+        """Start an embedded cluster for this design, or reuse its running one, and return the bound cluster.
+
+        It starts with an empty cloud account and unconfigured machines, and runs until `stop_emulator`.
+
+        Parameters
+        ----------
+        mode
+            ``"omni"`` or ``"direct"``. By default, Omni is used if the design has it.
+        state_dir
+            The emulator's directory; by default under ``$MESHLAB_STATE``.
+
+        Raises
+        ------
+        MeshlabError
+            Another embedded cluster uses the same addresses, or the ``emulate`` extra is not installed.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> live = meshlab.reference().emulate()  # doctest: +SKIP
+        """
+        with extras_named():
+            from meshlab.api.embedded import start
+
+            with Bar("Starting the embedded cluster") as bar:
+                target = start(
+                    self._valid, state_dir=state_dir, mode=mode, progress=lambda text: bar.at(0, 0, text)
+                )
+        return self.bind(target)
+
+    def stop_emulator(self) -> None:
+        """Stop this design's embedded cluster and delete all its data.
+
+        Raises
+        ------
+        MeshlabError
+            The cluster is bound to real systems.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().emulate().stop_emulator()  # doctest: +SKIP
+        """
+        with extras_named():
+            from meshlab.api.embedded import stop
+
+            stop(self.topology, self.binding.target if self.binding else None)
+
+    def status(self, *, timeout: float = 15.0) -> Status:
+        """Read the state of each component: ``state``, ``source`` and ``detail``. Nothing is changed.
+
+        A denied permission or an unreachable endpoint is reported in the result; the other systems still answer.
+
+        Parameters
+        ----------
+        timeout
+            Seconds to wait for all systems together.
+
+        Raises
+        ------
+        NotBound
+            Call `bind` first.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().emulate().status().to_frame()  # doctest: +SKIP
+        """
+        with extras_named():
+            return self._bound("status").status(self._valid, timeout=timeout)
+
+    def drift(self, *, timeout: float = 15.0) -> DriftReport:
+        """List where the live systems differ from the design, and what could not be checked. Nothing is changed.
+
+        Parameters
+        ----------
+        timeout
+            Seconds to wait for all systems together.
+
+        Raises
+        ------
+        NotBound
+            Call `bind` first.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().emulate().drift().to_frame()  # doctest: +SKIP
+        """
+        with extras_named():
+            return self._bound("drift").drift(self._valid, timeout=timeout)
+
+    def machine(self, name: str) -> Machine:
+        """Return a machine. On a bound cluster it has ``status()``: EC2 state, Talos stage and Node condition.
+
+        Parameters
+        ----------
+        name
+            Its name in the spec.
+
+        Raises
+        ------
+        UnknownComponent
+            There is no such machine.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().machine("master-1").zone
+        'us-east-1a'
+        """
+        return self.binding.machine(self.topology, name) if self.binding else super().machine(name)
+
+    def plan(self, **options: Any) -> ClusterPlan:
+        """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
+
+        On an unbound cluster the plan is a preview that cannot be applied.
+
+        Parameters
+        ----------
+        **options
+            ``mode="omni"`` or ``"direct"``, and at most one operation other than bring-up:
+            ``upgrade="talos"``, ``reboot="master-1"``, ``destroy=True`` and the others of ``meshlab plan``.
+
+        Raises
+        ------
+        MeshlabError
+            An option is unknown, or the operation is not possible in the cluster's current state.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> "aws/vpc" in meshlab.reference().plan().to_frame().index
+        True
+        """
+        with extras_named():
+            from meshlab.api.provisioning.plans import plan
+
+            return plan(self._valid, self.binding.target if self.binding else None, **options)
+
+    def drill(self, **options: Any) -> Any:
+        """Return a panel that injects a fault into the embedded cluster and records the incident.
+
+        Parameters
+        ----------
+        **options
+            ``machine`` (by default a control-plane node), ``folder`` for the recording, ``duration="75s"`` of
+            the recording, and ``baseline="10s"`` before the fault.
+
+        Raises
+        ------
+        MeshlabError
+            The cluster is not bound to an embedded cluster.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().emulate().drill()  # doctest: +SKIP
+        """
+        with extras_named():
+            from meshlab.api.incidents.drill import drill
+
+            return drill(self._valid, self._bound("drill").target, **options)
+
+    def _bound(self, method: str) -> Binding:
+        if self.binding is None:
+            raise NotBound(
+                f"{method}() needs live systems: call it on cluster.bind(...) or cluster.emulate()"
+            )
+        return self.binding
+
+    def _observed(self) -> Observed | None:
+        with extras_named():
+            return self.binding.observe(self._valid) if self.binding else None
+
+    def _summary(self) -> list[str]:
+        return [*super()._summary(), *([f"Bound to {self.binding.description}"] if self.binding else [])]
+
+    def __getstate__(self) -> dict[str, Any]:
+        """Leave the binding out of pickles and copies: its clients hold credentials."""
+        return {**self.__dict__, "binding": None}

@@ -1,0 +1,387 @@
+"""The part of `Cluster` that edits, exports and displays the design."""
+
+from __future__ import annotations
+
+from dataclasses import fields as dataclass_fields
+from dataclasses import replace
+from functools import cached_property
+from html import escape
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Self
+
+from meshlab.api import arguments, edits
+from meshlab.api.result import frame_of, listed, missing_attribute, plotted, shorten
+from meshlab.model import Component, InputError, Topology, UnknownComponent
+
+if TYPE_CHECKING:
+    import networkx as nx
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from meshlab.model.exchange.interface import Gap
+
+
+def topology_fields(topology: Topology) -> dict[str, Any]:
+    """Return the constructor arguments of a topology."""
+    return {field.name: getattr(topology, field.name) for field in dataclass_fields(Topology) if field.init}
+
+
+class Design(Topology):
+    """A topology with validated edits. Every edit returns a new object; see `Cluster`."""
+
+    @cached_property
+    def topology(self) -> Topology:
+        """The same design as a plain `Topology`, without any live binding."""
+        return Topology(**topology_fields(self))
+
+    @cached_property
+    def _valid(self) -> Topology:
+        """The topology after validation, which `with_component` and `dataclasses.replace` bypass."""
+        edits.validated(self.to_dict(), self.name)
+        return self.topology
+
+    @property
+    def gaps(self) -> tuple[Gap, ...]:
+        """The values that were assumed rather than specified, each with its component and field."""
+        from meshlab.model.exchange.interface import Imported
+
+        return Imported.of(self).gaps
+
+    def _with(self, topology: Topology) -> Self:
+        return replace(self, **topology_fields(topology))
+
+    def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
+        """Return the cluster with one more machine.
+
+        It joins the groups, firewalls and load balancers of its peers. A control-plane node also joins etcd and
+        serves the Kubernetes API. Workloads, including Vault, do not move; use `update` for that.
+
+        Parameters
+        ----------
+        name
+            Name of the new machine.
+        like
+            A machine to copy, including its failure rate.
+        **fields
+            Spec keys, with units and with underscores for dashes: ``role``, ``site``, ``zone``, ``cores``,
+            ``memory="128GiB"``, ``instance_type``, ``disks``, ``fails="0.1/y"``. ``address`` defaults to the
+            next free one; for a physical machine it is then listed in `gaps` until you set it.
+
+        Raises
+        ------
+        InputError
+            The result is not a valid spec, or the subnet is full.
+        UnknownComponent
+            `like` does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> bigger = meshlab.reference().add_machine("worker-4", like="worker-3", memory="128GiB")
+        >>> bigger.machine("worker-4").address
+        '10.40.0.14'
+        """
+        model = self.topology.machine(*arguments.names(self, like)) if like else None
+        return self._with(edits.add_machine(self.topology, name, model, fields))
+
+    def add_site(self, name: str, **fields: Any) -> Self:
+        """Return the cluster with one more site. Link it to the other sites before adding machines to it.
+
+        Parameters
+        ----------
+        name
+            Name of the new site.
+        **fields
+            Spec keys: ``place`` (``"datacentre"``, ``"aws-region"`` or ``"cloud"``), ``region``, ``network``
+            (CIDR), ``zones`` (names or dicts), ``fails="0.3/y"``, ``repair="2h"``.
+
+        Raises
+        ------
+        InputError
+            The result is not a valid spec.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> len(meshlab.reference().add_site("dc-2", network="10.41.0.0/24").sites)
+        3
+        """
+        if isinstance(fields.get("zones"), (list, tuple)):
+            fields["zones"] = [{"name": z} if isinstance(z, str) else z for z in fields["zones"]]
+        return self._with(
+            edits.add(self.topology, "sites", {"name": name, **fields}, None, f"add_site({name!r})")
+        )
+
+    def add_link(self, a: str | Component, b: str | Component, **fields: Any) -> Self:
+        """Return the cluster with one more network link, named ``"a--b"`` by default.
+
+        Parameters
+        ----------
+        a, b
+            The sites, zones or machines that it connects.
+        **fields
+            Spec keys: ``latency="4ms"`` (one way, required), ``bandwidth="1Gbps"``, ``loss="0.1%"``, ``mtu``,
+            ``routed``, ``fails="3/y"``, ``repair="30m"``, ``name``.
+
+        Raises
+        ------
+        InputError
+            The two are already linked, or the result is not a valid spec.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.reference().add_site("dc-2").add_link("dc-1", "dc-2", latency="12ms")
+        >>> cluster.links[-1].name
+        'dc-1--dc-2'
+        """
+        ends = edits.plain([a, b])
+        where = f"add_link({ends[0]!r}, {ends[1]!r})"
+        for link in self.links:
+            if ends in ([link.a, link.b], [link.b, link.a]):
+                raise InputError.single(where, "they are already linked", f"use update({link.name!r}, ...)")
+        return self._with(edits.add(self.topology, "links", {"between": ends, **fields}, None, where))
+
+    def add_workload(
+        self, name: str, *, machines: arguments.Names, like: str | Component | None = None, **fields: Any
+    ) -> Self:
+        """Return the cluster with one more workload.
+
+        Parameters
+        ----------
+        name
+            Name of the new workload.
+        machines
+            Where it runs, one replica on each.
+        like
+            A workload to copy.
+        **fields
+            Spec keys: ``role`` (``"vault"``, ``"solana"``, ``"ethereum"`` or ``"tron"``), ``cores``,
+            ``memory="48GiB"``, ``storage="2TiB"``, ``image``. Without a role it is a generic application: it
+            counts in `capacity`, but its availability is not simulated.
+
+        Raises
+        ------
+        InputError
+            The result is not a valid spec.
+        UnknownComponent
+            A machine or `like` does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.reference().add_workload("sepolia", like="ethereum", machines="worker-1")
+        >>> "sepolia" in cluster.service_names
+        True
+        """
+        hosts, where = arguments.names(self, machines), f"add_workload({name!r})"
+        model = self[arguments.names(self, like)[0]] if like else None
+        if model and model.kind not in ("workload", "application"):
+            raise InputError.single(where, f"like={model.name!r} is a {model.kind}, not a workload")
+        section = "workloads" if "role" in fields or (model and model.kind == "workload") else "applications"
+        given = {"name": name, "machines": hosts, "replicas": len(hosts), "group": None, **fields}
+        return self._with(edits.add(self.topology, section, given, model.name if model else None, where))
+
+    def update(self, component: str | Component, /, **fields: Any) -> Self:
+        """Return the cluster with fields of one component changed.
+
+        Parameters
+        ----------
+        component
+            Any component, the cluster's own name, or ``"versions"``, ``"networks"`` or ``"settings"``.
+        **fields
+            Spec keys with units; None resets one. ``name`` renames it everywhere. ``instance_type`` also sets
+            cores and memory. A workload's ``machines`` also set its replicas and Raft voters.
+
+        Raises
+        ------
+        InputError
+            The result is not a valid spec.
+        UnknownComponent
+            The component does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().update("master-1", name="cp-1").raft_group("etcd").voters
+        ('cp-1', 'master-2', 'master-3')
+        """
+        return self._with(edits.update(self.topology, str(edits.plain(component)), fields))
+
+    def remove(self, *components: arguments.Names) -> Self:
+        """Return a design without these components. Raft groups shrink; to model an outage, use `fail`.
+
+        Parameters
+        ----------
+        *components
+            What to remove. A site or zone takes its machines and links with it.
+
+        Raises
+        ------
+        InputError
+            A workload that was not named would lose its last machine, or the result is not a valid spec.
+        UnknownComponent
+            A component does not exist.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> len(meshlab.reference().remove("worker-3", "tron").workers)
+        2
+        """
+        return self._with(edits.remove(self.topology, arguments.names(self, *components)))
+
+    def save(self, file: str | Path) -> Path:
+        """Write the spec as YAML and return its path.
+
+        Parameters
+        ----------
+        file
+            Where to write. An existing file is replaced; its comments are not kept.
+
+        Raises
+        ------
+        InputError
+            The design is not valid, or the file cannot be written. An existing file is then unchanged.
+
+        Examples
+        --------
+        >>> import meshlab, tempfile
+        >>> with tempfile.TemporaryDirectory() as folder:
+        ...     meshlab.load(meshlab.reference().save(f"{folder}/cluster.yaml")).name
+        'hybrid'
+        """
+        import shutil
+        import tempfile
+
+        from meshlab.model.spec import dump
+
+        text, path = dump(edits.validated(self.to_dict(), self.name)), Path(file).expanduser()
+        real = path.resolve()
+        if real.exists() and not real.is_file():
+            raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")
+        try:
+            with tempfile.TemporaryDirectory(dir=real.parent, prefix=".meshlab-") as folder:
+                scratch = Path(folder, real.name)
+                scratch.write_text(text, encoding="utf-8")
+                if real.exists():
+                    shutil.copymode(real, scratch)
+                scratch.replace(real)
+        except OSError as error:
+            raise InputError.single(path, f"cannot be written: {error.strerror}") from None
+        return path
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the spec as plain data, which `meshlab.load` accepts.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().to_dict()["machines"][0]["memory"]
+        '16GiB'
+        """
+        return edits.spec_of(self.topology)
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per machine. A size that the spec does not give is NaN.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> float(meshlab.reference().to_frame()["memory_gib"].sum())
+        752.0
+        """
+        rows = (
+            (
+                *(m.name, m.role, m.site, m.zone, m.address, m.instance_type),
+                *(n or None for n in (m.cores, m.memory / 2**30, sum(d.size for d in m.disks) / 2**30)),
+            )
+            for m in self._valid.machines
+        )
+        text = dict.fromkeys(("machine", "role", "site", "zone", "address", "instance_type"), str)
+        return frame_of(rows, {**text, "cores": float, "memory_gib": float, "disk_gib": float})
+
+    def to_networkx(self, view: str = "network") -> nx.Graph[str]:
+        """Return the cluster as a new networkx graph.
+
+        Parameters
+        ----------
+        view
+            ``"network"``: machines as nodes, with an edge where two reach each other directly. Edges have
+            ``latency_ms`` (median, one way, including WireGuard; also ``weight``), ``bandwidth`` (bit/s, NaN if
+            unknown), ``loss`` (0 to 1), ``link`` and ``tunnel``. KubeSpan does not relay, so it never uses a
+            path of several edges. ``"components"``: all components and their typed relations.
+
+        Raises
+        ------
+        UnknownComponent
+            There is no such view.
+        InputError
+            The network view is requested for more than 1,000 machines.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> round(meshlab.reference().to_networkx().edges["worker-1", "master-1"]["latency_ms"], 1)
+        4.1
+        """
+        from meshlab.api.graph import network_graph
+
+        if view not in ("network", "components"):
+            raise UnknownComponent(str(view), ("network", "components"), "view")
+        return network_graph(self._valid) if view == "network" else self._valid.graph.copy()
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Draw the diagram.
+
+        Parameters
+        ----------
+        ax
+            Axes to draw on and return. By default a new figure is returned.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> figure = meshlab.reference().plot()
+        """
+        from meshlab.views.topology.plot import plot_topology
+
+        return plotted(plot_topology(self._valid, ax=ax), ax, self._summary()[0])
+
+    def _summary(self) -> list[str]:
+        lines = [
+            f"Cluster {self.name}: {len(self.control_plane)} control-plane and {len(self.workers)} worker nodes "
+            f"in {listed(site.name for site in self.sites)}",
+            f"Talos {self.versions.talos}, Kubernetes {self.versions.kubernetes}",
+            f"Services: {listed(self.service_names, 10) or 'none'}",
+        ]
+        if assumed := sum(len(component.gaps) for component in self):
+            lines.append(f"Assumed values: {assumed} (see .gaps)")
+        return lines
+
+    def __repr__(self) -> str:
+        return "\n".join(shorten(line, 350) for line in self._summary())
+
+    def _repr_html_(self) -> str:
+        from meshlab.views.pictures import Picture
+        from meshlab.views.topology.plot import plot_topology
+
+        lines = self._summary()
+        picture = Picture(plot_topology(self._valid), lines[0])._repr_mimebundle_()["text/html"]
+        return f"{picture}<p>{'<br>'.join(map(escape, lines))}</p>"
+
+    def _ipython_key_completions_(self) -> list[str]:
+        return [component.name for component in self]
+
+    def __eq__(self, other: object) -> bool:
+        if not isinstance(other, Topology):
+            return NotImplemented
+        return topology_fields(self) == topology_fields(other)
+
+    __hash__ = Topology.__hash__
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            return missing_attribute(self, name)

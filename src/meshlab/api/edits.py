@@ -1,0 +1,262 @@
+"""Edits of a topology, made on its spec document so that they pass the same checks as a YAML file."""
+
+from __future__ import annotations
+
+import copy
+import ipaddress
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
+from datetime import timedelta
+from itertools import chain
+from typing import Any
+
+from meshlab.model import Component, InputError, Machine, Topology, UnknownComponent
+from meshlab.model.instances import of_instance
+from meshlab.model.spec import build
+from meshlab.model.spec.checks import check
+from meshlab.model.spec.places import Places
+from meshlab.model.spec.repair import Repair
+from meshlab.model.spec.write import document
+
+Entry = dict[str, Any]
+
+SETTINGS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
+"""Sections that are not components, by the name of their `Topology` attribute."""
+_REFERENCES = (
+    *("site", "zone", "between", "discovery", "within", "group", "needs"),
+    *("voters", "members", "machines", "targets", "sources", "destinations"),
+)
+_AWS_RESERVED = 4
+"""AWS reserves the first four addresses of a subnet; elsewhere gateways usually have them."""
+
+
+def validated(spec: Entry, where: str, origin: str = "") -> Topology:
+    """Build the topology of a spec document, or raise `InputError` with all its problems."""
+    shape = Repair(spec, Places(where, None))
+    problems = list(shape.problems)
+    if shape.spec is not None:
+        problems += check(shape.spec, shape.place, shape.doubt, where)
+    if problems:
+        raise InputError({replace(problem, line=0, column=0) for problem in problems})
+    if shape.spec is None:
+        raise InputError.single(where, "this is not a valid spec")
+    return build.topology(shape.spec, origin)
+
+
+def spec_of(topology: Topology) -> Entry:
+    """Return the spec document of a topology, without the references that `without()` leaves dangling."""
+    try:
+        spec = document(topology)
+    except (TypeError, AttributeError, ValueError) as error:
+        hint = "with_component() takes bytes and seconds; use update() for values with units"
+        raise InputError.single(topology.name, f"a field has the wrong type ({error})", hint) from None
+    for entry in _entries(spec):
+        for key in ("discovery", "within", "group"):
+            if key in entry and entry[key] not in topology:
+                del entry[key]
+        if "needs" in entry:
+            entry["needs"] = [name for name in entry["needs"] if name in topology]
+    for workload in spec.get("workloads", ()):
+        workload["replicas"] = min(workload.get("replicas", 1), len(workload.get("machines", ())))
+    for firewall in spec.get("firewalls", ()):
+        for rules, peers in (("rules", "sources"), ("egress", "destinations")):
+            for rule in firewall.get(rules, ()):
+                rule[peers] = [peer for peer in rule[peers] if "/" in peer or peer in topology]
+            # An empty egress list allows everything, so an emptied egress rule stays and fails validation.
+            if rules == "rules" and rules in firewall:
+                firewall[rules] = [rule for rule in firewall[rules] if rule[peers]]
+    return spec
+
+
+def plain(value: Any) -> Any:
+    """Convert Python arguments to what YAML holds: dashed keys, lists, names and plain numbers."""
+    if isinstance(value, Component):
+        return value.name
+    if isinstance(value, timedelta):
+        return f"{value.total_seconds()}s"
+    if isinstance(value, Mapping):
+        return {str(key).replace("_", "-"): plain(item) for key, item in value.items()}
+    if hasattr(value, "tolist"):
+        return plain(value.tolist())
+    if isinstance(value, (set, frozenset)):
+        return sorted(map(plain, value))
+    if isinstance(value, (list, tuple, Iterator)):
+        return [plain(item) for item in value]
+    return value
+
+
+def add(topology: Topology, section: str, fields: Entry, like: str | None, where: str) -> Topology:
+    """Add a site, link, workload or application, optionally starting from a copy of another."""
+    spec = spec_of(topology)
+    entry = copy.deepcopy(_entry(spec, like)) if like else {}
+    set_fields(entry, plain(fields))
+    spec.setdefault(section, []).append(entry)
+    if entry.get("role") == "vault" and "group" not in entry:
+        entry["group"] = "vault" if "vault" not in topology and entry["name"] != "vault" else "vault-raft"
+        group = {"name": entry["group"], "engine": "hashicorp", "voters": entry.get("machines", [])}
+        spec.setdefault("raft-groups", []).append(group)
+    return validated(spec, where, topology.origin)
+
+
+def add_machine(topology: Topology, name: str, like: Machine | None, fields: Entry) -> Topology:
+    """Add a machine, with a free address and the memberships of its role."""
+    where, spec = f"add_machine({name!r})", spec_of(topology)
+    if name in topology:
+        raise InputError.single(where, f"the name is taken by a {topology[name].kind}", "choose another")
+    entry = copy.deepcopy(_entry(spec, like.name)) if like else {"role": "worker"}
+    for key in ("address", "other-addresses"):
+        entry.pop(key, None)
+    set_fields(entry, plain(fields) | {"name": name})
+    peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
+    if not {"site", "zone"} & entry.keys():
+        places = {("zone" if m.zone else "site", m.place) for m in peers or topology.machines}
+        entry.update(places if len(places) == 1 else ())
+    if "address" not in fields:
+        _assign_address(topology, entry, where)
+    spec["machines"].append(entry)
+    place = str(entry.get("zone") or entry.get("site"))
+    site = getattr(topology[place], "site", place) if place in topology else ""
+    if entry.get("role") == "control-plane":
+        etcd = [group for group in spec.get("raft-groups", ()) if group["engine"] == "etcd"]
+        _join([*etcd, *spec.get("services", ())], peers, name)
+    models = [like] if like and like in peers else peers
+    _join(spec.get("load-balancers", ()), models, name)
+    _join([*spec.get("groups", ()), *spec.get("firewalls", ())], [m for m in models if m.site == site], name)
+    return validated(spec, where, topology.origin)
+
+
+def update(topology: Topology, name: str, fields: Entry) -> Topology:
+    """Change fields of a component or of a settings section; a new name is applied to all references."""
+    where, spec, given = f"update({name!r})", spec_of(topology), plain(fields)
+    if name not in topology:
+        if name in SETTINGS:
+            set_fields(spec.setdefault(SETTINGS[name], {}), given)
+        elif name == topology.name:
+            set_fields(spec, given)
+        else:
+            raise UnknownComponent(name, [*(component.name for component in topology), *SETTINGS])
+        return validated(spec, where, topology.origin)
+    component, entry = topology[name], _entry(spec, name)
+    set_fields(entry, given)
+    moved = isinstance(component, Machine) and (entry.get("zone") or entry.get("site")) != component.place
+    if moved and "address" not in given:
+        entry.pop("address", None)
+        _assign_address(topology, entry, where)
+    if component.kind == "workload" and isinstance(entry.get("machines"), list) and "machines" in given:
+        entry["replicas"] = given.get("replicas", len(entry["machines"]))
+        if str(entry.get("group")) in topology:
+            _entry(spec, entry["group"])["voters"] = list(entry["machines"])
+    if given.get("name"):
+        _rename(spec, name, given["name"])
+    return validated(spec, where, topology.origin)
+
+
+def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
+    """Remove components and their contents; a workload is never dropped without being named."""
+    where = f"remove({', '.join(map(repr, names))})"
+    paired = [
+        n for w in topology.workloads if w.group and {w.name, w.group} & set(names) for n in (w.name, w.group)
+    ]
+    rest = topology.without(*names, *paired)
+    lost = [
+        component.name
+        for component in topology
+        if component.kind in ("workload", "application", "raft-group")
+        and component.name not in rest
+        and component.name not in (*names, *paired)
+    ]
+    if lost:
+        hint = "move it first with update(), or name it in remove() too"
+        raise InputError.single(where, f"no machine would be left for {', '.join(lost)}", hint)
+    return validated(spec_of(rest), where, topology.origin)
+
+
+def _entries(spec: Entry) -> Iterator[Entry]:
+    for section, value in spec.items():
+        if section in ("overlay", "discovery", "orchestrator"):
+            yield value
+        elif isinstance(value, list) and section not in ("drawn", "left-out"):
+            for entry in value:
+                yield entry
+                yield from entry.get("zones", ())
+
+
+def _entry(spec: Entry, name: str) -> Entry:
+    return next(e for e in _entries(spec) if (e.get("name") or build.link_name(*e["between"])) == name)
+
+
+def set_fields(entry: Entry, given: Entry) -> None:
+    """Apply fields, and drop the old values and recorded assumptions that they make wrong."""
+    implied: Entry = {}
+    if "fails" in given:
+        implied |= dict.fromkeys(("fails-between", "source", *(["repair"] if given["fails"] is None else [])))
+    if {"site", "zone"} & given.keys():
+        implied |= {"site": None, "zone": None}
+    if given.get("instance-type") not in (None, entry.get("instance-type")):
+        size = of_instance(str(given["instance-type"]))
+        implied |= {"cores": size and size[0], "memory": size and f"{size[1]:.0f}B"}
+    given = implied | given
+    if "gaps" in entry:
+        entry["gaps"] = [left for gap in entry["gaps"] for left in _still_assumed(gap, entry, given)]
+    for key, value in given.items():
+        if value is None:
+            entry.pop(key, None)
+        else:
+            entry[key] = [value] if key in ("machines", "voters") and isinstance(value, str) else value
+
+
+def _still_assumed(gap: str, entry: Entry, given: Entry) -> list[str]:
+    """One gap can cover several fields ("cores: the design gives no cores or memory")."""
+    words = re.findall(r"[\w-]+", gap.partition("gives no ")[2].partition(";")[0])
+    covered = dict.fromkeys([gap.partition(":")[0], *(w for w in words if w in entry and w != "name")])
+    if not covered.keys() & given.keys():
+        return [gap]
+    return [f"{field}: assumed by the import" for field in covered if field not in given]
+
+
+def _join(entries: Iterable[Entry], models: list[Machine], name: str) -> None:
+    """Add a machine to each member list that has all of the model machines."""
+    for entry in entries:
+        for key in ("voters", "members", "machines", "targets"):
+            if models and {machine.name for machine in models} <= set(entry.get(key, ())):
+                entry[key].append(name)
+
+
+def _rename(spec: Entry, old: str, new: str) -> None:
+    holders = [(edge, ("source", "target")) for edge in spec.get("drawn", ())]
+    parts = (part for e in _entries(spec) for part in (e, *e.get("rules", ()), *e.get("egress", ())))
+    for holder, keys in chain(holders, ((part, _REFERENCES) for part in parts)):
+        for key in holder.keys() & set(keys):
+            if isinstance(holder[key], list):
+                holder[key] = [new if name == old else name for name in holder[key]]
+            elif holder[key] == old:
+                holder[key] = new
+
+
+def _assign_address(topology: Topology, entry: Entry, where: str) -> None:
+    """Use the first free address after the highest one in the zone or site; none if no range is known."""
+    from urllib.parse import urlsplit
+
+    place = str(entry.get("zone") or entry.get("site"))
+    if place not in topology:
+        return
+    used = [ipaddress.ip_address(m.address) for m in topology.machines_in(place) if m.address]
+    cidr = getattr(topology[place], "subnet", "") or getattr(topology[place], "network", "")
+    if not cidr and not (used and used[0].is_private):
+        return
+    subnet = ipaddress.ip_network(cidr or f"{used[0]}/{used[0].max_prefixlen - 8}", strict=False)
+    taken = {getattr(component, "address", "") for component in topology}
+    taken |= {address for machine in topology.machines for address in machine.other_addresses}
+    taken.add(urlsplit(topology.networks.endpoint).hostname or "")
+    offsets = (int(address) - int(subnet.network_address) + 1 for address in used if address in subnet)
+    start, end = max(offsets, default=_AWS_RESERVED), subnet.num_addresses - 1
+    for offset in chain(range(start, end), range(_AWS_RESERVED, min(start, end))):
+        if str(subnet[offset]) not in taken:
+            entry["address"] = str(subnet[offset])
+            if not entry.get("instance-type"):
+                # Nothing gives a physical machine this address: a real bring-up must not contact it unconfirmed.
+                gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith("address:")]
+                entry["gaps"] = [*gaps, "address: the next free address is assumed"]
+            return
+    raise InputError.single(where, f"{subnet} of {place} has no free address", "use a larger subnet")

@@ -1,0 +1,48 @@
+"""A topology as a weighted networkx graph of its machines."""
+
+from __future__ import annotations
+
+import math
+from itertools import combinations
+from typing import TYPE_CHECKING
+
+from meshlab.model import InputError, Topology
+from meshlab.model.meeting import never_meet
+from meshlab.planning.latency.all_pairs import NEIGHBOUR
+from meshlab.planning.latency.network import WIREGUARD_DELAY
+
+if TYPE_CHECKING:
+    import networkx as nx
+
+MAX_MACHINES = 1_000
+
+
+def network_graph(topology: Topology) -> nx.Graph[str]:
+    """Build the graph with one edge for each pair of machines that can reach each other directly."""
+    import networkx as nx
+
+    if len(topology.machines) > MAX_MACHINES:
+        message = f"the network graph is limited to {MAX_MACHINES:,} machines, since it has an edge per pair"
+        raise InputError.single("to_networkx", message, "use to_networkx('components')")
+    graph: nx.Graph[str] = nx.Graph(name=topology.name)
+    for m in topology.machines:
+        sizes = {"cores": m.cores or math.nan, "memory_gib": m.memory / 2**30 or math.nan}
+        graph.add_node(m.name, role=m.role, site=m.site, zone=m.zone, address=m.address, **sizes)
+    tunnel = WIREGUARD_DELAY.quantile(0.5) if topology.overlay else 0.0
+    for a, b in combinations(topology.machines, 2):
+        link = topology.link_between(a.name, b.name)
+        if never_meet(topology, a, b) or (link is None and a.site != b.site):
+            continue
+        latency_ms = 1000 * ((link.latency if link else NEIGHBOUR).quantile(0.5) + tunnel)
+        rates = (a.network_rate, b.network_rate, link.bandwidth if link else 0.0)
+        graph.add_edge(
+            a.name,
+            b.name,
+            weight=latency_ms,
+            latency_ms=latency_ms,
+            bandwidth=min(filter(None, rates), default=math.nan),
+            loss=link.loss if link else 0.0,
+            link=link.name if link else "",
+            tunnel=topology.overlay is not None,
+        )
+    return graph

@@ -1,0 +1,152 @@
+"""The functions that return a `Cluster`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api import arguments, edits
+from meshlab.api.cluster import Cluster
+from meshlab.api.design import topology_fields
+from meshlab.model import InputError, Machine, Topology, spec
+
+if TYPE_CHECKING:
+    from meshlab.model.exchange.stated import Stated
+
+
+def load(file: str | Path | Mapping[str, Any] | Topology) -> Cluster:
+    """Load a cluster from a spec.
+
+    Parameters
+    ----------
+    file
+        A YAML spec file, the same content as a dict, or a plain `Topology`.
+
+    Raises
+    ------
+    InputError
+        The spec cannot be read or is invalid. The error lists every problem with its line.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> meshlab.load(meshlab.reference().to_dict()).name
+    'hybrid'
+    """
+    if isinstance(file, Topology):
+        return Cluster(**topology_fields(file))
+    if isinstance(file, Mapping):
+        return load(edits.validated({"meshlab": "v1", **edits.plain(file)}, "spec"))
+    path = _expanded(file)
+    try:
+        return load(spec.load(path))
+    except InputError:
+        from meshlab.model.exchange import notation_of
+
+        if Path(path).is_file() and (notation := notation_of(Path(path))):
+            hint = f"use meshlab.import_design({str(file)!r})"
+            raise InputError.single(file, f"this is {notation}, not a meshlab spec", hint, 1) from None
+        raise
+
+
+@cache
+def reference() -> Cluster:
+    """Return the bundled example: Omni, KubeSpan, three control-plane nodes on EC2 and three bare-metal workers.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> len(meshlab.reference().machines)
+    6
+    """
+    return load(spec.reference())
+
+
+def import_design(
+    *files: str | Path,
+    said_as: Mapping[str, str] | None = None,
+    beside: Sequence[Stated] = (),
+    path: str | Path | None = None,
+) -> Cluster:
+    """Build a cluster from existing definitions. Values that they leave open are assumed and listed in ``gaps``.
+
+    Parameters
+    ----------
+    *files
+        Omni templates, talconfig, Talos machine configs, Terraform, kubectl output, or documents with Mermaid
+        or PlantUML diagrams. Where two disagree, the first one wins.
+    said_as
+        The kinds of diagram elements that are not recognised: ``{"lb": "load-balancer"}``.
+    beside
+        Facts from another source, such as a running cluster. They take precedence over the files.
+    path
+        One more file, read first.
+
+    Raises
+    ------
+    InputError
+        A file cannot be read, has an unknown format, or names no machine.
+
+    Examples
+    --------
+    >>> import meshlab, pathlib, tempfile
+    >>> with tempfile.TemporaryDirectory() as folder:
+    ...     file = pathlib.Path(folder, "talconfig.yaml")
+    ...     _ = file.write_text("clusterName: lab\\nnodes:\\n- {hostname: a, ipAddress: 10.0.0.5, controlPlane: true}")
+    ...     meshlab.import_design(file).name
+    'lab'
+    """
+    from meshlab.model import exchange
+
+    files = files if path is None else (path, *files)
+    imported = exchange.import_design(*map(_expanded, files), said_as=said_as, beside=beside)
+    return Cluster(**topology_fields(imported.topology), questions=imported.questions)
+
+
+def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields: Any) -> Cluster:
+    """Build a single-site cluster with etcd, the Kubernetes API and default failure rates.
+
+    Machines are named ``control-plane-1`` and ``worker-1`` onwards. Assumed values are listed in ``gaps``.
+
+    Parameters
+    ----------
+    name
+        The cluster's name.
+    control_plane, workers
+        How many machines of each role: 1 to 9, and 0 to 200.
+    **fields
+        Spec keys for every machine, such as ``cores=8, memory="32GiB"``.
+
+    Raises
+    ------
+    InputError
+        A count or field is invalid.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> meshlab.new_cluster("lab", workers=2, cores=8, memory="32GiB").raft_group("etcd").quorum
+    2
+    """
+    from meshlab.model.exchange.complete import complete
+    from meshlab.model.exchange.stated import Part, Stated
+
+    counts = {
+        "control-plane": arguments.integer("control_plane", control_plane, 1, 9),
+        "worker": arguments.integer("workers", workers, 0, 200),
+    }
+    parts = tuple(
+        Part(Machine, f"{role}-{n}", said={"role": role})
+        for role in counts
+        for n in range(1, counts[role] + 1)
+    )
+    document = edits.spec_of(complete(Stated(parts=parts), name, ""))
+    for machine in document["machines"]:
+        edits.set_fields(machine, edits.plain(fields))
+    return load(edits.validated(document, f"new_cluster({name!r})"))
+
+
+def _expanded(file: str | Path) -> str | Path:
+    return Path(file).expanduser() if str(file).startswith("~/") else file

@@ -1,0 +1,153 @@
+"""What all results share: a DataFrame, a short text form and an HTML display."""
+
+from __future__ import annotations
+
+import math
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping, Sequence
+from html import escape
+from typing import TYPE_CHECKING, Any
+
+from meshlab.model.near import near_names
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+MAX_REPR = 1_900
+MAX_HTML_ROWS = 40
+
+
+class Result(ABC):
+    """The answer to one question. A notebook shows its title, its table and its notes."""
+
+    @abstractmethod
+    def to_frame(self) -> pd.DataFrame:
+        """Return the result as a new DataFrame. Column names carry their units."""
+
+    @property
+    def title(self) -> str:
+        """The answer in one line."""
+        return type(self).__name__
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """Assumptions and limits that apply to this answer."""
+        return ()
+
+    def _display_frame(self) -> pd.DataFrame:
+        """The rows and columns to display; override it where the whole frame is too wide."""
+        return self.to_frame()
+
+    def __repr__(self) -> str:
+        frame = self._display_frame()
+        head = shorten(self.title, 300)
+        notes = [f"Note: {shorten(note, 220)}" for note in self.notes[:3]]
+        if len(self.notes) > len(notes):
+            notes.append(f"({len(self.notes) - len(notes)} more in .notes)")
+        cells = _formatted(frame.head(20))
+        for rows in range(len(cells), -1, -1):
+            table = [cells.head(rows).to_string(max_colwidth=48)] if rows else []
+            more = [f"({len(frame) - rows} more rows in .to_frame())"] if rows < len(frame) else []
+            text = "\n".join([head, *table, *more, *notes])
+            if len(text) <= MAX_REPR:
+                break
+        return text
+
+    def _repr_html_(self) -> str:
+        from meshlab.views.tables import Prose, Sheet
+
+        frame, notes = self._display_frame(), list(self.notes)
+        if len(frame) > MAX_HTML_ROWS:
+            notes.insert(0, f"{len(frame) - MAX_HTML_ROWS} more rows are in .to_frame().")
+        cells = _formatted(frame.head(MAX_HTML_ROWS))
+        if cells.index.nlevels > 1:
+            cells = cells.reset_index(list(range(1, cells.index.nlevels)))
+        table = Sheet(cells.rename(columns=lambda name: str(name).replace("_", " ")))
+        return (
+            f"<p><strong>{escape(self.title)}</strong></p>"
+            + (table._repr_html_() if len(frame) else "")
+            + (Prose(notes)._repr_html_() if notes else "")
+        )
+
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name: str) -> Any:
+            return missing_attribute(self, name)
+
+
+class Table(Result):
+    """A result that is only a table."""
+
+    def __init__(self, title: str, frame: pd.DataFrame, notes: Iterable[str] = ()) -> None:
+        self._title, self._frame, self._notes = title, frame, tuple(notes)
+
+    @property
+    def title(self) -> str:
+        """The answer in one line."""
+        return self._title
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """Assumptions and limits that apply to this answer."""
+        return self._notes
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return the result as a new DataFrame. Column names carry their units."""
+        return self._frame.copy()
+
+
+def frame_of(rows: Iterable[Sequence[object]], columns: Mapping[str, Any], index: int = 1) -> pd.DataFrame:
+    """Build a frame that has its columns and types even without rows. The first `index` columns are the index."""
+    import pandas as pd
+
+    names = list(columns)
+    return pd.DataFrame(list(rows), columns=names).astype(dict(columns)).set_index(names[:index])
+
+
+def plotted(figure: Figure, ax: Axes | None = None, description: str = "") -> Figure | Axes:
+    """Return what a `plot` method returns: the caller's axes, or a figure that a notebook shows without pyplot."""
+    from meshlab.views.pictures import Picture
+
+    if ax is not None:
+        return ax
+    figure._repr_mimebundle_ = Picture(figure, description)._repr_mimebundle_  # type: ignore[attr-defined]
+    return figure
+
+
+def missing_attribute(owner: object, name: str) -> Any:
+    """Raise the `AttributeError` for a wrong name, with the nearest public one."""
+    if hasattr(type(owner), name):
+        # A property raised AttributeError itself; raise that error rather than hide it.
+        return object.__getattribute__(owner, name)
+    near = [] if name.startswith("_") else near_names(name, (n for n in dir(owner) if not n.startswith("_")))
+    hint = f"; did you mean {near[0]!r}?" if near else ""
+    raise AttributeError(f"{type(owner).__name__} has no attribute {name!r}{hint}")
+
+
+def listed(names: Iterable[str], most: int = 5) -> str:
+    """Join names with commas, counting those past the first few."""
+    given = list(names)
+    return ", ".join(given[:most]) + (f" and {len(given) - most} more" if len(given) > most else "")
+
+
+def shorten(text: str, width: int) -> str:
+    """Cut text to a width, marking the cut."""
+    return text if len(text) <= width else text[: width - 1] + "…"
+
+
+def _formatted(frame: pd.DataFrame) -> pd.DataFrame:
+    return frame.astype(object).map(_cell)
+
+
+def _cell(value: Any) -> str:
+    import pandas as pd
+
+    if pd.isna(value) is True:
+        return "-"
+    if not isinstance(value, float):
+        return str(value)
+    if 0.99 < value < 1:  # an availability must not round to 1
+        return f"{value:.{2 - math.floor(math.log10(1 - value))}f}".rstrip("0")
+    return f"{value:,.0f}" if abs(value) >= 100 else f"{value:.3g}"
