@@ -7,6 +7,7 @@ import re
 import sys
 import threading
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,8 @@ from ipywidgets import Widget
 import fake_world
 from fake_world import CANARY, World, plan_of, quick_target, small_plan, step
 from meshlab.incident.record import ABOUT, Incident
+from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.aws.session import AwsSession, Identity
 from meshlab.live.target import Target
 from meshlab.model import Interval, Lane, MeshlabError, State, Timeline, Topology
 from meshlab.model.spec import data_file, reference
@@ -64,6 +67,15 @@ def alone(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     Widget.close_all()
 
 
+@pytest.fixture(scope="module", autouse=True)
+def drawing_finished() -> Iterator[None]:
+    """A daemon thread that is inside matplotlib when Python exits aborts the process."""
+    yield
+    for thread in threading.enumerate():
+        if thread.name == "meshlab-later":
+            thread.join(PATIENCE_S)
+
+
 def panel_of(plan: Plan, cluster: Topology, target: Target) -> BringUpPanel:
     return BringUpPanel(plan, cluster, target, runner=RUNNER)
 
@@ -73,6 +85,83 @@ def done(panel: BringUpPanel, monkeypatch: pytest.MonkeyPatch) -> BringUpPanel:
     monkeypatch.setenv("MESHLAB_APPROVE", "embedded")
     panel.result(PATIENCE_S)
     return panel
+
+
+def enabled(panel: BringUpPanel) -> set[str]:
+    buttons = (panel._next, panel._run_to, panel._run_all, panel._pause, panel._abort)
+    return {button.description for button in buttons if not button.disabled}
+
+
+def wait_for_pause(panel: BringUpPanel, before: str) -> list[str]:
+    """Wait until the panel shows a pause before a step, and return the steps that have started."""
+    until(lambda: "Paused" in panel._status.value and panel._stopped_at == before, f"a pause before {before}")
+    return [name for name, state in panel.steps.items() if state != "waiting"]
+
+
+def test_the_buttons_step_through_a_plan_and_pause_before_each_irreversible_step(
+    world: World, cluster: Topology, target: Target
+) -> None:
+    kinds = {"a": "named", "b": "named", "c": "named", "d": "slow", "e": "named", "f": "once", "g": "once"}
+    plan = plan_of(*(step(world.path, name, kind, *["d"] * (name == "e")) for name, kind in kinds.items()))
+    panel, observer = panel_of(plan, cluster, target), panel_of(plan, cluster, target)
+    panel.widget()
+    observer.widget()
+    assert panel._steps.irreversible == ["f", "g"]
+    for button in (panel._next, panel._run_to, panel._run_all):
+        button.click()
+        assert panel.run is None
+    panel._typed.value = phrase(plan)
+    panel._next.click()
+    try:
+        assert wait_for_pause(panel, "b") == ["a"] and panel._steps.chosen == "b"
+        panel._steps.chosen = "a"
+        assert enabled(panel) == {"Next step", "Run all", "Abort"}
+        panel._steps.chosen = "c"
+        panel._run_to.click()
+        assert wait_for_pause(panel, "d") == wait_for_pause(observer, "d") == list("abc")
+
+        panel._run_all.click()
+        until(lambda: panel.steps["d"] == "working", "the slow step")
+        assert enabled(panel) == {"Pause", "Abort"}
+        panel._pause.click()
+        panel._run_all.click()  # disabled, so it must not cancel the pause
+        (world.path / "gate").touch()
+        assert wait_for_pause(panel, "e") == list("abcd")
+
+        for irreversible in "fg":
+            panel._run_all.click()
+            assert irreversible not in wait_for_pause(panel, irreversible)
+            assert "caution" in panel._status.value and world.created(irreversible) == 0
+        panel._next.click()
+        panel._follower.join(PATIENCE_S)
+        assert panel.result().outcome is Outcome.DONE
+    finally:
+        panel.abort()
+    assert {line.count("Make a") for line in panel.log_html().split("<p>")} == {0, 1}
+    assert "Make a" not in panel.log_html("a")
+
+
+def test_the_approval_shows_target_account_and_mode(
+    world: World, cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    plan = plan_of(step(world.path, "vpc", "named"), name="<i>", mode="omni", actions={"vpc": Action.CREATE})
+    monkeypatch.setattr(BringUpPanel, "_draw", lambda *_: "")
+
+    def shown(where: Target) -> str:
+        panel = panel_of(plan, cluster, where)
+        panel.widget()
+        assert panel.settle()
+        return panel._destination.value
+
+    def denied(_: AwsSession) -> Identity:
+        raise AwsError(ErrorKind.DENIED, "ExpiredToken", "the token has expired")
+
+    monkeypatch.setattr(AwsSession, "identity", lambda _: Identity("210987654321", "arn", False))
+    real = shown(replace(target, name="prod", real=True))
+    assert all(text in real for text in ("meshlab-target real", "prod", "210987654321", "omni", "&lt;i&gt;"))
+    monkeypatch.setattr(AwsSession, "identity", denied)
+    emulated = shown(target)
+    assert "unknown" in emulated and "ExpiredToken" in emulated and "real" not in emulated
 
 
 def test_the_wrong_words_start_nothing(world: World, cluster: Topology, target: Target) -> None:
@@ -89,7 +178,7 @@ def test_wrong_words_in_the_field_are_answered_in_the_panel(
     panel = panel_of(small_plan(world.path), cluster, target)
     panel.widget()
     panel._typed.value = "yes"
-    panel._apply.click()
+    panel._run_all.click()
     assert "type exactly" in panel._status.value
     assert 'role="alert"' in panel._status.value
     assert world.log() == []
@@ -102,16 +191,16 @@ def test_the_right_words_apply_and_every_step_gets_done(
     panel = panel_of(plan, cluster, target)
     panel.widget()
     panel._typed.value = phrase(plan)
-    panel._apply.click()
+    panel._run_all.click()
     done(panel, monkeypatch)
     panel._follower.join(PATIENCE_S)
     assert set(panel.steps.values()) == {"done"}
     assert panel._bar.value == panel._bar.max == len(plan)
-    assert panel._status.value.count("Done and verified; 4 of 4 steps") == 1
-    assert f"{STEP_MARKS['done']} done" in panel.html() and "waiting" not in panel.html()
+    assert panel._status.value.count("Done; 4 of 4 steps") == 1
+    assert f"{STEP_MARKS['done']} done" in panel.html() and "pending" not in panel.html()
     assert panel._steps.stands == panel.steps
     assert panel._typed.value == "" and "type:" not in panel._ask.value
-    assert panel._hold.disabled and panel._resume.disabled and panel._apply.disabled
+    assert enabled(panel) == set()
 
 
 def test_running_the_cell_again_attaches_and_changes_nothing(
@@ -136,7 +225,7 @@ def test_after_a_run_the_panel_shows_it_or_says_what_is_left_to_do(
     assert (again.plan, again.outcome) == (plan, Outcome.DONE)
     monkeypatch.delenv("MESHLAB_APPROVE")
     unseen = plan_of(*plan.steps, serial=1, actions={**nothing.actions, "gateway": Action.UNREACHABLE})
-    with pytest.raises(NotYet, match=f"done before, but “{plan['gateway'].title}” was not seen. Run all"):
+    with pytest.raises(NotYet, match=f"but “{plan['gateway'].title}” could not be verified. Run all"):
         panel_of(unseen, cluster, target).result()
 
 
@@ -157,9 +246,9 @@ def test_an_interrupted_run_is_not_gone_on_with_until_somebody_says_so(
     with pytest.raises(NotYet, match="interrupted"):
         again.result()
     assert world.log() == before
-    assert not again._resume.disabled
+    assert not again._run_all.disabled
 
-    again._resume.click()
+    again._run_all.click()
     done(again, monkeypatch)
     assert world.created("gateway") == 1
 
@@ -196,7 +285,7 @@ def test_a_run_says_how_long_it_may_take_is_aborted_in_a_wait_and_goes_on(
     assert "the gate is shut" not in panel.log_html("two") and "about 2.0 s left" in panel.status()
     panel._abort.click()
     assert panel.run is not None and not panel.run.alive and world.created("two") == 0
-    assert panel._abort.disabled and not panel._resume.disabled
+    assert panel._abort.disabled and not panel._run_all.disabled
     (world.path / "gate").touch()
     panel.resume()
     done(panel, monkeypatch)
@@ -212,7 +301,7 @@ def test_the_topology_lights_up_as_its_parts_come(cluster: Topology, target: Tar
     assert not any(after("aws/vpc")[name].serving for name in ("master-1", "worker-1", "etcd", "vault"))
     founded = after("talos/etcd-voters")
     assert founded["master-1"] is founded["etcd"] is State.UP and not founded["vault"].serving
-    assert in_words(after("verify/claims")).endswith("all is up")
+    assert in_words(after("verify/claims")).endswith("everything is up")
     panel = panel_of(plan, cluster, target)
     panel.widget()
     assert panel.settle() and "master-1 is down" in panel._picture.value
@@ -245,10 +334,10 @@ def test_the_words_to_type_stay_in_sight_until_they_are_not_needed(
     panel = panel_of(plan, cluster, target)
     panel.widget()
     panel._typed.value = "yes"
-    panel._apply.click()
+    panel._run_all.click()
     assert f"To approve this plan, type: <code>{phrase(plan)}</code>" in panel._ask.value
     panel._typed.value = phrase(plan)
-    panel._apply.click()
+    panel._run_all.click()
     assert panel._typed.value == "" and "type exactly" not in panel._status.value
     assert f"Approved: <code>{phrase(plan)}</code>" in panel._ask.value
     done(panel, monkeypatch)
@@ -256,8 +345,8 @@ def test_the_words_to_type_stay_in_sight_until_they_are_not_needed(
 
 def test_what_grows_stands_below_what_is_pressed(world: World, cluster: Topology, target: Target) -> None:
     panel = panel_of(small_plan(world.path), cluster, target)
-    children = list(panel.widget().children)
-    controls = next(k for k, child in enumerate(children) if panel._hold in getattr(child, "children", ()))
+    children = list(panel.widget().children[1].children[0].children)
+    controls = next(k for k, child in enumerate(children) if panel._pause in getattr(child, "children", ()))
     assert controls < children.index(panel._status)
 
 
@@ -288,9 +377,9 @@ def test_a_machine_is_previewed_with_type_image_disk_and_address(cluster: Topolo
     )
     plan = plan_of(account, template, launch)
     told = preview_html(plan, launch, Consequences(plan, cluster), cluster)
-    for wanted in ("type: m6i.xlarge", "image: Talos: 1.11.0", "disk, GiB: 50", "address: 10.20.1.11"):
+    for wanted in ("type: m6i.xlarge", "Talos version: 1.11.0", "disk, GiB: 50", "address: 10.20.1.11"):
         assert wanted in told
-    assert told.index("costs") < told.index("effect on the model")
+    assert told.index("Cost") < told.index("Components affected")
 
 
 def test_cells_below_wait_for_the_panel(world: World, cluster: Topology, target: Target) -> None:
@@ -353,7 +442,7 @@ def test_a_preview_says_what_the_simulator_makes_of_a_step(world: World, cluster
     ]
     plan = plan_of(*steps)
     consequences = Consequences(plan, cluster)
-    assert consequences.afterwards(plan["master-1"]) == ()
+    assert consequences.afterwards(plan["master-1"]) == (("mesh", State.DOWN, State.UP),)
     changed = {name: (old, new) for name, old, new in consequences.afterwards(plan["master-2"])}
     assert changed["etcd"][0] is State.NO_QUORUM and changed["etcd"][1].serving
     html = preview_html(plan, plan["master-2"], consequences, cluster)

@@ -83,7 +83,7 @@ def test_a_plan_for_approval_never_offers_an_unknown_price_as_nothing(odd: Topol
     plan = plan_bringup(odd, Target("here", tmp_path), looked=False)
     assert plan.unpriced == ("m7a.xlarge: add it to data/prices.csv",)
     told = brief(plan)
-    assert "at least +35.95 USD a month, for a price is not known: m7a.xlarge" in told
+    assert "at least +35.95 USD a month; price unknown: m7a.xlarge" in told
     assert "+0.00" not in told + summary(plan)
 
 

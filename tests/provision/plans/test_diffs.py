@@ -61,8 +61,8 @@ def test_only_what_changes_a_thing_that_is_there_has_a_diff(plan: Plan) -> None:
     assert plan.actions == {"disk": Action.CHANGE, "vpc": Action.CREATE}
     assert diff(plan, plan["vpc"]) == []
     assert diff(plan, plan["disk"]) == [
-        "--- disk as it is",
-        "+++ disk as planned",
+        "--- disk (current)",
+        "+++ disk (planned)",
         "- size: 2",
         "+ size: 3",
         f"- login: {MASK}",

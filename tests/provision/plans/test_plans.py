@@ -78,7 +78,7 @@ def test_no_key_is_in_a_plan(plan: Plan) -> None:
 def test_every_step_can_be_read_aloud(plan: Plan) -> None:
     for step in plan:
         text = preview(plan, step)
-        assert step.why in text and "Takes:" in text
+        assert step.why in text and "Duration:" in text
         assert len(step.why) > 20 and step.why.endswith("."), step.id
     assert len(rows(plan)) == len(plan)
     assert summary(plan).startswith(f"{len(plan)} steps")

@@ -13,6 +13,8 @@ if TYPE_CHECKING:
 
     import pandas as pd
 
+IRREVERSIBLE = "This step cannot be undone."
+
 
 def preview(plan: Plan, step: Step | str) -> str:
     """Gives what one step will do, why, what must hold before, what it does to the cluster, how long, what it costs."""
@@ -21,35 +23,35 @@ def preview(plan: Plan, step: Step | str) -> str:
     action = plan.actions.get(found.id)
     if action:
         reason = plan.reasons.get(found.id, "")
-        lines.append(f"Will: {action}" + (f" ({reason})" if reason else ""))
+        lines.append(f"Action: {action}" + (f" ({reason})" if reason else ""))
     lines += diff(plan, found)
     if found.irreversible:
-        lines.append("Irreversible: done once in this cluster's life, never retried blindly.")
+        lines.append(f"Irreversible: {IRREVERSIBLE}")
     if found.natural_key:
-        lines.append(f"Found again by: {found.natural_key}")
+        lines.append(f"Identified by: {found.natural_key}")
     if found.needs:
-        lines.append("After: " + ", ".join(found.needs))
-    lines += [f"Before it: {text}" for text in found.preconditions]
+        lines.append("Depends on: " + ", ".join(found.needs))
+    lines += [f"Precondition: {text}" for text in found.preconditions]
     lines += [f"Effect: {text}" for text in effects(found)]
     if found.caution:
-        lines.append(f"Careful: {found.caution}")
-    lines.append(f"Takes: {duration(found)}")
+        lines.append(f"Caution: {found.caution}")
+    lines.append(f"Duration: {duration(found)}")
     if found.cost.monthly or found.cost.missing:
-        lines.append(f"Costs: {cost(found)}")
+        lines.append(f"Cost: {cost(found)}")
     return "\n".join(lines)
 
 
 def diff(plan: Plan, step: Step) -> list[str]:
     """Gives what a step changes on a thing that is there, as the lines of a unified diff; none where there is none."""
     lines = [line for edit in plan.edits.get(step.id, ()) for line in edit.lines()]
-    return [f"--- {step.id} as it is", f"+++ {step.id} as planned", *lines] if lines else []
+    return [f"--- {step.id} (current)", f"+++ {step.id} (planned)", *lines] if lines else []
 
 
 def cost(step: Step) -> str:
     """Gives what a step costs a month, and where that is known from, or why it is not."""
     if step.cost.missing:
         return money(step.cost.monthly, (step.cost.missing,), sign="")
-    return f"{step.cost.monthly:.2f} USD a month ({step.cost.source})" if step.cost.monthly else "nothing"
+    return f"{step.cost.monthly:.2f} USD a month ({step.cost.source})" if step.cost.monthly else "none"
 
 
 def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+") -> str:
@@ -58,18 +60,18 @@ def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+")
     amount = f"{monthly:{sign},.2f} USD a month"
     if not missing:
         return amount
-    return f"{'at least ' if monthly >= 0 else 'more than '}{amount}, for a price is not known: {missing}"
+    return f"{'at least ' if monthly >= 0 else 'more than '}{amount}; price unknown: {missing}"
 
 
 def effects(step: Step) -> list[str]:
     """Gives a step's effects on the model, in words."""
-    said = ["one after the other, in an order that is not ours:"] if step.until else []
+    said = ["one at a time, in an order that meshlab does not control:"] if step.until else []
     who = {"": "", "etcd": "etcd on ", "hashicorp": "Vault on "}[step.only]
     for effect in step.effects:
         if effect.during and effect.after:
-            said.append(f"{who}{effect.component} is {effect.during} meanwhile, then {effect.after}")
+            said.append(f"{who}{effect.component} is {effect.during} during the step, then {effect.after}")
         elif effect.during:
-            said.append(f"{who}{effect.component} is {effect.during} meanwhile, then as before")
+            said.append(f"{who}{effect.component} is {effect.during} during the step, then recovers")
         elif effect.after:
             said.append(f"{who}{effect.component} is {effect.after} afterwards")
     return said
@@ -128,11 +130,15 @@ def summary(plan: Plan) -> str:
     if not plan.actions:
         return f"{len(plan)} steps, not compared with the live systems yet."
     if plan.empty:
-        return "Nothing to do: everything is as the plan wants it."
+        return "Nothing to do: the cluster already matches the plan."
     counts: dict[str, int] = {}
     for step, action in plan.actions.items():
         word = "not looked at" if step in plan.unlooked else str(action)
         counts[word] = counts.get(word, 0) + 1
     said = ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
-    more = f", and up to {plan.unseen_cost:,.2f} for what was not looked at" if plan.unseen_cost else ""
+    more = (
+        f", and up to {plan.unseen_cost:,.2f} for resources that could not be checked"
+        if plan.unseen_cost
+        else ""
+    )
     return f"{len(plan)} steps: {said}; {money(plan.monthly_cost, plan.unpriced)}{more}."

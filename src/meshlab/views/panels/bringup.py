@@ -1,7 +1,6 @@
-"""The bring-up panel: a plan's steps, each with its preview; approve, apply, hold, resume, abort; and what happens.
+"""The panel that previews a plan, takes its approval and steps through it.
 
-It is a viewer. The run is a process of its own; the panel reads its journal and changes what it shows. When the
-kernel dies the picture is lost, not the run: running the cell again attaches to it.
+The panel keeps no state of its own. It reads the run's journal, so a new panel attaches after a kernel restart.
 """
 
 from __future__ import annotations
@@ -18,42 +17,54 @@ from meshlab.provision.cluster.approval import approve, phrase
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
-from meshlab.provision.plan.preview import seconds, summary
+from meshlab.provision.plan.phases import phases
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.preview import summary
 from meshlab.provision.run import others
 from meshlab.provision.run.attach import RUNNER, Attached, attach, start_or_attach
-from meshlab.provision.run.histories import left
+from meshlab.provision.run.standing import Standing
+from meshlab.provision.run.stops import is_irreversible
+from meshlab.provision.run.telling import status_label
 from meshlab.views.marks import sharp_html
+from meshlab.views.panels.parts.destination import aws_account, destination_html
 from meshlab.views.panels.parts.gate import NotYet, approved_beforehand
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.lit import in_words, lit
 from meshlab.views.panels.parts.panel import ADVICE, Panel, in_turn, put
-from meshlab.views.panels.parts.run_words import OVER, STANDS, WORDS, since_then, stands_so
+from meshlab.views.panels.parts.run_words import (
+    FAILURES,
+    OVER,
+    STANDS,
+    log_html,
+    next_lines,
+    since_then,
+    status_lines,
+)
 from meshlab.views.panels.parts.step_preview import Consequences, preview_html
-from meshlab.views.panels.parts.steps import STEP_MARKS, StepList, counted, steps_html
+from meshlab.views.panels.parts.steps import StepList, counted, steps_html
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
 
     from meshlab.live.target import Target
-    from meshlab.provision.plan.plan import Plan
 
-LOOK_S = 0.25
-LOG_LINES = 300
-BAD = (Outcome.FAILED, Outcome.NEEDS_YOU, Outcome.REFUSED)
+POLL_S = 0.25
+IDLE_POLL_S = 1.0
+_ACTIVE = ("running", "pausing")
 
 
 class BringUpPanel(Panel):
-    """What a person sees and does around one run of a plan.
+    """Controls for one run of a plan: Next step, Run to here, Run all, Pause and Abort.
 
-    Where the plan's run exists, the panel attaches to it and starts nothing. Where there is nothing left to do, it
-    shows the run that did it.
+    Creating the panel starts nothing. It attaches to the plan's run if there is one. If the plan has nothing left
+    to do, it shows the run that did the work.
 
     Parameters
     ----------
     plan, topology, target
-        What to do, to what, where.
+        The plan, the cluster it was made for, and where to apply it.
     runner
-        The command of the runner process; replaced in tests.
+        The command that starts the runner process.
     """
 
     name = "meshlab-bringup-panel"
@@ -62,125 +73,160 @@ class BringUpPanel(Panel):
         self, plan: Plan, topology: Topology, target: Target, *, runner: Sequence[str] = RUNNER
     ) -> None:
         super().__init__()
+        self.plan = plan
         self.topology = topology
         self.target = target
+        self.run: Attached | None = None
         self._runner = tuple(runner)
-        self._path = Workspace.of(target, plan.cluster).journal
-        self._done_before = self._last_done(plan)
-        self.run, self.plan = self._known(plan)
+        self._workspace = Workspace.of(target, plan.cluster)
+        self._done_before = self._last_done()
+        self._attach()
+        if self.run is None and plan.empty and self._done_before:
+            self.run = attach(target, plan.cluster, self._done_before, runner=self._runner)
+            self.plan = self.run.plan
         self._stand = {step.id: "waiting" for step in self.plan}
-        self._lines: list[tuple[float, str, str]] = []
+        self._records: list[Record] = []
+        self._now: Standing | None = None
+        self._rendered = -1
+        self._stopped_at = ""
         self._lit: dict[str, State] = {}
         self._pictures: Later[dict[str, State], str] = Later(self._draw, self._show, self._turn)
-        self._seq = 0
+        self._account: Later[Target, str] = Later(
+            lambda where: aws_account(self.plan, topology, where),
+            self._show_account,
+            self._turn,
+            lambda error: self._show_account(f"unknown ({type(error).__name__})"),
+        )
         self._message = ""
-        self._started: float | None = None
-        self._last: float | None = None
         self._consequences = Consequences(self.plan, topology)
         self._follower: threading.Thread | None = None
-        self._beside: threading.Thread | None = None
-        if self.run is not None:
-            self._read()
+        self._following = False
+        self._wake = threading.Event()
+        self._read()
 
-    def _last_done(self, plan: Plan) -> str | None:
-        """Gives the last run that was done for the same purpose in this life of the cluster."""
-        with Journal(self._path) as journal:
-            done = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
-        return next((run for run in reversed(done) if run.startswith(f"{plan.purpose}-{plan.life}-")), None)
+    def _last_done(self) -> str | None:
+        """Return the latest completed run of a plan with the same name since the cluster was last destroyed."""
+        prefix = f"{self.plan.purpose}-{self.plan.life}-"
+        with Journal(self._workspace.journal) as journal:
+            done = [r.run for r in journal.runs() if r.outcome is Outcome.DONE and r.run.startswith(prefix)]
+        for run in reversed(done):
+            path = self._workspace.run(run).plan
+            if path.exists() and Plan.load(path).name == self.plan.name:
+                return run
+        return None
 
-    def _known(self, plan: Plan) -> tuple[Attached | None, Plan]:
-        with Journal(self._path) as journal:
-            known = journal.run(plan.run)
-        if known is not None:
-            return Attached(plan, self.topology, self.target, self._runner), plan
-        if plan.empty and self._done_before:
-            attached = attach(self.target, plan.cluster, self._done_before, runner=self._runner)
-            return attached, attached.plan
-        return None, plan
+    def _attach(self) -> None:
+        """Pick up the plan's run, which may have been started from another cell or a terminal."""
+        if self.run is None:
+            with Journal(self._workspace.journal) as journal:
+                if journal.run(self.plan.run) is not None:
+                    self.run = Attached(self.plan, self.topology, self.target, self._runner)
 
-    # -- what a person does
+    def _start(self, typed: str, **stops: Any) -> None:
+        approval = None
+        if self.plan.changes:
+            with Journal(self._workspace.journal) as journal:
+                approval = approve(self.plan, typed, journal)
+        self.run = start_or_attach(
+            self.plan, self.topology, self.target, approval, runner=self._runner, **stops
+        )
+
+    def _advance(self, proceed: Callable[[Attached], None], **stops: Any) -> None:
+        """Continue the run, or start it with the typed approval. Either way it pauses before irreversible steps."""
+        if self.run is None:
+            self._start(self._typed.value, pause_before_irreversible=True, **stops)
+        else:
+            self.run.pause_before_irreversible = True
+            proceed(self.run)
+        self._follow()
+
+    def _run_to_selection(self) -> None:
+        selected = self._steps.chosen
+        self._advance(lambda run: run.run_to(selected), until=selected)
 
     @in_turn
     def apply(self, typed: str) -> None:
-        """Approves the plan by the words typed and starts its run.
+        """Approve the plan and start all of it. Unlike Run all, this does not pause before irreversible steps.
 
         Raises
         ------
         NotApproved
-            The words are not those of this plan; it says which are.
+            `typed` is not this plan's approval phrase.
         """
         if self.run is None:
-            approval = None
-            if self.plan.changes:
-                with Journal(self._path) as journal:
-                    approval = approve(self.plan, typed, journal)
-            self.run = start_or_attach(self.plan, self.topology, self.target, approval, runner=self._runner)
+            self._start(typed)
         self._follow()
 
     @in_turn
-    def hold(self) -> None:
-        """Asks the run to start nothing more: a flag in its journal, which outlives this kernel."""
+    def pause(self) -> None:
+        """Let running steps finish and start no more. The pause survives a kernel restart."""
         if self.run is not None:
-            self.run.hold()
+            self.run.pause()
             self._message = ""
-            self._refresh()
+            self._follow()
+
+    hold = pause
 
     @in_turn
     def resume(self) -> None:
-        """Takes the hold away, or starts a runner again for a run that was interrupted."""
+        """Continue a paused, interrupted or failed run."""
         if self.run is not None:
             self._message = ""
-            self.run.go_on()
+            self.run.resume()
             self._follow()
 
     @in_turn
     def abort(self) -> None:
-        """Ends the runner now: what it does is done, what it waits for is given up. Nothing is taken back.
+        """Stop the runner after its current API calls. Nothing is rolled back, and the run can be continued.
 
         Raises
         ------
         MeshlabError
-            It has not ended.
+            The runner has not exited yet.
         """
         if self.run is not None and not self.run.end():
-            raise MeshlabError("the runner is still in a call, and ends after it")
+            raise MeshlabError("the runner is in an API call and will exit when it returns")
         self._read()
 
     def result(self, timeout_s: float = 600.0) -> Attached:
-        """Gives the run once it is done; cells that need what was built call this first.
+        """Return the completed run, or stop the notebook here until it is complete.
 
-        Where the plan was approved from outside (``MESHLAB_APPROVE``), it is applied and waited for here.
+        With ``MESHLAB_APPROVE=embedded``, a plan for an emulated cluster is applied here without pauses.
+
+        Parameters
+        ----------
+        timeout_s
+            How long to wait for a run approved that way, in seconds.
 
         Raises
         ------
         NotYet
-            It is not done: the text says what to do.
+            The run has not finished; the message says what to do.
         MeshlabError
-            The run ended in another way.
+            The run failed.
         """
-        beforehand = approved_beforehand(self.target)
-        if self.run is None:
-            if not beforehand:
-                why = "nothing was applied yet:"
-                if self._done_before:
-                    why = f"{since_then(self.plan)}. Run all cells to look again, or"
-                raise NotYet(
-                    f"{why} type `{phrase(self.plan)}` in the panel, press Apply, wait until it "
-                    "says done, then run the cells from here on"
-                )
-            self.apply(phrase(self.plan))
-        run = self.run
-        assert run is not None
-        if beforehand:
-            run.go_on()
-            self._await(time.monotonic() + timeout_s)
-        outcome = run.outcome
         self._read()
-        if outcome is Outcome.DONE:
-            return run
-        if outcome.final:
-            raise MeshlabError(f"the run is not done: {WORDS[outcome]}. {run.text}")
-        raise NotYet(f"the run is {self._words(run)}. When the panel says done, run the cells from here on")
+        if approved_beforehand(self.target):
+            if self.run is None:
+                self.apply(phrase(self.plan))
+            elif self.run.outcome is not Outcome.DONE:
+                self.run.pause_before_irreversible = False
+                self.resume()
+            self._await(time.monotonic() + timeout_s)
+            self._read()
+        then = "When the panel shows Done, run the cells from here on."
+        if self.run is None or self._now is None:
+            why = "Nothing has been applied yet:"
+            if self._drifted:
+                why = f"{since_then(self.plan)} Run all cells to check again, or"
+            approval = f"type `{phrase(self.plan)}` in the panel and " if self.plan.changes else ""
+            raise NotYet(f"{why} {approval}press Next step or Run all. {then}")
+        if self._now.outcome is Outcome.DONE:
+            return self.run
+        headline = status_lines(self._now)[0]
+        if self._now.outcome.final:
+            raise MeshlabError(f"{headline}: {self._now.text}")
+        raise NotYet(f"The run is {headline.lower()}. {then}")
 
     def _await(self, deadline: float) -> None:
         run = self.run
@@ -189,277 +235,292 @@ class BringUpPanel(Panel):
             alive = run.alive
             if run.outcome is Outcome.DONE or not alive:
                 return
-            time.sleep(LOOK_S)
-
-    # -- what is known
+            time.sleep(POLL_S)
 
     @property
     def steps(self) -> dict[str, str]:
-        """Where each step stands: waiting, working, done, adopted, failed, needs-you, refused."""
+        """The state of each step: waiting, working, done, adopted, failed, needs-you or refused."""
         return dict(self._stand)
 
     @property
     def outcome(self) -> Outcome | None:
-        """How the run stands; None where none was started."""
+        """The run's outcome so far; None before it has started."""
         return None if self.run is None else self.run.outcome
 
+    @property
+    def _state(self) -> str:
+        return self._now.state if self._now else "new"
+
+    @property
+    def _drifted(self) -> bool:
+        return bool(self._done_before) and self.plan.purpose == "bring-up"
+
     def hold_command(self) -> str:
-        """Gives the shell command that holds the run when no kernel is free to do it; none where no run is."""
-        if self.run is None or self.run.outcome is Outcome.DONE:
+        """Return the shell command that pauses the run; empty unless a detached run is unfinished."""
+        if self.run is None or self.run.in_process or self.run.outcome is Outcome.DONE:
             return ""
         target = "" if self.target.name == "embedded" else f" --target {self.target.name}"
         return f"meshlab hold {shlex.quote(self.topology.origin or 'SPEC')}{target}"
 
     def advice(self) -> str:
-        """Gives what to do when this panel is dead."""
+        """Return what to do when the kernel does not answer."""
+        safe = f"Reattaching applies nothing twice. {ADVICE}"
+        if self._now and self._now.open and self._now.in_process:
+            return f"The run uses this kernel's clients and stops with it. {safe}"
         if not (command := self.hold_command()):
             return ADVICE
-        return (
-            f"The run goes on without it; attaching again applies nothing twice. {ADVICE}\n"
-            f"To hold the run, in a terminal: {command}"
-        )
+        return f"The run does not depend on the kernel. {safe}\nTo pause it from a terminal: {command}"
 
     def regions(self) -> dict[str, str]:
-        return {
-            "meshlab-preview-box": "preview of the step",
-            "meshlab-log-box": "what happened, newest first",
-        }
+        return {"meshlab-preview-box": "Step preview", "meshlab-log-box": "Run log, newest first"}
 
-    def _read(self) -> bool:
-        """Takes in what the journal says since the last look; whether there was anything."""
-        with self._turn:
-            records = self.run.records(self._seq) if self.run else []
-            for record in records:
-                self._seq = record.seq
-                self._started = record.time if self._started is None else self._started
-                self._last = record.time
-                self._take(record)
-        return bool(records)
-
-    def _take(self, record: Record) -> None:
-        if record.step in self._stand and record.kind in STANDS:
-            self._stand[record.step] = STANDS[record.kind]
-        stand = STANDS.get(record.kind, "")
-        title = self.plan[record.step].title if record.step in self._stand else "the run"
-        text = f"{STEP_MARKS.get(stand, '·')} {title}: {record.text or stand or record.kind.value}"
-        self._lines.append((record.time, record.step, text))
-
-    def _words(self, run: Attached) -> str:
-        with Journal(self._path) as journal:
-            held = journal.held
-        return stands_so(run.outcome, alive=run.alive, held=held)
-
-    # -- what is shown
+    @in_turn
+    def _read(self) -> None:
+        """Load the run's state and its new journal records."""
+        if not self._workspace.journal.exists():
+            raise MeshlabError("the cluster's journal no longer exists: create a new plan")
+        self._attach()
+        if self.run is None:
+            return
+        # State first: if it says that the run has ended, no record can be missed.
+        self._now = self.run.standing()
+        for record in self.run.records(self._records[-1].seq if self._records else 0):
+            self._records.append(record)
+            if record.step in self._stand and record.kind in STANDS:
+                self._stand[record.step] = STANDS[record.kind]
 
     def status(self) -> str:
-        """Gives one line: how it stands, how far it is, what works now."""
-        if self.run is None:
-            if self.plan.empty:
-                return summary(self.plan)
-            if self._done_before:
-                return f"{summary(self.plan)} Not applied: {since_then(self.plan)}."
-            return f"{summary(self.plan)} Nothing was applied yet."
-        outcome, stands = self.run.outcome, self._words(self.run)
-        done = sum(state in OVER for state in self._stand.values())
-        said = f"{stands}; {done} of {len(self._stand)} steps"
-        if self._started is not None:
-            until = time.time() if outcome is Outcome.RUNNING and self.run.alive else (self._last or 0.0)
-            said += f", {seconds(max(0.0, until - self._started))}"
-        rest = left(self.plan, [name for name, state in self._stand.items() if state in OVER])
-        if outcome is Outcome.RUNNING and self.run.alive and rest >= 1:
-            said += f", about {seconds(rest)} left"
-        working = [name for name, state in self._stand.items() if state == "working"]
-        if working and self.run.alive:
-            titles = [self.plan[name].title for name in working]
-            said += f"; now: {titles[0]}" + (f" (and {len(titles) - 1} more)" if len(titles) > 1 else "")
-        text = self.run.text if outcome in BAD else ""
-        return said[0].upper() + said[1:] + (f" - {text}" if text else "")
+        """Return the run's state, its progress and the current or next step, on one line."""
+        self._read()
+        return " ".join(f"{line.rstrip('.')}." for line in self._status_lines())
+
+    def _status_lines(self) -> list[str]:
+        if self._now is not None:
+            return status_lines(self._now)
+        if self.plan.empty:
+            return [summary(self.plan)]
+        drift = [since_then(self.plan)] if self._drifted else []
+        return [f"Not started. {summary(self.plan)}", *drift, *next_lines(self.plan, ())]
+
+    def _labels(self) -> dict[str, str]:
+        return {step.id: status_label(step, self._stand[step.id]) for step in self.plan}
 
     def steps_html(self) -> str:
-        """Gives the step list as an HTML table: shape and word of each state, then what the step is."""
-        return steps_html((state, self.plan[name].title) for name, state in self._stand.items())
+        """Return the steps and their states as an HTML table."""
+        return steps_html((state, self.plan[name].title) for name, state in self._labels().items())
 
     def html(self) -> str:
-        """Gives how it went, and every step with how it stands: what a saved notebook shows."""
-        begun = self._started is not None and self._last is not None
-        took = f" in {seconds((self._last or 0.0) - (self._started or 0.0))}" if begun else ""
-        said = f"{len(self.plan)} steps: {counted(self._stand)}{took}"
-        return f"<p><b>{escape(said)}</b></p>{self.steps_html()}"
+        """Return the static view that a saved notebook shows."""
+        heading = f"{self.plan.name}, {len(self.plan)} steps: {counted(self._labels())}"
+        return f"<p><b>{escape(heading)}</b></p>{self.steps_html()}"
 
     def log_html(self, step: str = "") -> str:
-        """Gives the last lines of what happened, newest first: all, or those of one step."""
-        zero, told = self._started or 0.0, [line for line in self._lines if step in ("", line[1])]
-        lines = "".join(
-            f"<p>{at - zero:6.1f} s  {escape(text)}</p>" for at, _, text in reversed(told[-LOG_LINES:])
-        )
-        role = "" if step else ' role="log"'  # one that speaks is enough
-        return f'<div class="meshlab-log"{role}>{lines or "<p>nothing happened yet</p>"}</div>'
+        """Return the latest log lines of the run, or of one step, newest first."""
+        return log_html(self.plan, self._records, step)
 
     def settle(self) -> bool:
-        """Waits until the picture is that of the steps."""
-        return self._pictures.settle()
+        """Wait until the diagram and the AWS account are up to date; return False on a timeout."""
+        return self._pictures.settle() and self._account.settle()
 
     def _draw(self, states: dict[str, State]) -> str:
         from meshlab.views.topology.plot import plot_topology
 
-        return sharp_html(plot_topology(self.topology, timeline_state=states), in_words(states))
+        return sharp_html(plot_topology(self.topology, timeline_state=states, compact=True), in_words(states))
 
     def _show(self, picture: str) -> None:
         put(self._picture, picture)
 
+    def _show_account(self, account: str) -> None:
+        put(self._destination, destination_html(self.plan, self.target, account))
+
     def widget(self) -> widgets.VBox:
-        """Gives the panel to display; the same one each time. It follows the run from now on."""
+        """Return the panel's widget, which follows the run from now on."""
         shown = super().widget()
-        if self.run is not None:
-            self._follow()
+        self._follow()
         return shown
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
 
-        box = widgets.Layout
         self._status, self._log, self._preview, self._ask = (widgets.HTML() for _ in range(4))
-        self._own_log, self._picture = widgets.HTML(), widgets.HTML()
-        self._bar = widgets.IntProgress(
-            max=max(1, len(self._stand)), description="progress", layout=box(width="98%")
-        )
+        self._own_log, self._picture, self._destination = (widgets.HTML() for _ in range(3))
+        self._show_account("checking …")
+        self._account.ask(self.target)
+        wide = {"layout": {"width": "auto"}, "style": {"description_width": "initial"}}
+        self._bar = widgets.IntProgress(max=max(1, len(self.plan)), description="Progress", **wide)
+        self._typed = widgets.Text(description="Approval", continuous_update=True, **wide)
+        self._typed.observe(lambda _: self._refresh(), names="value")
         self._steps = StepList(
-            titles=[[step.id, f"{n}. {step.title}"] for n, step in enumerate(self.plan, 1)]
+            titles=[[step.id, f"{n}. {step.title}"] for n, step in enumerate(self.plan, 1)],
+            stands=self._labels(),
+            phases=phases(self.plan, self.topology),
+            irreversible=[step.id for step in self.plan.changes if is_irreversible(self.plan, step)],
         )
-        self._steps.stands = dict(self._stand)
-        self._steps.observe(lambda change: self._choose(change["new"]), names="chosen")
-        if self._stand:
-            self._steps.chosen = next(iter(self._stand))
-        self._typed = widgets.Text(
-            description="approval",
-            continuous_update=True,  # so that the words are here before the click is
-            layout=box(width="320px"),
-        )
-        self._apply = _button("Apply", "check", "start the run of the plan that you approved")
-        self._hold = _button("Hold", "pause", "start nothing more; what is in flight finishes")
-        self._resume = _button("Resume", "play", "go on with a run that was held or interrupted")
-        self._abort = _button(
-            "Abort", "stop", "end the runner now; nothing is taken back, and Resume goes on"
-        )
-        self._abort.on_click(lambda _: self._try(self.abort, "ending the runner …"))
-        self._apply.on_click(lambda _: self._try(lambda: self.apply(self._typed.value), "starting the run …"))
-        self._hold.on_click(lambda _: self._try(self.hold, "holding …"))
-        self._resume.on_click(lambda _: self._try(self.resume, "going on …"))
-        preview = widgets.VBox([self._preview, self._own_log])
-        preview.add_class("meshlab-preview-box")
-        side = widgets.Box([self._steps, preview])
-        side.add_class("meshlab-side")
-        log = widgets.VBox([self._log])
-        log.add_class("meshlab-log-box")
-        controls = widgets.HBox(
-            [self._typed, self._apply, self._hold, self._resume, self._abort],
-            layout=box(flex_flow="row wrap"),
-        )
-        # What grows stands below what is pressed: nothing moves under the pointer.
-        return [self._ask, controls, self._bar, self._status, side, log, self._picture]
+        self._steps.observe(lambda _: self._show_selection(), names="chosen")
+        # Whatever can grow comes after the buttons, so that they never move under the pointer.
+        self._controls = widgets.VBox(
+            [
+                self._destination,
+                self._ask,
+                self._typed,
+                widgets.HBox(self._build_buttons()).add_class("meshlab-buttons"),
+                self._bar,
+                self._status,
+                self._steps.add_class("meshlab-step-box"),
+                widgets.VBox([self._preview, self._own_log]).add_class("meshlab-preview-box"),
+            ]
+        ).add_class("meshlab-controls")
+        self._steps.chosen = next((step.id for step in (*self.plan.changes, *self.plan)), "")
+        split = widgets.Box([self._controls, self._picture.add_class("meshlab-diagram")])
+        return [split.add_class("meshlab-split"), widgets.VBox([self._log]).add_class("meshlab-log-box")]
 
-    def _choose(self, step: str) -> None:
-        put(self._preview, preview_html(self.plan, self.plan[step], self._consequences, self.topology))
-        put(self._own_log, self.log_html(step))
+    def _build_buttons(self) -> list[widgets.Button]:
+        import ipywidgets as widgets
 
-    def _try(self, act: Callable[[], None], meanwhile: str) -> None:
-        with self._turn:
-            self._message = f"▶ {meanwhile}"
+        def button(text: str, tooltip: str, action: Callable[[], None], busy: str = "Starting") -> Any:
+            made = widgets.Button(description=text, tooltip=tooltip)
+            made.on_click(lambda _: self._click(made, action, busy))
+            return made
+
+        self._next = button(
+            "Next step", "Run one step, then pause", lambda: self._advance(Attached.step, step=True)
+        )
+        self._run_to = button(
+            "Run to here", "Run up to and including the selected step", self._run_to_selection
+        )
+        self._run_all = button(
+            "Run all",
+            "Run the remaining steps, pausing before irreversible ones",
+            lambda: self._advance(Attached.resume),
+        )
+        self._pause = button("Pause", "Let running steps finish and start no more", self.pause, "Pausing")
+        self._abort = button("Abort", "Stop the runner now; nothing is rolled back", self.abort, "Stopping")
+        return [self._next, self._run_to, self._run_all, self._pause, self._abort]
+
+    @in_turn
+    def _click(self, button: widgets.Button, action: Callable[[], None], busy: str) -> None:
+        if (
+            button.disabled
+        ):  # the second half of a double click arrives before the browser disables the button
+            return
+        self._message = f"▶ {busy} …"
+        self._show_status()
+        try:
+            action()
+            self._message = ""
             self._refresh()
-            try:
-                act()
-                self._message = ""
-            except MeshlabError as error:
-                self._message = f"✖ {error}"
-            self._refresh()
+        except MeshlabError as error:
+            self._message = f"✖ {error}"
+            self._show_status()
 
-    def _asked(self) -> str:
-        """What has to be typed, as long as it has to be."""
+    @in_turn
+    def _show_selection(self) -> None:
+        step = self.plan[self._steps.chosen]
+        put(self._preview, preview_html(self.plan, step, self._consequences, self.topology))
+        put(self._own_log, self.log_html(step.id))
+        self._enable_buttons()
+
+    def _approval_prompt(self) -> str:
         words = f"<code>{escape(phrase(self.plan))}</code>"
-        if self.run is not None:
-            return f"Approved: {words}" if self.plan.changes else ""
         if not self.plan.changes:
-            return "Nothing has to be approved: nothing would change."
+            return "No approval is needed: the plan changes nothing."
+        if self.run is not None:
+            return f"Approved: {words}"
+        if self._typed.value.split() == phrase(self.plan).split():
+            return f"✔ Ready to run: {words}"
         return f"To approve this plan, type: {words}"
 
     @in_turn
     def _refresh(self) -> None:
         if self._whole is None:
             return
-        outcome = self.outcome
-        alive = self.run is not None and self.run.alive
-        bad = self._message.startswith("✖") or outcome in BAD
-        role, look = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
-        said = "<br>".join(escape(text) for text in (self.status(), self._message) if text)
-        put(self._status, f'<div role="{role}" class="{look}">{said}</div>')
-        put(self._ask, f'<div class="meshlab-words">{self._asked()}</div>')
+        if self._rendered != len(self._records):
+            self._rendered = len(self._records)
+            self._show_progress()
+        if self._state in _ACTIVE:
+            self._stopped_at = ""
+        elif self._now and (step := self._now.next_step) and step.id != self._stopped_at:
+            self._stopped_at = self._steps.chosen = step.id
+        put(self._ask, f'<div class="meshlab-words">{self._approval_prompt()}</div>')
+        if self.run is not None or not self.plan.changes:
+            self._typed.value, self._typed.disabled = "", True
+        self._enable_buttons()
+        self._show_status()
+        self._pulse.advice = self.advice()
+
+    def _show_progress(self) -> None:
         self._bar.value = sum(state in OVER for state in self._stand.values())
-        self._bar.bar_style = "danger" if bad else "success" if outcome is Outcome.DONE else "info"
-        self._steps.stands = dict(self._stand)
+        self._steps.stands = self._labels()
         put(self._log, self.log_html())
         if self._steps.chosen:
             put(self._own_log, self.log_html(self._steps.chosen))
         if (states := lit(self.plan, self.topology, self._stand)) != self._lit:
             self._lit = states
             self._pictures.ask(states)
-        self._abort.disabled = not alive
-        begun = self.run is not None
-        if begun:
-            self._typed.value = ""
-        self._typed.disabled = self._apply.disabled = begun
-        self._hold.disabled = not alive or outcome is not Outcome.RUNNING
-        self._resume.disabled = not begun or outcome is Outcome.DONE or (alive and outcome is Outcome.RUNNING)
-        self._pulse.advice = self.advice()
 
+    @in_turn
+    def _show_status(self) -> None:
+        bad = self._message.startswith("✖") or self._state in FAILURES
+        caution = self._now is not None and self._now.pause_reason == "irreversible"
+        role, style = ("alert", " bad") if bad else ("alert", " caution") if caution else ("status", "")
+        text = "<br>".join(escape(line) for line in (*self._status_lines(), self._message) if line)
+        put(self._status, f'<div role="{role}" class="meshlab-status{style}">{text}</div>')
+        self._bar.bar_style = "danger" if bad else "success" if self._state == "done" else "info"
+
+    def _enable_buttons(self) -> None:
+        blocked = self._state in (*_ACTIVE, "done", "superseded")
+        self._next.disabled = self._run_all.disabled = blocked
+        self._run_to.disabled = blocked or self._stand.get(self._steps.chosen, "done") in OVER
+        self._pause.disabled = self._state != "running"
+        self._abort.disabled = not (self._now and self._now.open and self._now.alive)
+
+    @in_turn
     def _follow(self) -> None:
-        """Lets a thread read the journal until the run is over; it only changes what widgets show."""
+        """Update the display now, and from a thread until the run ends or the widget is closed."""
         self._read()
         self._refresh()
-        with self._turn:
-            if self._whole is None or (self._follower is not None and self._follower.is_alive()):
-                return
+        self._wake.set()
+        if self._whole is not None and not self._following:
+            self._following = True
             self._follower = threading.Thread(target=self._watch, name="meshlab-bringup-panel", daemon=True)
             self._follower.start()
 
     def _watch(self) -> None:
-        pause = threading.Event()
-        run = self.run
-        assert run is not None
-        while not pause.wait(LOOK_S):
-            # The order matters: who looks for the end first misses no row written before it.
-            over = not run.alive
-            try:
-                self._read()
-                self._refresh()
-            except MeshlabError as error:
-                self._message = f"✖ {error}"
-                self._refresh()
-                return
-            if over and not run.alive:
-                break
-        if run.outcome is Outcome.FAILED:
-            self._beside = threading.Thread(target=self.follow_another, name="meshlab-another", daemon=True)
-            self._beside.start()
+        while True:
+            if self._state not in _ACTIVE:
+                self._wake.wait(IDLE_POLL_S)
+            self._wake.clear()
+            time.sleep(POLL_S)
+            with self._turn:
+                self._following = False
+                if self._pulse.comm is None:
+                    return
+                try:
+                    self._read()
+                    self._refresh()
+                except MeshlabError as error:
+                    self._message = f"✖ {error}"
+                    self._show_status()
+                    return
+                if self._now and self._now.outcome.final and not self._now.alive:
+                    break
+                self._following = True
+        if self._state == "failed":
+            threading.Thread(target=self.follow_another, name="meshlab-another", daemon=True).start()
 
     def follow_another(self) -> None:
-        """Shows how far somebody is who works on the cluster from elsewhere, until they are done; it only reads.
+        """Show the progress of another operator's run on this cluster until it ends. Read-only.
 
-        The panel does so by itself when its own run has found the cluster taken.
+        The panel calls this when its own run fails, because someone else may hold the cluster's lease.
         """
         try:
             busy = others.at_work(self.topology, self.target)
             for line in others.following(self.topology, self.target) if busy else ():
                 self._message = f"◐ {line}"
-                self._refresh()
+                self._show_status()
         except MeshlabError as error:
             self._message = f"✖ {error}"
-            self._refresh()
+            self._show_status()
 
     def __repr__(self) -> str:
         return f"BringUpPanel of {len(self.plan)} steps for {self.plan.cluster} on {self.target.name}"
-
-
-def _button(text: str, icon: str, tooltip: str) -> Any:
-    import ipywidgets as widgets
-
-    return widgets.Button(description=text, icon=icon, tooltip=tooltip)

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.provision.plan.preview import duration, seconds
 from meshlab.provision.run.histories import schedule
+from meshlab.provision.run.stops import is_irreversible
 from meshlab.views.plots.time_axis import canvas
 from meshlab.views.style import FAINT, INK, MUTED
 
 if TYPE_CHECKING:
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
     from meshlab.provision.plan.plan import Plan
@@ -33,22 +35,21 @@ def critical_path(plan: Plan) -> list[str]:
     return chain
 
 
-def plot_steps(plan: Plan) -> Figure:
-    """Plots the steps that do something, in their order; a line leads down from each to those that wait for it.
+def plot_steps(plan: Plan, ax: Axes | None = None) -> Figure:
+    """Plot the plan's changes and checks in order, with a line from each step to those that depend on it.
 
-    Each has a column of its own, so no line can be taken for another's. The time in the title is that of the critical
-    path: a run works on a few steps at a time, and takes no less.
+    The duration in the title is that of the critical path, using each step's median duration.
+    A new figure is created unless `ax` is given.
     """
     working = {*(step.id for step in plan.changes), *(step.id for step in plan if step.intent == "check")}
     place = {step.id: number for number, step in enumerate(step for step in plan if step.id in working)}
     longest = [name for name in critical_path(plan) if name in place]
     width = max(8.0, STEP_INCHES * len(place) + WORDS_INCHES)
-    figure, axes = canvas(None, (width, 1.0 + ROW_INCHES * len(place)))
+    figure, axes = canvas(ax, (width, 1.0 + ROW_INCHES * len(place)))
     for name, at in place.items():
         step, colour = plan[name], INK if name in longest else MUTED
-        axes.plot(
-            at, at, "^" if step.irreversible else "o", color=colour, markersize=6 if step.irreversible else 4
-        )
+        irreversible = is_irreversible(plan, step)
+        axes.plot(at, at, "^" if irreversible else "o", color=colour, markersize=6 if irreversible else 4)
         words, weight = f"{step.title} · {duration(step)}", "bold" if name in longest else "normal"
         axes.text(at + 1.2, at, words, va="center", fontsize=7, color=colour, weight=weight, parse_math=False)
         for need in _nearest(plan, name, working):
@@ -57,11 +58,11 @@ def plot_steps(plan: Plan) -> Figure:
     axes.set(xlim=(-1, width / STEP_INCHES - 3), ylim=(len(place), -1))
     axes.set_axis_off()
     end = max((end for _, end in schedule(plan).values()), default=0.0)
-    figure.suptitle(
-        f"What waits for what? {plan.name}: about {seconds(end)}", color=INK, fontsize=11, parse_math=False
-    )
-    key = "bold: the chain that decides when it ends · ▲ irreversible · times that nine of ten keep"
-    axes.set_title(key, color=MUTED, fontsize=8)
+    title = f"{plan.name}: step dependencies, critical path about {seconds(end)}"
+    key = "bold: critical path · ▲ irreversible · durations are 90 % intervals"
+    if ax is None:
+        figure.suptitle(title, color=INK, fontsize=11, parse_math=False)
+    axes.set_title(key if ax is None else f"{title}\n{key}", color=MUTED, fontsize=8, parse_math=False)
     return figure
 
 

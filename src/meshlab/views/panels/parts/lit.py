@@ -7,15 +7,16 @@ from collections.abc import Mapping
 from meshlab.model import State, Topology
 from meshlab.provision.guard.course import not_there_yet
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.systems.effects import components, effects_on
 from meshlab.simulate import standing
 from meshlab.views.panels.parts.run_words import OVER
 
 
 def lit(plan: Plan, topology: Topology, stands: Mapping[str, str]) -> dict[str, State]:
     """Gives the state of machines and services, by where each step stands."""
-    own = dict.fromkeys(not_there_yet(plan), State.DOWN)
+    own = {name: State.DOWN for missing in not_there_yet(plan) for name in components(missing, topology)}
     for step in plan:
-        for effect in () if step.only else step.effects:
+        for effect in () if step.only else effects_on(step, topology):
             if stands[step.id] == "working" and effect.during and not step.until:
                 own[effect.component] = effect.during
             elif stands[step.id] in OVER and effect.after:
@@ -29,4 +30,4 @@ def lit(plan: Plan, topology: Topology, stands: Mapping[str, str]) -> dict[str, 
 def in_words(states: Mapping[str, State]) -> str:
     """Says the same as the picture."""
     away = [f"{name} is {state}" for name, state in sorted(states.items()) if state is not State.UP]
-    return f"By the steps that are done: {', '.join(away) or 'all is up'}"
+    return f"Expected state after the completed steps: {', '.join(away) or 'everything is up'}"

@@ -11,8 +11,8 @@ if TYPE_CHECKING:
     import ipywidgets as widgets
 
 ADVICE = (
-    "Reload the page (the panel comes back where its kernel still runs). If that does not help, choose this cell, "
-    "then Run > Run All Above Selected Cell, and run the cell itself."
+    "Reload the page to reconnect if the kernel is still running. Otherwise select this cell, "
+    "choose Run > Run All Above Selected Cell, then run this cell."
 )
 """What to do with a panel whose kernel does not answer: its cell alone knows nothing of the names made above it."""
 

@@ -59,7 +59,7 @@ function render({ model, el }) {
         }
       }
     }
-    notice.textContent = away ? "✖ The kernel does not answer: nothing here works now. " + model.get("advice") : "";
+    notice.textContent = away ? "✖ The kernel does not answer, so these controls are disabled. " + model.get("advice") : "";
   }
 
   function name() {

@@ -1,10 +1,20 @@
-"""How a run and its steps stand, in words."""
+"""The status and log text of a run."""
 
 from __future__ import annotations
 
-from meshlab.provision.cluster.records import Kind, Outcome
-from meshlab.provision.plan.plan import Plan
+from collections.abc import Collection, Sequence
+from html import escape
 
+from meshlab.provision.cluster.records import Kind, Record
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.preview import seconds
+from meshlab.provision.run.histories import left
+from meshlab.provision.run.standing import Standing
+from meshlab.provision.run.stops import critical_sequences, irreversible_steps, next_steps
+from meshlab.provision.run.telling import status_label, titled
+from meshlab.views.panels.parts.steps import label
+
+LOG_LINES = 300
 STANDS = {
     Kind.INTENT: "working",
     Kind.RESULT: "done",
@@ -13,34 +23,85 @@ STANDS = {
     Kind.NEEDS_YOU: "needs-you",
     Kind.REFUSED: "refused",
 }
-"""The state of a step after a row of the journal."""
+"""The state of a step after a journal record."""
 OVER = ("done", "adopted")
-WORDS = {
-    Outcome.PENDING: "about to start",
-    Outcome.RUNNING: "at work",
-    Outcome.HELD: "held: nothing more is started until Resume",
-    Outcome.DONE: "done and verified",
-    Outcome.FAILED: "failed; Resume goes on where it stopped",
-    Outcome.NEEDS_YOU: "needs you",
-    Outcome.REFUSED: "refused by the guard",
-    Outcome.CHECK_FAILED: "done, but a claim of the design does not hold",
-    Outcome.SUPERSEDED: "given up: another plan took its place",
+FAILURES = {
+    "failed": "Failed",
+    "needs-you": "Blocked, manual action required",
+    "refused": "Refused by the quorum guard",
+    "check-failed": "Verification failed",
+}
+_HEADLINES = FAILURES | {
+    "running": "Running",
+    "pausing": "Pausing after the current steps",
+    "paused": "Paused",
+    "interrupted": "Interrupted, the runner has exited",
+    "done": "Done",
+    "superseded": "Superseded by another plan",
 }
 
 
-def stands_so(outcome: Outcome, *, alive: bool, held: bool) -> str:
-    """Gives how a run stands, whose runner is alive or gone, and which was asked to hold or not."""
-    if held and outcome is Outcome.RUNNING and alive:
-        return "about to hold: nothing more is started, what is in flight finishes"
-    if outcome in (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD) and not alive:
-        return "interrupted: its runner is gone; Resume goes on where it stopped"
-    return WORDS[outcome]
+def status_lines(now: Standing) -> list[str]:
+    """Describe a run: its state and progress, then what is running, what failed or what comes next."""
+    headline = _HEADLINES[now.state]
+    if now.pause_reason == "irreversible":
+        headline = "Paused before an irreversible step"
+    headline += f"; {now.place} steps"
+    if now.state in ("running", "pausing"):
+        if (remaining := left(now.plan, now.settled)) >= 1:
+            headline += f", about {seconds(remaining)} left"
+        titles = [now.plan[name].title for name, state in now.steps.items() if state == "working"]
+        more = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
+        return [headline, f"Now: {titles[0]}{more}"] if titles else [headline]
+    if now.state in FAILURES:
+        return [headline, now.text, "Next step or Run all retries from here."]
+    if not now.open:
+        return [headline]
+    return [headline, *next_lines(now.plan, now.settled), *(f"Warning: {text}" for text in now.warnings)]
+
+
+def next_lines(plan: Plan, settled: Collection[str]) -> list[str]:
+    """Describe what the Next step button would run."""
+    steps = next_steps(plan, settled)
+    if not steps:
+        return []
+    lines = [f"Next: {steps[0].title}"]
+    if steps[0].id in irreversible_steps(plan):
+        lines.append("▲ This cannot be undone. Continuing confirms it.")
+    return lines + [
+        f"{len(steps)} steps run without a pause: {sequence.reason}."
+        for sequence in critical_sequences(plan)
+        if steps[0].id in sequence.steps[:-1]
+    ]
 
 
 def since_then(plan: Plan) -> str:
-    """Gives why a plan has something to do although a run of its kind was done: the first step, and how many more."""
+    """Explain why a cluster that was already brought up has pending changes."""
     first, *more = plan.changes
-    how = "was not seen" if first in plan.unseen else "is not as it was left"
-    why = f" ({plan.reasons[first.id]})" if first.id in plan.reasons else ""
-    others = f", and {len(more)} more" if more else ""
-    return f"it was done before, but “{first.title}” {how}{why}{others}"
+    how = "could not be verified" if first in plan.unseen else "needs to run"
+    others = f" (and {len(more)} more)" if more else ""
+    return f"An earlier run completed, but “{first.title}” {how}{others}."
+
+
+def log_html(plan: Plan, records: Sequence[Record], step: str = "") -> str:
+    """Render the latest journal records, newest first. The log of a single step omits its title."""
+    wanted = [record for record in records if step in ("", record.step)][-LOG_LINES:]
+    lines = "".join(
+        f"<p>{record.time - records[0].time:6.1f} s  {escape(_log_line(plan, record, not step))}</p>"
+        for record in reversed(wanted)
+    )
+    if step:  # no role: a screen reader would announce each line twice
+        return f'<div class="meshlab-log">{lines}</div>'
+    return f'<div class="meshlab-log" role="log">{lines or "<p>The log is empty.</p>"}</div>'
+
+
+def _log_line(plan: Plan, record: Record, with_title: bool) -> str:
+    step = next((step for step in plan if step.id == record.step), None)
+    if step is None:
+        return f"{'·':9}  {record.text or record.kind.value}"
+    state = status_label(step, STANDS.get(record.kind, ""))
+    # A check that passes at once is journaled as an adoption, with a text about existing resources.
+    text = titled(step.title, "" if (state, record.kind) == ("passed", Kind.ADOPTED) else record.text)
+    if not with_title:
+        text = text.removeprefix(step.title).lstrip(": ")
+    return f"{label(state) if state else '·':9}  {text}"

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from dataclasses import replace
 from html import escape
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import after, disturbed
-from meshlab.provision.plan.preview import cost, diff, duration, effects
+from meshlab.provision.plan.preview import IRREVERSIBLE, cost, diff, duration, effects
+from meshlab.provision.run.stops import is_irreversible
+from meshlab.provision.systems.effects import effects_on
 from meshlab.provision.systems.operations import OPERATIONS
 from meshlab.provision.systems.rights import told
 from meshlab.simulate import standing
@@ -23,6 +26,11 @@ Change = tuple[str, State, State]
 """A service, its settled state before a step and after it."""
 
 
+def _resolved(step: Step, topology: Topology) -> Step:
+    """Return the step with its effects under the component names that the spec uses."""
+    return replace(step, effects=tuple(effects_on(step, topology)))
+
+
 class Consequences:
     """What each step changes for the services, by the model: every step is settled with what is down around it.
 
@@ -34,26 +42,24 @@ class Consequences:
         self._before: dict[str, frozenset[str]] = {}
         down: set[str] = set()
         if plan.purpose == "bring-up":
-            down = {
-                effect.component for step in plan for effect in step.effects if effect.component in topology
-            }
+            down = {effect.component for step in plan for effect in effects_on(step, topology)}
         self._verdicts = {verdict.step: verdict for verdict in Guard(topology).verdicts(plan)}
         for step in plan:
             self._before[step.id] = frozenset(down)
-            down = {name for name in after(step, down) if name in topology}
+            down = after(_resolved(step, topology), down)
 
     def meanwhile(self, step: Step) -> tuple[Change, ...]:
         """Gives the services that are in another state while the step works, or in one of its turns."""
         before, found = self._before[step.id], dict[Change, None]()
-        for turn in step.turns:
-            taken = {name for name in disturbed(turn) if name in self._topology}
+        for turn in _resolved(step, self._topology).turns:
+            taken = disturbed(turn)
             found |= dict.fromkeys(self._changes(before, before | taken)) if taken - before else {}
         return tuple(found)
 
     def afterwards(self, step: Step) -> tuple[Change, ...]:
         """Gives the services that are in another state once the step is done and things have settled."""
         before = self._before[step.id]
-        then = {name for name in after(step, set(before)) if name in self._topology}
+        then = after(_resolved(step, self._topology), set(before))
         return self._changes(before, frozenset(then)) if then != before else ()
 
     def margins(self, step: Step) -> list[str]:
@@ -69,7 +75,7 @@ INHERITED = ("instance_type", "talos", "volume_gib")
 """Settings of the steps before it that say what a machine will be."""
 _NAMES = {
     "instance_type": "type",
-    "talos": "image: Talos",
+    "talos": "Talos version",
     "volume_gib": "disk, GiB",
     "volume_type": "disk",
     "volume_iops": "disk, IOPS",
@@ -86,24 +92,24 @@ def preview_html(plan: Plan, step: Step, consequences: Consequences, topology: T
     reason = plan.reasons.get(step.id, "")
     action = str(plan.actions.get(step.id, "not compared yet"))
     entries = [
-        ("why", [step.why]),
-        ("will", [action + (f" ({reason})" if reason else "")]),
-        ("changes", diff(plan, step)),
-        ("with", settings(plan, step)),
-        ("costs", [cost(step)]),
-        ("takes", [duration(step)]),
-        ("by simulation", _said(consequences, step, topology)),
-        ("quorum", consequences.margins(step)),
-        ("effect on the model", effects(step) or ["none: no component changes its state"]),
-        ("found again by", [step.natural_key] if step.natural_key else []),
-        ("after", [plan[need].title for need in step.needs] or ["nothing: it may start at once"]),
-        ("must hold before it", list(step.preconditions) or ["nothing more"]),
-        ("must be allowed", told(kind(step).rights()) if (kind := OPERATIONS.get(step.operation)) else []),
+        ("Purpose", [step.why]),
+        ("Action", [action + (f" ({reason})" if reason else "")]),
+        ("Changes", diff(plan, step)),
+        ("Settings", settings(plan, step)),
+        ("Cost", [cost(step)]),
+        ("Duration", [duration(step)]),
+        ("Simulated impact", _said(consequences, step, topology)),
+        ("Quorum", consequences.margins(step)),
+        ("Components affected", effects(_resolved(step, topology)) or ["none"]),
+        ("Identified by", [step.natural_key] if step.natural_key else []),
+        ("Depends on", [plan[need].title for need in step.needs] or ["no other step"]),
+        ("Preconditions", list(step.preconditions) or ["none"]),
+        ("Permissions", told(kind(step).rights()) if (kind := OPERATIONS.get(step.operation)) else []),
     ]
     if step.caution:
-        entries.insert(0, ("▲ careful", [step.caution]))
-    if step.irreversible:
-        entries.insert(0, ("▲ irreversible", ["done once in this cluster's life, never retried blindly"]))
+        entries.insert(0, ("▲ Caution", [step.caution]))
+    if is_irreversible(plan, step):
+        entries.insert(0, ("▲ Irreversible", [IRREVERSIBLE]))
     body = "".join(
         f"<dt>{escape(term)}</dt>" + "".join(f"<dd>{escape(text)}</dd>" for text in texts)
         for term, texts in entries
@@ -144,17 +150,17 @@ def _value(value: object) -> str:
         return f"{len(value)} entries"
     if isinstance(value, (list, tuple)):
         plain = all(isinstance(one, (str, int, float)) for one in value)
-        return ", ".join(map(str, value)) if plain and len(value) <= 6 else f"{len(value)} of them"
+        return ", ".join(map(str, value)) if plain and len(value) <= 6 else f"{len(value)} items"
     text = {True: "yes", False: "no"}.get(value, str(value)) if isinstance(value, bool) else str(value)
     return text if len(text) <= 120 else f"{text[:119]}…"
 
 
 def _said(consequences: Consequences, step: Step, topology: Topology) -> list[str]:
-    said = [f"meanwhile {_change(change)}" for change in consequences.meanwhile(step)]
-    said += [f"afterwards {_change(change)}" for change in consequences.afterwards(step)]
+    said = [f"during the step, {_change(change)}" for change in consequences.meanwhile(step)]
+    said += [f"afterwards, {_change(change)}" for change in consequences.afterwards(step)]
     if said:
         return said
-    waits = [e.component for e in step.effects if e.component in topology]
+    waits = [e.component for e in effects_on(step, topology)]
     return [
         f"no service changes yet ({', '.join(waits)} alone is not enough)" if waits else "no service changes"
     ]

@@ -1,29 +1,50 @@
 // The steps of a plan as a list: it follows the step at work, and a step that is chosen is previewed.
+const COMPLETE = ["done", "passed", "adopted"];
+
 function render({ model, el }) {
   const list = document.createElement("div");
   list.className = "meshlab-step-list";
   list.tabIndex = 0;
   list.dataset.lmSuppressShortcuts = "true"; // else JupyterLab takes Home and the arrow keys for its cells
   list.setAttribute("role", "listbox");
-  list.setAttribute("aria-label", "steps of the plan; arrow keys choose one to preview");
+  list.setAttribute("aria-label", "Plan steps; use the arrow keys to select one");
   el.append(list);
   const own = "meshlab-step-" + Math.random().toString(36).slice(2);
   let rows = new Map();
+  let groups = [];
   let followed = "";
+
+  function add(parent, tag, className = "", textContent = "") {
+    return parent.appendChild(Object.assign(document.createElement(tag), { className, textContent }));
+  }
+
+  function addGroup(name) {
+    const node = add(list, "div");
+    node.setAttribute("role", "group");
+    node.setAttribute("aria-label", name);
+    const heading = add(node, "div", "meshlab-phase");
+    heading.setAttribute("aria-hidden", "true");
+    add(heading, "span", "", name);
+    groups.push({ name, node, count: add(heading, "span"), ids: [] });
+  }
 
   function build() {
     list.replaceChildren();
     rows = new Map();
+    groups = [];
     for (const [id, title] of model.get("titles")) {
-      const row = document.createElement("div");
-      row.className = "meshlab-step";
+      const phase = model.get("phases")[id] ?? "Steps";
+      if (groups.at(-1)?.name !== phase) addGroup(phase);
+      const row = add(groups.at(-1).node, "div", "meshlab-step");
       row.id = `${own}-${rows.size}`;
+      row.dataset.step = id;
       row.setAttribute("role", "option");
-      row.append(document.createElement("span"), document.createElement("span"));
-      row.children[1].textContent = title;
+      add(row, "span");
+      const text = add(row, "span", "", title);
+      if (model.get("irreversible").includes(id)) add(text, "span", "meshlab-irreversible", "▲ irreversible");
       row.addEventListener("click", () => choose(id));
       rows.set(id, row);
-      list.append(row);
+      groups.at(-1).ids.push(id);
     }
     stand();
     chosen();
@@ -31,34 +52,36 @@ function render({ model, el }) {
 
   function stand() {
     const stands = model.get("stands");
-    const marks = model.get("marks");
     for (const [id, row] of rows) {
-      const state = stands[id];
-      row.children[0].className = state;
-      row.children[0].textContent = `${marks[state]} ${state}`;
+      row.children[0].className = stands[id];
+      row.children[0].textContent = model.get("labels")[stands[id]];
+    }
+    for (const { count, ids } of groups) {
+      count.textContent = `${ids.filter((id) => COMPLETE.includes(stands[id])).length} / ${ids.length}`;
     }
     const working = [...rows.keys()].find((id) => stands[id] === "working") ?? "";
-    if (working && working !== followed) show(rows.get(working), true);
+    if (working && working !== followed) show(rows.get(working));
     followed = working;
   }
 
   // Scrolls the list alone: scrollIntoView would move the notebook too.
-  function show(row, middle) {
-    const top = row.offsetTop - list.offsetTop;
-    const inside = top >= list.scrollTop && top + row.offsetHeight <= list.scrollTop + list.clientHeight;
-    if (!inside) list.scrollTop = top - (middle ? list.clientHeight / 2 : list.clientHeight / 4);
+  function show(row) {
+    const top = row.offsetTop - list.scrollTop;
+    const heading = row.parentNode.firstChild.offsetHeight;
+    if (top < heading || top + row.offsetHeight > list.clientHeight) list.scrollTop = row.offsetTop - list.clientHeight / 2;
   }
 
   function chosen() {
     for (const [id, row] of rows) row.setAttribute("aria-selected", String(id === model.get("chosen")));
     const row = rows.get(model.get("chosen"));
-    if (row) list.setAttribute("aria-activedescendant", row.id);
+    if (!row) return;
+    list.setAttribute("aria-activedescendant", row.id);
+    show(row);
   }
 
   function choose(id) {
     model.set("chosen", id);
     model.save_changes();
-    show(rows.get(id), false);
   }
 
   list.addEventListener("keydown", (event) => {
@@ -75,7 +98,15 @@ function render({ model, el }) {
   model.on("change:stands", stand);
   model.on("change:chosen", chosen);
   build();
+  // The list has no height to scroll in until it is attached to the page.
+  const attached = new ResizeObserver(() => {
+    if (!list.clientHeight) return;
+    chosen();
+    attached.disconnect();
+  });
+  attached.observe(list);
   return () => {
+    attached.disconnect();
     model.off("change:titles", build);
     model.off("change:stands", stand);
     model.off("change:chosen", chosen);

@@ -13,28 +13,37 @@ STEP_MARKS = {
     "waiting": "○",
     "working": "▶",
     "done": "●",
+    "passed": "✔",
     "adopted": "◆",
     "failed": "✖",
     "needs-you": "▲",
     "refused": "■",
 }
 """A shape for every state of a step."""
+_LABELS = {"waiting": "pending", "working": "running", "needs-you": "blocked"}
+
+
+def label(state: str) -> str:
+    """Return the symbol and word displayed for a step state."""
+    return f"{STEP_MARKS[state]} {_LABELS.get(state, state)}"
 
 
 class StepList(anywidget.AnyWidget):
-    """Steps by their titles, each with its state; `chosen` is the one that is previewed."""
+    """Steps grouped by phase, each with its state. `chosen` is the selected step."""
 
     _esm = (Path(__file__).parent / "steps.js").read_text(encoding="utf-8")
     titles: traitlets.List[list[str]] = traitlets.List().tag(sync=True)
     stands = traitlets.Dict().tag(sync=True)
-    marks = traitlets.Dict(STEP_MARKS).tag(sync=True)
+    phases = traitlets.Dict().tag(sync=True)
+    irreversible: traitlets.List[str] = traitlets.List().tag(sync=True)
+    labels = traitlets.Dict({state: label(state) for state in STEP_MARKS}).tag(sync=True)
     chosen = traitlets.Unicode("").tag(sync=True)
 
 
 def steps_html(rows: Iterable[tuple[str, str]]) -> str:
     """Gives (state, title) of steps as an HTML table."""
     body = "".join(
-        f'<tr><td class="{state}" style="padding:1px 8px;white-space:nowrap">{STEP_MARKS[state]} {state}</td>'
+        f'<tr><td class="{state}" style="padding:1px 8px;white-space:nowrap">{label(state)}</td>'
         f'<th scope="row" style="text-align:left;padding:1px 8px;font-weight:400">{escape(title)}</th></tr>'
         for state, title in rows
     )
@@ -45,9 +54,10 @@ def steps_html(rows: Iterable[tuple[str, str]]) -> str:
 
 
 def counted(stands: Mapping[str, str]) -> str:
-    """Gives how many steps are in each state, in words: ``78 done`` or ``30 done, 48 waiting``."""
+    """Gives how many steps are in each state, in words: ``78 done`` or ``30 done, 48 pending``."""
     order = [state for state in STEP_MARKS if state in stands.values()]
     values = list(stands.values())
     return ", ".join(
-        f"{values.count(state)} {state}" for state in sorted(order, key=lambda s: s == "waiting")
+        f"{values.count(state)} {_LABELS.get(state, state)}"
+        for state in sorted(order, key=lambda s: s == "waiting")
     )

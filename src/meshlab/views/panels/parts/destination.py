@@ -1,0 +1,38 @@
+"""Where a plan will be applied: the target, AWS account and mode shown beside the approval."""
+
+from __future__ import annotations
+
+from html import escape
+
+from meshlab.live.target import Target
+from meshlab.model import MeshlabError, Topology
+from meshlab.provision.plan.plan import Plan
+
+_MODES = {"omni": "Omni configures the machines", "direct": "meshlab calls the Talos API"}
+
+
+def aws_account(plan: Plan, topology: Topology, target: Target) -> str:
+    """Ask STS which account the target's credentials belong to, or explain why that is not known."""
+    if not any(site.place == "aws-region" for site in topology.sites):
+        return "none (the cluster has no AWS site)"
+    if not plan.actions:
+        return "unknown (the plan was made offline)"
+    from meshlab.live.aws.session import AwsSession
+
+    try:
+        account = AwsSession.to(target, attempts=1).identity().account
+    except MeshlabError as error:
+        return f"unknown ({error})"
+    return f"{account}, {target.region}" + ("" if target.real else " (emulated)")
+
+
+def destination_html(plan: Plan, target: Target, account: str) -> str:
+    """Render the plan's name and destination. A real target is highlighted."""
+    rows = {
+        "Plan": plan.name if plan.name.endswith(f" {plan.cluster}") else f"{plan.name} ({plan.cluster})",
+        "Target": f"{target.name} ({'▲ real infrastructure' if target.real else 'emulated, nothing is billed'})",
+        "AWS account": account,
+        "Mode": f"{plan.mode} ({_MODES[plan.mode]})",
+    }
+    cells = "".join(f"<b>{name}</b> <span>{escape(value)}</span> " for name, value in rows.items())
+    return f'<div class="meshlab-target{" real" if target.real else ""}">{cells}</div>'
