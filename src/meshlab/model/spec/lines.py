@@ -16,12 +16,17 @@ def lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]
     """Gives a map's lines; `comments` stand before the key that they are keyed by."""
     for key, value in data.items():
         if key in comments:
-            yield from (f"# {_printable(line)}".rstrip() for line in comments[key].split("\n"))
+            yield from comment(comments[key])
         if isinstance(value, dict | list) and value:
             yield f"{key}:"
             yield from (f"  {line}" for line in _block(value))
         else:
-            yield f"{key}: {_scalar(value)}"
+            yield f"{key}: {scalar(value)}"
+
+
+def comment(text: str) -> Iterator[str]:
+    """Yield a text as YAML comment lines."""
+    return (f"# {_printable(line)}".rstrip() for line in text.split("\n"))
 
 
 def _block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
@@ -34,7 +39,7 @@ def _block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
             yield f"- {first}"
             yield from (f"  {line}" for line in others)
         else:
-            yield f"- {_scalar(item)}"
+            yield f"- {scalar(item)}"
 
 
 def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
@@ -42,12 +47,12 @@ def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
     said: dict[str, list[str]] = {}
     for gap in part.get("gaps", ()):
         field, _, why = gap.partition(": ")
-        key, told = (field, why) if field in part and field != "name" else ("gaps", gap)
+        key, told = (field, why or "assumed") if field in part and field != "name" else ("gaps", gap)
         said.setdefault(key, []).append(f"gap: {told}")
     return {key: "\n".join(texts) for key, texts in said.items()}
 
 
-def _scalar(value: Any) -> str:
+def scalar(value: Any) -> str:
     """Gives a value without parts, an empty map or list among them, in one line."""
     return str(value) if isinstance(value, dict | list) else _one_line(value)
 

@@ -4,12 +4,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import fields
+from functools import lru_cache
 from typing import Any
 
 from meshlab.model import components as c
 from meshlab.model.distribution import Distribution
+from meshlab.model.spec.compact import compact_lines
 from meshlab.model.spec.lines import lines
 from meshlab.model.topology import Topology
+from meshlab.model.units import UNITS, Dimension
 
 _SECTIONS: dict[type[c.Component], str] = {
     c.Site: "sites",
@@ -27,6 +30,13 @@ _SECTIONS: dict[type[c.Component], str] = {
     c.Firewall: "firewalls",
 }
 _SINGLE = {"overlay", "discovery", "orchestrator"}
+_UNITS: dict[Dimension, tuple[str, ...]] = {
+    "duration": ("d", "h", "m", "s"),
+    "size": ("PB", "TiB", "TB", "GiB", "GB", "MiB", "MB", "B"),
+    "rate": ("Gbps", "Mbps", "bps"),
+    "frequency": ("/y", "/mo", "/w", "/d", "/h", "/s"),
+}
+"""The units to write, in order of preference; the last is the base unit."""
 _DURATIONS = {
     "latency",
     "boot",
@@ -64,12 +74,32 @@ def document(topology: Topology) -> dict[str, Any]:
     return data
 
 
-def dump(topology: Topology, comments: Mapping[str, str] | None = None) -> str:
-    """Gives the spec as YAML text; `comments` stand before the section that they are keyed by.
+def dump(topology: Topology, comments: Mapping[str, str] | None = None, *, compact: bool = False) -> str:
+    """Return the spec as YAML that `parse` reads back to exactly the same values.
 
-    What is not known of a component (`gaps`, each ``field: why``) is explained in a comment at that field.
+    Parameters
+    ----------
+    topology
+        The cluster to write.
+    comments
+        Text to put above top-level keys, by key.
+    compact
+        Lay the spec out for hand editing: short values on one line, similar entries as YAML merges, and the Talos and
+        Kubernetes versions always given. Otherwise each value has its own line and each gap a comment at its field.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import parse, reference
+    >>> parse(dump(reference(), compact=True)).components == reference().components
+    True
     """
-    return "".join(f"{line}\n" for line in lines(document(topology), comments or {}))
+    data = document(topology)
+    if compact:
+        pinned = {"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes}
+        head = {key: data[key] for key in ("meshlab", "name")}
+        data = {**head, "versions": pinned | data.pop("versions", {}), **data}
+    layout = compact_lines if compact else lines
+    return "".join(f"{line}\n" for line in layout(data, comments or {}))
 
 
 def _component(topology: Topology, component: c.Component) -> dict[str, Any]:
@@ -99,29 +129,53 @@ def _part(value: Any) -> dict[str, Any]:
         given = getattr(value, field.name)
         if field.name == "reliability":
             last.update(_reliability(given))
-        elif given not in ("", (), None) and not (field.name != "name" and given == field.default):
+        elif given is not None and (given != field.default or _depends_on_engine(value, field.name)):
             known = last if field.name in ("source", "gaps") and "name" in data else data
             listed = isinstance(value, c.LoadBalancer) and field.name == "ports"
             known[field.name.replace("_", "-")] = list(given) if listed else _value(field.name, given)
     return data | last
 
 
+def _depends_on_engine(value: Any, name: str) -> bool:
+    """Whether omitting a field would change it: the dataclass has etcd's timers, a spec defaults to the engine's."""
+    return (
+        isinstance(value, c.RaftGroup)
+        and value.engine != "etcd"
+        and name in ("heartbeat", "election", "lease")
+    )
+
+
 def _reliability(given: c.Reliability | None) -> dict[str, Any]:
     if given is None:
         return {}
     data: dict[str, Any] = {"fails": _frequency(given.rate)}
-    if (given.low, given.high) != (given.rate, given.rate):
+    if (given.low, given.high) not in ((given.rate, given.rate), (0.0, 0.0)):
         data["fails-between"] = [_frequency(given.low), _frequency(given.high)]
     data["repair"] = _distribution(given.repair)
     return data
 
 
 def _frequency(per_second: float) -> str:
-    return f"{per_second * 31557600:.12g}/y"
+    return _quantity(per_second, "frequency")
 
 
 def _seconds(value: float) -> str:
-    return f"{value * 1000:.12g}ms" if 0 < value < 1 else f"{value:.12g}s"
+    return _quantity(value, "duration")
+
+
+@lru_cache(maxsize=1024)
+def _quantity(value: float, dimension: Dimension) -> str:
+    """Return a quantity in a readable unit from which it is parsed back without rounding."""
+    units = ("ms", "us", "s") if dimension == "duration" and 0 < value < 1 else _UNITS[dimension]
+    for digits in (6, 15, 17):
+        for unit in units:
+            factor = UNITS[dimension][unit]
+            text = f"{value / factor:.{digits}g}"
+            number = float(text)
+            awkward = factor > 1 and (number < 1 or (dimension == "duration" and not number.is_integer()))
+            if number * factor == value and not awkward and "e" not in text:
+                return f"{text}{unit}"
+    return f"{float(value)!r}{units[-1]}"
 
 
 def _distribution(d: Distribution) -> Any:
@@ -141,22 +195,15 @@ def _distribution(d: Distribution) -> Any:
     return data | ({"source": d.source} if d.source else {})
 
 
-def _size(count: float) -> str:
-    for unit, factor in (("TiB", 2.0**40), ("TB", 1e12), ("GiB", 2.0**30), ("GB", 1e9), ("MiB", 2.0**20)):
-        if count >= factor and f"{count / factor:.6g}" == repr(count / factor).removesuffix(".0"):
-            return f"{count / factor:.6g}{unit}"
-    return f"{count:.15g}B"
-
-
 def _value(name: str, given: Any) -> Any:
     if isinstance(given, Distribution):
         return _distribution(given)
     if name in _DURATIONS:
         return _seconds(given)
     if name in ("memory", "size", "endurance", "throughput", "quota") or name.endswith("storage"):
-        return _size(given)
+        return _quantity(given, "size")
     if name in ("bandwidth", "network_rate"):
-        return f"{given:.15g}bps"
+        return _quantity(given, "rate")
     if name == "ports":
         return given[0] if given[0] == given[1] else f"{given[0]}-{given[1]}"
     if isinstance(given, tuple):

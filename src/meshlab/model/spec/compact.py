@@ -1,0 +1,139 @@
+"""Lay out a spec for hand editing: short values on one line, similar entries as YAML merges."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from meshlab.model.spec.lines import comment, scalar
+from meshlab.model.spec.plain_yaml import written
+
+_WIDTH = 120
+_MAX_INLINE_LINES = 3
+_MIN_SAVING = 50
+"""Characters that a merge must save to be worth the indirection."""
+_LOOKBACK = 20
+"""How many earlier entries are tried as the base of a merge."""
+
+
+class _Alias(str):
+    """A YAML alias, written without quotes."""
+
+
+def compact_lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]:
+    """Yield the lines of a spec; each of `comments` precedes the top-level key it is stored under."""
+    anchors: set[str] = set()
+    after_block = False
+    for index, (key, value) in enumerate(data.items()):
+        section = list(_entry(key, value, "", anchors))
+        if index and (after_block or len(section) > 1 or key in comments):
+            yield ""
+        if key in comments:
+            yield from comment(comments[key])
+        yield from section
+        after_block = len(section) > 1
+
+
+def _entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str]:
+    start = f"{indent}{key}:"
+    inline = _inline(start, value, f"{indent}  ")
+    entries = isinstance(value, list) and any(isinstance(item, dict) for item in value)
+    if inline and not (entries and (len(inline) > 1 or not indent)):
+        yield from inline
+        return
+    yield start
+    if isinstance(value, dict):
+        for name, part in value.items():
+            yield from _entry(name, part, f"{indent}  ", anchors)
+    else:
+        for anchor, item in _merged(value, anchors):
+            yield from _item(anchor, item, f"{indent}  ", anchors)
+
+
+def _inline(start: str, value: Any, indent: str) -> list[str]:
+    """Return a value in flow style, wrapped between its parts; nothing if it needs block style to be readable."""
+    line = f"{start} {_flow(value)}"
+    if len(line) <= _WIDTH or not value or not isinstance(value, dict | list):
+        return [line]
+    opening, closing = "{}" if isinstance(value, dict) else "[]"
+    first, *rest = _parts(value)
+    lines = [f"{start} {opening}{first}"]
+    for part in rest:
+        if len(f"{lines[-1]}, {part},") <= _WIDTH:
+            lines[-1] += f", {part}"
+        else:
+            lines[-1] += ","
+            lines.append(indent + part)
+    lines[-1] += closing
+    return lines if len(lines) <= _MAX_INLINE_LINES and max(map(len, lines)) <= _WIDTH else []
+
+
+def _item(anchor: str, item: Any, indent: str, anchors: set[str]) -> Iterator[str]:
+    start = f"{indent}- &{anchor}" if anchor else f"{indent}-"
+    if inline := _inline(start, item, f"{indent}   "):
+        yield from inline
+        return
+    first, *rest = (
+        text for key, value in item.items() for text in _entry(key, value, f"{indent}  ", anchors)
+    )
+    yield from (start, first) if anchor else (f"{start} {first.lstrip()}",)
+    yield from rest
+
+
+def _merged(items: list[Any], anchors: set[str]) -> list[tuple[str, Any]]:
+    """Return each item with its anchor, if it needs one, and reduced to how it differs from an earlier item."""
+    names: dict[int, str] = {}
+    bases: list[int] = []
+    reduced = list(items)
+    for index, item in enumerate(items):
+        if not isinstance(item, dict):
+            continue
+        shared = {base: _shared(items[base], item) for base in bases[-_LOOKBACK:]}
+        saving, best = max(((len(_flow(part)), base) for base, part in shared.items()), default=(0, 0))
+        if saving < _MIN_SAVING:
+            bases.append(index)
+            continue
+        if best not in names:
+            names[best] = _new_anchor(items[best], anchors)
+        own = {key: value for key, value in item.items() if key not in shared[best]}
+        reduced[index] = {"<<": _Alias(f"*{names[best]}"), **own}
+    return [(names.get(index, ""), item) for index, item in enumerate(reduced)]
+
+
+def _shared(base: dict[str, Any], item: dict[str, Any]) -> dict[str, Any]:
+    """Return what `item` would inherit from `base`. A merge cannot remove a key, and should join only like entries."""
+    if not base.keys() <= item.keys() or any(
+        base.get(key) != item.get(key) for key in ("role", "engine", "fails")
+    ):
+        return {}
+    return {key: value for key, value in base.items() if item[key] == value}
+
+
+def _new_anchor(item: dict[str, Any], anchors: set[str]) -> str:
+    stem = item.get("role") or item.get("name") or ("link" if "between" in item else "entry")
+    stem = re.sub(r"[^A-Za-z0-9_-]", "-", stem)
+    name, number = stem, 1
+    while name in anchors:
+        number += 1
+        name = f"{stem}-type{number}"
+    anchors.add(name)
+    return name
+
+
+def _parts(value: dict[str, Any] | list[Any]) -> list[str]:
+    if isinstance(value, dict):
+        return [f"{key}: {_flow(part)}" for key, part in value.items()]
+    return [_flow(part) for part in value]
+
+
+def _flow(value: Any) -> str:
+    if isinstance(value, _Alias):
+        return value
+    if isinstance(value, dict):
+        return "{" + ", ".join(_parts(value)) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(_parts(value)) + "]"
+    if isinstance(value, str) and re.search(r"[\[\]{},:?]", value):
+        return written(str(value), style='"').rstrip("\n")
+    return scalar(value)
