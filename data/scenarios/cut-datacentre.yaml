@@ -4,6 +4,7 @@
 # every 10 s. The kubelets learn of it once the tunnels are back (within 5.3 s of the repair, or 15-45 s later if KubeSpan
 # switched endpoints), and only then do the pods restart and warm up. Tolerating `node.kubernetes.io/unreachable`
 # indefinitely avoids that restart.
+meshlab: v1
 name: cut-datacentre
 horizon: 30m
 faults:

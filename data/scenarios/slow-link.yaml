@@ -1,5 +1,6 @@
 # The path between the control plane's site and the remote site is slow and lossy for half an hour.
 # Expect: if no Raft group (etcd, Vault) spans the two sites, only the link is degraded and nothing goes down.
+meshlab: v1
 name: slow-link
 horizon: 1h
 faults:

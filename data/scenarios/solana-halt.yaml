@@ -2,6 +2,7 @@
 # An hour into the halt, the machine that runs the cluster's Solana node reboots.
 # Expect: the node is degraded rather than down, since no peer is ahead of it, and nothing should restart it. The reboot
 # costs only the boot and a warm start: there are no blocks to catch up on. Other services are unaffected.
+meshlab: v1
 name: solana-halt
 horizon: 12h
 faults:

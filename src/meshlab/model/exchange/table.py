@@ -51,7 +51,10 @@ DRAWING = Limits(size=2.0**18)
 
 
 def import_design(
-    *files: str | Path, said_as: Mapping[str, str] | None = None, beside: Sequence[Stated] = ()
+    *files: str | Path,
+    said_as: Mapping[str, str] | None = None,
+    beside: Sequence[Stated] = (),
+    path: str | Path | None = None,
 ) -> Imported:
     """Gives the topology that design documents describe together, each in the notation that it is in.
 
@@ -63,12 +66,16 @@ def import_design(
         What parts of the documents are that do not tell it, by their names there: ``{"lb": "load-balancer"}``.
     beside
         What is stated elsewhere, by a running cluster for instance; where a file says another thing, this is taken.
+    path
+        The first file, for callers that pass it by keyword.
 
     Raises
     ------
     InputError
         A file cannot be read, is in no notation that is known, or nothing can be made of what it says.
     """
+    if path is not None:
+        files = (path, *files)
     read = _read(files, said_as or {})
     _of_one_cluster(read)
     for file, one in read.items():

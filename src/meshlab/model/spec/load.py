@@ -6,6 +6,7 @@ from functools import cache
 from pathlib import Path
 
 from meshlab.model.errors import InputError, Problem
+from meshlab.model.formats import check_format
 from meshlab.model.reading import YAML, parse_yaml, plain, read_text
 from meshlab.model.spec.bundled import data_file, spec_file
 from meshlab.model.topology import Topology
@@ -37,8 +38,9 @@ def parse(text: str, file: str = "<spec>") -> Topology:
         raise InputError.single(
             file, "a spec is a map of keys", "start it with `meshlab: v1` and `name:`", line=1
         )
-    data = plain(root)
-    shape = Repair(data, Places(file, root))
+    places = Places(file, root)
+    check_format("spec", root.get("meshlab"), file, places.of(("meshlab",))[0])
+    shape = Repair(plain(root), places)
     problems = list(shape.problems)
     if shape.spec is not None:
         problems += check(shape.spec, shape.place, shape.doubt, file)

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model.errors import InputError, Problem
+from meshlab.model.formats import check_format
 from meshlab.model.near import near_names
 from meshlab.model.reading import YAML, parse_yaml, read_text
 from meshlab.model.spec.bundled import data_file, file_or_bundled
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
     from meshlab.model.spec.places import Places
     from meshlab.model.topology import Topology
 
-_KEYS = ("name", "horizon", "faults", "leaders")
+_KEYS = ("name", "horizon", "faults", "leaders", "meshlab")
 _FAULT_KEYS = {name: ("at", name, *kind.keys, "stagger") for name, kind in KINDS.items()}
 _ALL_FAULT_KEYS = sorted({key for keys in _FAULT_KEYS.values() for key in keys})
 
@@ -89,6 +90,9 @@ class _Reader:
         self.unmatched: dict[str, Problem] = {}
 
     def scenario(self, root: dict[str, Any]) -> Scenario:
+        line, _ = self.places.of(("meshlab",))
+        if "meshlab" in root and check_format("scenario", root["meshlab"], self.file, line) is None:
+            self.problem(("meshlab",), "unknown scenario format", "write `meshlab: v1`")
         self._unknown_keys(root, _KEYS, ())
         horizon = self.duration(root, "horizon", ()) if "horizon" in root else 0.0
         if "horizon" not in root:

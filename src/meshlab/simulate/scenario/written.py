@@ -12,7 +12,7 @@ def dump_scenario(scenario: Scenario) -> str:
     import yaml
 
     leaders = {"leaders": dict(scenario.initial)} if scenario.initial else {}
-    said = {"name": scenario.name, "horizon": _seconds(scenario.horizon), **leaders}
+    said = {"meshlab": "v1", "name": scenario.name, "horizon": _seconds(scenario.horizon), **leaders}
     faults = [_fault(one) for one in scenario.faults]
     text: str = yaml.safe_dump(
         {**said, "faults": faults}, sort_keys=False, default_flow_style=None, allow_unicode=True
