@@ -2,9 +2,14 @@
 
 from __future__ import annotations
 
+import json
 import re
+import shlex
 from collections.abc import Iterator
 from importlib.util import find_spec
+from pathlib import Path
+from typing import Any
+from urllib.parse import unquote, urlsplit
 
 from meshlab.model.errors import MeshlabError
 
@@ -31,8 +36,46 @@ def missing(error: ModuleNotFoundError) -> MissingExtra:
     if extra is None:
         raise error
     return MissingExtra(
-        f"this takes the package {module}, which is not installed: pip install 'meshlab[{extra}]'"
+        f"{module} is not installed; it is part of meshlab[{extra}]. Install it with:\n  {install_command(extra)}"
     )
+
+
+def install_command(extra: str) -> str:
+    """Return the shell command that adds an extra to this installation.
+
+    meshlab is not on a package index, so the command names the path or URL that it was installed from (PEP 610).
+    If that is unknown or gone, the command lists the extra's packages instead.
+    """
+    from importlib import metadata
+
+    try:
+        installed = metadata.distribution("meshlab")
+    except metadata.PackageNotFoundError:
+        return f"pip install '/path/to/meshlab[{extra}]'"
+    pip = ["uv", "pip"] if (installed.read_text("INSTALLER") or "").strip() == "uv" else ["pip"]
+    arguments = _from_origin(extra, json.loads(installed.read_text("direct_url.json") or "{}")) or [
+        requirement.partition(";")[0].strip()
+        for requirement in installed.requires or ()
+        if (match := _BROUGHT.match(requirement)) and match["extra"] == extra
+    ]
+    return shlex.join([*pip, "install", *arguments])
+
+
+def _from_origin(extra: str, origin: dict[str, Any]) -> list[str]:
+    """Return pip's arguments for the recorded origin; none if it is gone or its URL may hold a credential."""
+    url = origin.get("url", "")
+    parts = urlsplit(url)
+    path = Path(unquote(parts.path))
+    may_hold_secret = parts.query or parts.password or parts.username not in (None, "git")
+    if not url or may_hold_secret or (parts.scheme == "file" and not path.exists()):
+        return []
+    if origin.get("dir_info", {}).get("editable"):
+        return ["-e", f"{path}[{extra}]"]
+    if vcs := origin.get("vcs_info"):
+        url = f"{vcs['vcs']}+{url}@{vcs['commit_id']}"
+    if subdirectory := origin.get("subdirectory"):
+        url += f"#subdirectory={subdirectory}"
+    return [f"meshlab[{extra}] @ {url}"]
 
 
 def _extra(module: str, rooms: set[str]) -> str | None:

@@ -71,7 +71,8 @@ def _toned(text: str) -> str:
 
 def _broken(line: str, room: int) -> str:
     """Breaks a line that is too long; what follows is set in under its beginning."""
-    if len(line) <= room:
+    # An install command must survive copy and paste.
+    if len(line) <= room or line.startswith(("  pip install ", "  uv pip install ")):
         return line
     body = line.lstrip(" ")
     indent = line[: len(line) - len(body)]
