@@ -1,9 +1,10 @@
-"""Builds the wheel and tries it as a user would: alone, and with each extra, in fresh virtual environments.
+"""Install meshlab into fresh virtual environments and use it from an empty folder.
 
-    python scripts/wheel_check.py [base live emulate lab dask counting]
+    python scripts/wheel_check.py [base live emulate lab dask counting git]
 
-It takes the package index, and what it installs is what the index has today: not what is locked, but what
-``pip install 'meshlab[emulate]'`` gives. Exit code 1 if one of them does not do what it should.
+Each name but the last installs a wheel of the working tree, with that extra. ``git`` installs the last commit from a
+local git URL, then adds an extra with the command that meshlab suggests. Dependencies come from the package index at
+their latest versions, not from the lock files. The exit code is 1 if any check fails.
 """
 
 from __future__ import annotations
@@ -16,18 +17,25 @@ import venv
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
-SPEC = str(ROOT / "data/reference.yaml")
+SPEC = "cluster.yaml"
+INIT = ["meshlab", "init", "."]
+NOTEBOOKS = sorted(file.name for file in (ROOT / "notebooks").glob("[0-9]*.ipynb"))
 PYTHON = "python"
 LIVE = "boto3, pysequoia, meshlab.live.talos.client, meshlab.live.omni.client, meshlab.live.vault"
 TRIED: dict[str, list[list[str]]] = {
     "base": [
-        ["meshlab", "review", SPEC, "--fail-on", "never"],
-        ["meshlab", "simulate", SPEC, "--scenario", str(ROOT / "data/scenarios/lose-master.yaml")],
+        ["meshlab", "review", "reference", "--fail-on", "never"],
+        ["meshlab", "init", "imported", "--from", str(ROOT / "tests/data/design.md")],
+        INIT,
+        [PYTHON, "-c", f"import os; assert sorted(os.listdir('notebooks')) == {NOTEBOOKS}"],
+        ["meshlab", "review", SPEC],
+        ["meshlab", "simulate", SPEC, "--scenario", "lose-master", "--replicates", "5"],
         ["meshlab", "availability", SPEC],
     ],
     "live": [[PYTHON, "-c", f"import {LIVE}"]],
     "emulate": [
-        ["meshlab", "emulate", "up", "--cluster"],
+        INIT,
+        ["meshlab", "emulate", "up", SPEC, "--omni", "--cluster"],
         ["meshlab", "emulate", "status"],
         ["meshlab", "drift", SPEC],
         ["meshlab", "emulate", "down"],
@@ -42,13 +50,21 @@ TRIED: dict[str, list[list[str]]] = {
     ],
 }
 """What each extra is tried with."""
+SUGGESTED = "from meshlab.model.extras import install_command; import os; assert not os.system(install_command('dask'))"
+CHECKS = {
+    **TRIED,
+    "lab": [*TRIED["lab"], INIT, ["jupyter", "execute", f"notebooks/{NOTEBOOKS[0]}"]],
+    "git": [*TRIED["base"], [PYTHON, "-c", SUGGESTED], *TRIED["dask"]],
+}
+"""`TRIED`, which the test suite also runs, plus the steps that are too slow for it or need the index."""
 
 
 def tried(extra: str, wheel: Path, scratch: Path) -> bool:
-    """Install the wheel with one extra, and run what it is for."""
-    home = scratch / extra
+    """Install meshlab for one check and run its commands in an empty folder."""
+    home, folder = scratch / extra, scratch / f"{extra}-project"
+    folder.mkdir()
     venv.create(home, with_pip=True)
-    asked = str(wheel) if extra == "base" else f"{wheel}[{extra}]"
+    asked = {"base": str(wheel), "git": f"meshlab @ git+{ROOT.as_uri()}"}.get(extra, f"{wheel}[{extra}]")
     install = [
         PYTHON,
         "-m",
@@ -59,12 +75,13 @@ def tried(extra: str, wheel: Path, scratch: Path) -> bool:
         "--disable-pip-version-check",
         asked,
     ]
-    for words in [install, [PYTHON, "-m", "pip", "check"], *TRIED[extra]]:
+    for words in [install, [PYTHON, "-m", "pip", "check"], *CHECKS[extra]]:
         environment = {key: value for key, value in os.environ.items() if key != "PYTHONPATH"}
         environment["MESHLAB_STATE"] = str(scratch / "state")
+        environment["PATH"] = os.pathsep.join([str(home / "bin"), *os.get_exec_path()])
         command = [str(home / "bin" / words[0]), *words[1:]]
         done = subprocess.run(
-            command, cwd=scratch, env=environment, capture_output=True, text=True, check=False
+            command, cwd=folder, env=environment, capture_output=True, text=True, check=False
         )
         if done.returncode != 0:
             print(f"{extra}: {' '.join(words)} ended with {done.returncode}\n{done.stdout}{done.stderr}")
@@ -75,7 +92,9 @@ def tried(extra: str, wheel: Path, scratch: Path) -> bool:
 
 def main() -> int:
     """Build, and try each."""
-    chosen = sys.argv[1:] or list(TRIED)
+    chosen = sys.argv[1:] or list(CHECKS)
+    if unknown := [name for name in chosen if name not in CHECKS]:
+        sys.exit(f"unknown check {unknown[0]!r}; choose from {', '.join(CHECKS)}")
     with tempfile.TemporaryDirectory(prefix="meshlab-wheel-") as folder:
         scratch = Path(folder)
         build = [sys.executable, "-m", "hatchling", "build", "--target", "wheel", "--directory", folder]

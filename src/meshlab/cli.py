@@ -16,7 +16,7 @@ from typing import Annotated, Any
 import typer
 
 from meshlab import __version__
-from meshlab.commands import ctrl_c, design, road
+from meshlab.commands import ctrl_c, design, init, road
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as secrets
 from meshlab.commands.bringup import export, holding, journals, media
@@ -42,6 +42,7 @@ app = typer.Typer(
 )
 COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
     "Design": {
+        "init": init.init,
         "review": design.review,
         "show": design.show,
         "import": design.import_,

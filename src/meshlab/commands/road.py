@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -12,6 +13,7 @@ from typing import Annotated
 
 import typer
 
+from meshlab.commands.init import summary
 from meshlab.commands.output import Json, answer, ready, say
 from meshlab.model.errors import CheckFailed, MeshlabError
 from meshlab.model.extras import require
@@ -47,25 +49,44 @@ def lab(
 
     It serves the folder above the notebooks: what they write stands in `out/` there, and their links lead to it. What
     it does not know is passed on to JupyterLab. As root (in a container) JupyterLab wants `--allow-root` said.
+    In a folder without notebooks it offers to run `meshlab init`.
     """
     given = list(context.args)
     if str(notebooks).startswith("-"):  # an option of JupyterLab where the folder was left out
         given, notebooks = [str(notebooks), *given], Path("notebooks")
-    if not notebooks.is_dir():
-        raise MeshlabError(
-            f"there is no folder {notebooks}: run this where the notebooks are, or name their folder"
-        )
+    can_offer = notebooks.name == "notebooks" and not as_json and sys.stdin.isatty() and sys.stderr.isatty()
+    if not notebooks.is_dir() and not can_offer:
+        raise _no_notebooks(notebooks)
     require("jupyterlab")
     if os.geteuid() == 0 and "--allow-root" not in given:
         raise MeshlabError(
             "JupyterLab does not run as root unless told so: meshlab lab --allow-root (whoever reaches its port acts as"
             " root then), or run it as another user"
         )
+    if not notebooks.is_dir():
+        _offer_init(notebooks)
     command = lab_command(notebooks, given)
     if as_json:
         print(json.dumps({"command": command}))
     with tempfile.TemporaryDirectory() as config:
         raise typer.Exit(subprocess.run(command, check=False, env=lab_environment(Path(config))).returncode)
+
+
+def _offer_init(notebooks: Path) -> None:
+    from meshlab.api.scaffold import init_project
+
+    question = f"No notebooks in {notebooks.absolute().parent}. Create a project there (meshlab init)?"
+    if not typer.confirm(question, default=True, err=True):
+        raise _no_notebooks(notebooks)
+    say(summary(init_project(notebooks.parent)))
+
+
+def _no_notebooks(notebooks: Path) -> MeshlabError:
+    project = notebooks.parent if notebooks.name == "notebooks" else notebooks
+    return MeshlabError(
+        f"there is no folder {notebooks}. Create a project with `meshlab init {shlex.quote(str(project))}`"
+        " (add `--from FILE` to import your cluster), or name a folder of notebooks"
+    )
 
 
 def lab_environment(config: Path) -> dict[str, str]:

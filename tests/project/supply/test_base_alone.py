@@ -15,7 +15,7 @@ import pytest
 import typer
 
 from meshlab import cli
-from meshlab.model.extras import MissingExtra, missing, require
+from meshlab.model.extras import MissingExtra, install_command, missing, require
 from watching import raw_folder
 
 pytestmark = pytest.mark.long
@@ -36,6 +36,7 @@ ANSWERED = {
     "incident events": ["night"],
     "incident keep": ["night", "--cause", "nothing"],
     "incident recheck": ["night"],
+    "init": ["project", "--from", "tests/data/design.md"],
     "latency": [SPEC],
     "report": [SPEC, "-o", "plan.html", "--samples", "100"],
     "review": [SPEC, "--fail-on", "never", "--to", "talos=1.14"],
@@ -156,6 +157,11 @@ def alone(
     return dict(zip(asked, map(tuple, json.loads(done.stdout)), strict=True))
 
 
+def test_the_wheel_has_all_data_and_notebooks(unpacked: Path) -> None:
+    files = [*(ROOT / "data").rglob("*.*"), *(ROOT / "notebooks").glob("[0-9]*.ipynb")]
+    assert [file for file in files if not (unpacked / "meshlab" / file.relative_to(ROOT)).exists()] == []
+
+
 def test_each_command_is_in_one_of_the_tables() -> None:
     tables = [set(ANSWERED), *map(set, TAKING.values()), set(WITHOUT_A_RUN)]
     assert set().union(*tables) == every_command()
@@ -176,7 +182,8 @@ def test_what_takes_an_extra_says_which(
 ) -> None:
     code, _, err = alone[extra, name]
     assert code == 2, err
-    assert err.rstrip().endswith(f"is not installed: pip install 'meshlab[{extra}]'")
+    assert f"is not installed; it is part of meshlab[{extra}]." in err
+    assert err.splitlines()[-1].startswith("  pip install ")
     assert "Traceback" not in err
 
 
@@ -211,7 +218,7 @@ def test_the_room_that_asks_decides_between_two_extras(room: str, extra: str) ->
             exec(code, {"__name__": f"meshlab.{room}.something"})
     word = missing(raised.value)
     assert isinstance(word, MissingExtra)
-    assert str(word).endswith(f"pip install 'meshlab[{extra}]'")
+    assert str(word).endswith(install_command(extra))
 
 
 def test_every_package_that_is_imported_is_asked_for() -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 _KNOWN: tuple[tuple[str, str, str], ...] = (
-    (r"^meshlab:", "a spec of meshlab", "it needs no import: `meshlab review FILE`"),
+    (r"^\ufeff?meshlab:", "a spec of meshlab", "it needs no import: `meshlab review FILE`"),
     (
         r"^contexts:\s*(?:\n|\{)",
         "a configuration of talosctl or kubectl",
@@ -47,7 +47,7 @@ def is_for_people(file: str, text: str) -> bool:
 
 def is_spec(text: str) -> bool:
     """Whether a text means to be a spec of meshlab."""
-    return bool(re.search(r"^meshlab:", text, re.MULTILINE))
+    return bool(re.search(r"^\ufeff?meshlab:", text, re.MULTILINE))
 
 
 def is_drawing(text: str) -> bool:

@@ -11,7 +11,7 @@ from meshlab.model.near import near_names
 from meshlab.model.reading.files import STDIN, near_file
 
 _PACKAGE = Path(__file__).parents[2]
-_SPECS = ("reference",)
+_SPECS = ("reference", "starter")
 
 
 def bundled_path(relative: str) -> Path | None:

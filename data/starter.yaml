@@ -1,0 +1,94 @@
+# Your cluster: edit this file, then check it with `meshlab review cluster.yaml`.
+# It starts as three control-plane nodes on EC2 and two bare-metal workers, joined by KubeSpan and managed by Omni.
+# All numbers are estimates, marked [E] in `source`: replace them with your own.
+# For Vault, workloads and more keys, see `meshlab show reference --format yaml`.
+meshlab: v1
+name: starter
+versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel}
+
+networks:
+  endpoint: https://kubernetes.starter.internal:6443
+  operators: [10.50.0.0/24]  # where kubectl and talosctl connect from
+  pod-mtu: 1370  # KubeSpan's 1420 minus 50 for VXLAN
+
+# `fails` is a failure rate. `repair` is the time to recover: fixed (2h) or lognormal ({median: 2h, sigma: 1}).
+# `<<: *zone` copies the entry marked `&zone`; the keys beside it override the copy.
+sites:
+  - name: cloud
+    place: aws-region
+    region: us-east-1
+    network: 10.21.0.0/16
+    fails: 0.02/y
+    repair: {median: 4h, sigma: 0.8}
+    source: "[E]"
+    zones:
+      - &zone {name: us-east-1a, subnet: 10.21.1.0/24, fails: 0.1/y, repair: {median: 98m, sigma: 0.9}, source: "[E]"}
+      - {<<: *zone, name: us-east-1b, subnet: 10.21.2.0/24}
+      - {<<: *zone, name: us-east-1c, subnet: 10.21.3.0/24}
+  - {name: on-prem, place: datacentre, network: 10.41.0.0/24, fails: 0.3/y, repair: {median: 2h, sigma: 1}, source: "[E]"}
+
+machines:
+  - &cp
+    name: cp-1
+    role: control-plane
+    zone: us-east-1a
+    address: 10.21.1.11
+    public-address: true  # workers behind NAT need an endpoint to connect to
+    elastic-ip: true
+    instance-type: m6i.xlarge
+    cores: 4
+    memory: 16GiB
+    disks: [{name: xvda, size: 100GiB, medium: gp3, system: true}]
+    fails: 0.5/y
+    repair: {median: 10m, sigma: 0.9}
+    source: "[E]"
+  - {<<: *cp, name: cp-2, zone: us-east-1b, address: 10.21.2.11}
+  - {<<: *cp, name: cp-3, zone: us-east-1c, address: 10.21.3.11}
+  - &worker
+    name: worker-1
+    role: worker
+    site: on-prem
+    address: 10.41.0.11
+    nat: true
+    cores: 16
+    memory: 64GiB
+    disks: [{name: sda, size: 480GB, medium: ssd, system: true}, {name: nvme0n1, size: 2TB}]
+    fails: 0.08/y
+    repair: {median: 8h, sigma: 1}
+    source: "[E]"
+  - {<<: *worker, name: worker-2, address: 10.41.0.12}
+
+# Latency is one way. A link from a site to itself is its internal network.
+links:
+  - &az {between: [us-east-1a, us-east-1b], latency: 0.4ms, bandwidth: 5Gbps, fails: 0.02/y, repair: 15m, source: "[E]"}
+  - {<<: *az, between: [us-east-1a, us-east-1c]}
+  - {<<: *az, between: [us-east-1b, us-east-1c]}
+  - {between: [on-prem, on-prem], latency: 0.05ms, bandwidth: 10Gbps, fails: 0.05/y, repair: 1h, source: "[E]"}
+  - {between: [cloud, on-prem], latency: {median: 4ms, sigma: 0.2}, bandwidth: 1Gbps, fails: 3/y, repair: 1h, source: "[E]"}
+
+overlay: {name: kubespan, discovery: discovery}
+discovery: {name: discovery, fails: 1/y, repair: 50m, source: "[E]"}
+orchestrator: {name: omni, endpoint: "https://omni.example.com", fails: 2/y, repair: 1h, source: "[E]"}
+
+# Availability is reported for these.
+raft-groups:
+  - {name: etcd, engine: etcd, voters: &control-plane [cp-1, cp-2, cp-3]}
+services:
+  - {name: kubernetes-api, role: api, members: *control-plane, needs: [etcd]}
+  - {name: controller-manager, role: controller, members: *control-plane, needs: [kubernetes-api]}
+  - {name: scheduler, role: controller, members: *control-plane, needs: [kubernetes-api]}
+  - {name: mesh, role: mesh, members: [kubespan]}
+  - {name: management, role: management, members: [omni]}
+
+# Inbound rules; on EC2 they become a security group.
+firewalls:
+  - name: cp-firewall
+    machines: *control-plane
+    rules:
+      - {protocol: udp, ports: 51820, sources: [0.0.0.0/0], reason: KubeSpan}
+      - {protocol: tcp, ports: 50000, sources: [10.50.0.0/24], reason: Talos API}
+      - {protocol: tcp, ports: 6443, sources: [cp-firewall, 10.50.0.0/24], reason: Kubernetes API}
+      - {protocol: tcp, ports: 50001, sources: [cp-firewall, on-prem], reason: trustd}
+      - {protocol: tcp, ports: 2379-2380, sources: [cp-firewall], reason: etcd}
+      - {protocol: tcp, ports: 10250, sources: [cp-firewall], reason: kubelet}
+      - {protocol: udp, ports: 4789, sources: [cp-firewall], reason: VXLAN}

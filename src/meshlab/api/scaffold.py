@@ -1,0 +1,157 @@
+"""Create a project folder: a spec, the scenarios that apply to it, and the notebooks."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from meshlab.model.errors import InputError, MeshlabError
+from meshlab.model.exchange import import_design, notation_of
+from meshlab.model.exchange.condensed import assumed_fields, condensed_spec
+from meshlab.model.exchange.looks import is_spec
+from meshlab.model.reading import JSON, read_text
+from meshlab.model.spec import data_file, parse, spec_file
+from meshlab.model.spec.bundled import bundled_path
+from meshlab.model.topology import Topology
+from meshlab.simulate.scenario.bundled import bundled_files, inapplicable_scenarios
+
+SPEC = "cluster.yaml"
+_SCENARIO_NOTE = "# Targets that start with $ are selected by role. Names from cluster.yaml work too.\n"
+
+
+@dataclass(frozen=True)
+class Project:
+    """The outcome of `init_project`.
+
+    `created` and `kept` are paths relative to `directory`; kept files existed already. `skipped_scenarios` maps each
+    bundled scenario that does not apply to the reason. `assumed` names the spec fields that an import had to fill in.
+    """
+
+    directory: Path
+    topology: Topology = field(repr=False)
+    created: tuple[str, ...]
+    kept: tuple[str, ...]
+    skipped_scenarios: Mapping[str, str]
+    assumed: tuple[str, ...]
+
+
+def init_project(directory: str | Path, *sources: str | Path) -> Project:
+    """Write ``cluster.yaml``, ``scenarios/`` and ``notebooks/`` into a folder, keeping any file that exists.
+
+    Parameters
+    ----------
+    directory
+        The project folder; created if necessary.
+    sources
+        Design files to import, or one spec (a file or a bundled name) to copy unchanged. Without any, the folder's
+        own ``cluster.yaml`` is used, or else the starter spec.
+
+    Raises
+    ------
+    InputError
+        A source is invalid, the folder has a different ``cluster.yaml``, or it cannot be written to.
+        No file is left behind.
+
+    Examples
+    --------
+    >>> from tempfile import TemporaryDirectory
+    >>> with TemporaryDirectory() as folder:
+    ...     project = init_project(folder)
+    >>> project.created[0], list(project.skipped_scenarios)
+    ('cluster.yaml', ['solana-halt'])
+    """
+    folder = Path(directory).expanduser()
+    text, topology = _spec(folder / SPEC, sources)
+    skipped = inapplicable_scenarios(topology)
+    files = {SPEC: text}
+    for name, file in bundled_files().items():
+        if name not in skipped:
+            files[f"scenarios/{file.name}"] = file.read_text(encoding="utf-8") + _SCENARIO_NOTE
+    for file in _bundled_notebooks():
+        files[f"notebooks/{file.name}"] = _project_notebook(file)
+    kept = tuple(name for name in files if os.path.lexists(folder / name))
+    created = tuple(name for name in files if name not in kept)
+    _write_all({folder / name: files[name] for name in created})
+    return Project(folder, topology, created, kept, skipped, assumed_fields(topology))
+
+
+def _spec(destination: Path, sources: Sequence[str | Path]) -> tuple[str, Topology]:
+    existing = read_text(destination) if os.path.lexists(destination) else None
+    if sources:
+        text, topology = _from_sources(sources)
+        if existing not in (None, text):
+            hint = "choose another folder, or move the file away first"
+            raise InputError.single(destination, "already exists and will not be overwritten", hint)
+        return text, topology
+    if existing is not None and (notation := notation_of(destination)):
+        hint = f"import it into a new folder: meshlab init DIR --from {destination}"
+        raise InputError.single(destination, f"is {notation}, not a meshlab spec", hint)
+    text = read_text(data_file("starter.yaml")) if existing is None else existing
+    return text, parse(text, str(destination))
+
+
+def _from_sources(sources: Sequence[str | Path]) -> tuple[str, Topology]:
+    files = [Path(source) if os.path.lexists(source) else spec_file(source) for source in sources]
+    for file in files:
+        # A pipe can be read only once, and a folder is a Terraform configuration: both go to the importer.
+        if os.path.isfile(file) and is_spec(text := read_text(file, JSON)):  # noqa: PTH113 - never raises
+            if len(files) > 1:
+                raise InputError.single(file, "a spec cannot be merged with other files", "pass it alone")
+            return text, parse(text, str(file))
+    text = condensed_spec(import_design(*files).topology, ", ".join(file.absolute().name for file in files))
+    return text, parse(text, SPEC)
+
+
+def _bundled_notebooks() -> list[Path]:
+    folder = bundled_path("notebooks")
+    notebooks = sorted(folder.glob("[0-9][0-9]-*.ipynb")) if folder else []
+    if not notebooks:
+        raise MeshlabError("this installation of meshlab has no notebooks; reinstall it")
+    return notebooks
+
+
+def _project_notebook(file: Path) -> str:
+    """Return a notebook that loads the project's spec, without the outputs of the reference cluster."""
+    notebook = json.loads(file.read_text(encoding="utf-8"))
+    notebook["metadata"].pop("widgets", None)
+    for cell in notebook["cells"]:
+        if cell["cell_type"] == "code":
+            cell.update(outputs=[], execution_count=None)
+        if "parameters" in cell["metadata"].get("tags", ()):
+            source = re.sub(r"(?m)^SPEC = None\b", f'SPEC = "../{SPEC}"', "".join(cell["source"]))
+            cell["source"] = source.splitlines(keepends=True)
+    return json.dumps(notebook, indent=1, ensure_ascii=False) + "\n"
+
+
+def _write_all(files: Mapping[Path, str]) -> None:
+    """Create all the files or, after an error or an interrupt, none."""
+    with ExitStack() as rollback:
+        for file, text in files.items():
+            try:
+                for folder in reversed(file.parents):
+                    if not folder.exists():
+                        folder.mkdir()
+                        rollback.callback(_remove_if_empty, folder)
+                    elif not folder.is_dir():
+                        raise InputError.single(
+                            folder, "is not a folder", "move it, or choose another folder"
+                        )
+                with file.open("x", encoding="utf-8", newline="") as stream:
+                    rollback.callback(file.unlink, missing_ok=True)
+                    stream.write(text)
+            except OSError as error:
+                reason = (error.strerror or str(error)).lower()
+                raise InputError.single(
+                    file, f"cannot be written: {reason}", "choose another folder"
+                ) from None
+        rollback.pop_all()
+
+
+def _remove_if_empty(folder: Path) -> None:
+    with suppress(OSError):
+        folder.rmdir()

@@ -1,0 +1,103 @@
+"""The `init` command: start a project folder."""
+
+from __future__ import annotations
+
+import shlex
+from collections import Counter
+from collections.abc import Sequence
+from importlib.util import find_spec
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from meshlab.commands.output import Json, answer, hand_over
+from meshlab.model.errors import InputError
+from meshlab.model.extras import install_command
+
+if TYPE_CHECKING:
+    from meshlab.api.scaffold import Project
+
+
+def init(
+    paths: Annotated[
+        list[Path] | None,
+        typer.Argument(
+            metavar="DIR", help="the project folder; default: the current folder", show_default=False
+        ),
+    ] = None,
+    sources: Annotated[
+        list[Path] | None,
+        typer.Option(
+            "--from",
+            metavar="FILE…",
+            help="files that `meshlab import` reads (Omni template, talconfig, diagram), a spec, or `reference`",
+        ),
+    ] = None,
+    as_json: Json = False,
+) -> None:
+    """Creates a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
+
+    Without `--from` the spec is a small starter cluster. Existing files are never overwritten.
+    """
+    from meshlab.api.scaffold import init_project
+
+    # An option takes one value, so the further files of `--from A B` arrive as arguments.
+    extra = list(paths or ())
+    directory = extra.pop(0) if extra and not (sources and extra[0].is_file()) else Path()
+    if extra and not sources:
+        raise InputError.single(extra[0], "unexpected argument", "usage: meshlab init DIR --from FILE…")
+    project = init_project(directory, *sources or (), *extra)
+    commands = _next_commands(project)
+    document = {
+        "directory": str(project.directory),
+        "cluster": project.topology.name,
+        "created": project.created,
+        "kept": project.kept,
+        "skipped_scenarios": project.skipped_scenarios,
+        "assumed": project.assumed,
+        "left_out": project.topology.left_out,
+        "next": commands,
+    }
+    answer(document, as_json, summary(project))
+    if not as_json:
+        hand_over("\n  ".join(["\nNext:", *commands]))
+
+
+def summary(project: Project) -> str:
+    """Describe what was written, skipped and assumed."""
+    cluster = project.topology
+    lines = [
+        f"Cluster {cluster.name}: {_count(len(cluster.control_plane), 'control-plane node')},"
+        f" {_count(len(cluster.workers), 'worker')}, {_count(len(cluster.sites), 'site')}",
+        f"Created in {project.directory.absolute()}: {_files(project.created) or 'nothing'}",
+    ]
+    if project.kept:
+        lines.append(f"Already there, left unchanged: {_files(project.kept)}")
+    skipped = project.skipped_scenarios
+    for reason in dict.fromkeys(skipped.values()):
+        lines.append(f"Skipped {', '.join(name for name in skipped if skipped[name] == reason)}: {reason}")
+    if project.assumed:
+        lines.append(f"Assumed, please check (`gaps` in cluster.yaml): {', '.join(project.assumed)}")
+    if cluster.left_out:
+        lines.append(f"Not imported (`left-out` in cluster.yaml): {_count(len(cluster.left_out), 'item')}")
+    return "\n".join(lines)
+
+
+def _next_commands(project: Project) -> list[str]:
+    commands = [] if project.directory.samefile(".") else [f"cd {shlex.quote(str(project.directory))}"]
+    commands.append("meshlab review cluster.yaml")
+    if "lose-master" not in project.skipped_scenarios:
+        commands.append("meshlab simulate cluster.yaml --scenario scenarios/lose-master.yaml")
+    if find_spec("jupyterlab") is None:
+        commands.append(install_command("lab"))
+    return [*commands, "meshlab lab"]
+
+
+def _files(names: Sequence[str]) -> str:
+    counts = Counter(name.partition("/")[0] for name in names)
+    return ", ".join(top if top in names else _count(n, top.removesuffix("s")) for top, n in counts.items())
+
+
+def _count(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -1,0 +1,85 @@
+"""Write an imported design as a short, commented spec in which every assumption stays marked."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from dataclasses import fields, is_dataclass, replace
+from typing import Any
+
+from meshlab.model.components import Component
+from meshlab.model.spec import dump, reference
+from meshlab.model.topology import Topology
+
+_ASSUMED = "[E] assumed"
+_NOT_STATED = re.compile(
+    r"([a-z-]+): the design (?:gives no|names no|does not say|does not name|says nothing)"
+)
+_OTHER_KEYS = {"fails", "firewall", "talos", "kubernetes", "cni", "pods", "services"}
+"""Gaps that are clear from their name alone, although they are not attributes of the component."""
+_HEADER = """\
+Imported from {origin}. Edit this file, then check it with `meshlab review cluster.yaml`.
+`gaps` lists the values that were ASSUMED because the source does not give them; most are copied from meshlab's
+reference cluster, and an omitted key has its default. Correct each value, then remove it from `gaps`.
+`<<: *worker` copies the entry marked `&worker`; the keys beside it override the copy."""
+_COMMENTS = {
+    "sites": "`fails` is a failure rate, `fails-between` its 90 % interval, `repair` the time to recover (lognormal).",
+    "machines": "`nat: true` means that peers in other sites cannot open a connection to the machine.",
+    "links": "Latency is one way. A link from a site to itself is its internal network.",
+    "services": "Assumptions about the whole cluster (versions, networks) are in the `gaps` of the API service.",
+    "drawn": "Arrows in the source diagram; `meshlab review` checks them.",
+    "left-out": "Found in the source but not imported.",
+}
+
+
+def condensed_spec(topology: Topology, origin: str) -> str:
+    """Return the YAML of an imported design, with every value unchanged.
+
+    Only annotations are shortened. A gap that just reports a missing value becomes the name of its field, and
+    citations copied from the reference cluster become ``[E] assumed``. Other gaps, such as conflicts, keep their text.
+    """
+    copied = set(_sources(reference().components)) - {""}
+    components = tuple(
+        replace(_mark_assumed(component, copied), gaps=tuple(dict.fromkeys(_short_gaps(component))))
+        for component in topology
+    )
+    comments = {"meshlab": _HEADER.format(origin=origin), **_COMMENTS}
+    return dump(replace(topology, components=components), comments, compact=True)
+
+
+def assumed_fields(topology: Topology) -> tuple[str, ...]:
+    """Return the fields that are assumed for at least one component, sorted."""
+    return tuple(sorted({gap.partition(":")[0] for component in topology for gap in _short_gaps(component)}))
+
+
+def _short_gaps(component: Component) -> Iterator[str]:
+    own = {field.name.replace("_", "-") for field in fields(component)}
+    for gap in component.gaps:
+        match = _NOT_STATED.match(gap)
+        if match is None or match[1] not in own | _OTHER_KEYS:
+            yield gap
+            continue
+        yield match[1]
+        # One gap can cover several fields ("gives no cores or memory"), and the review looks each one up.
+        if listed := re.search(r"gives no ([^;]*)", gap):
+            yield from (word for word in re.findall(r"[a-z-]+", listed[1].lower()) if word in own)
+
+
+def _sources(value: Any) -> Iterator[str]:
+    if isinstance(value, tuple):
+        for item in value:
+            yield from _sources(item)
+    elif is_dataclass(value):
+        yield getattr(value, "source", "")
+        yield from _sources(tuple(getattr(value, field.name) for field in fields(value)))
+
+
+def _mark_assumed(value: Any, copied: set[str]) -> Any:
+    if isinstance(value, tuple):
+        return tuple(_mark_assumed(item, copied) for item in value)
+    if not is_dataclass(value) or isinstance(value, type):
+        return value
+    parts = {field.name: _mark_assumed(getattr(value, field.name), copied) for field in fields(value)}
+    if parts.get("source") in copied:
+        parts["source"] = _ASSUMED
+    return replace(value, **parts)
