@@ -238,7 +238,8 @@ def test_pictures_have_words_for_those_who_cannot_see_them(page):
 def test_predicted_and_observed_stand_side_by_side_with_their_spread(files):
     text = files.markdown.read_text()
     row = next(line for line in text.splitlines() if line.startswith("| vault | ") and " to " in line)
-    assert re.search(r"\| [\d.]+ m?s to [\d.]+ s \| [\d.]+ s \| [\d.]+ s ±[\d.]+ ms \| (yes|no) \|", row), row
+    interval = r"[\d.]+ m?s to [\d.]+ s"
+    assert re.search(rf"\| {interval} \| [\d.]+ s \| [\d.]+ s \({interval}\) \| (yes|no) \|", row), row
 
 
 def test_markdown_tables_have_as_many_cells_in_each_row_as_headings(files):

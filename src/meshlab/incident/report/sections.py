@@ -31,11 +31,11 @@ from meshlab.incident.report.words import (
     ALL_SILENT,
     BUDGET,
     UNKNOWN_CAUSE,
-    away,
     blur,
     budget,
     expected,
     lasted,
+    measured,
     moment,
     outage_lines,
     percent,
@@ -191,8 +191,8 @@ def impact(table: Sequence[Outage], how: str) -> Section:
         (
             o.service,
             expected(o),
-            duration(o.predicted.mid),
-            away(o),
+            duration(o.expected.mid),
+            measured(o),
             "" if o.inside is None else "yes" if o.inside else "no",
             budget(o.observed) if o.observed else "",
             o.note,
@@ -220,9 +220,9 @@ def impact(table: Sequence[Outage], how: str) -> Section:
                 source=(REPLAY,),
             ),
             Statement(
-                f"{inside} of {len(judged)} observed outages lie in their predicted 90 % interval, each taken with the"
-                " uncertainty of its observation (±). Where they do not, that is a finding about the model or about a"
-                " second fault.",
+                f"{inside} of {len(judged)} observed outages overlap their predicted 90 % interval. The observed"
+                " range allows for probe timing, stalled writes and unobserved time. A mismatch points to an error in"
+                " the model or to a second fault.",
                 (REPLAY,),
             ),
             Figure(

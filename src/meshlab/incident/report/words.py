@@ -76,9 +76,17 @@ def away(outage: Outage) -> str:
     return ", ".join(filter(None, [duration(outage.observed) + spread, late]))
 
 
+def measured(outage: Outage) -> str:
+    """Return the observed outage, including stalled writes, with the range that the prediction is compared with."""
+    if outage.measured is None or outage.measured_range is None:
+        return away(outage)
+    low, high = outage.measured_range
+    return duration(outage.measured) + (f" ({spread(low, high)})" if low < high else "")
+
+
 def expected(outage: Outage) -> str:
     """Gives the interval in which nine of ten such incidents have a service away."""
-    return spread(outage.predicted.low, outage.predicted.high)
+    return spread(outage.expected.low, outage.expected.high)
 
 
 def spread(low: float, high: float) -> str:
