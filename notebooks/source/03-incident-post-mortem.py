@@ -11,194 +11,174 @@
 # ---
 
 # %% [markdown]
-# # What happened, why, and what would have helped?
+# # What happened, why, and what should change?
 #
-# Something broke. You were watching, so you have what the clients saw: who answered, who was silent, who led. You
-# have no message that says why.
+# This notebook turns saved logs into a timeline, a ranked list of causes and a post-mortem report. It needs no access
+# to the cluster and does not modify the logs.
 #
-# **The question.** What is the most likely cause, did the cluster behave as it should, and what is worth changing?
-#
-# **The model.** Every fault that could have done it is simulated on the same cluster, and ranked by how well its
-# histories agree with what was seen.
+# - `LOGS`: a log folder, a `talosctl support` bundle, a file, a list of them, or a recording from `meshlab observe`.
+#   `None` loads a small synthetic example.
+# - `SPEC`: the cluster that wrote your logs. It is optional, and is not applied to the example.
+# - `DRILL`: set it to `True` to run the second half, which injects a fault into an emulated cluster.
 
-# %%
-from pathlib import Path
-
-from meshlab import reference
-from meshlab.emulate.lifecycle import state_dir, supervisor_pid, up
-from meshlab.incident.post_mortem import post_mortem
-from meshlab.live.target import Target
-from meshlab.model.spec import data_file
-from meshlab.provision.bringup import plan_bringup
-from meshlab.views import tables
-from meshlab.views.panels.breaking import BreakPanel
-from meshlab.views.panels.bringup import BringUpPanel
-from meshlab.views.pictures import Picture
-from meshlab.views.bar import Bar
+# %% tags=["parameters"]
+LOGS = None
+SPEC = None
+OUT = "../out"
+DRILL = False
 
 # %% [markdown]
-# ## What should a lost master look like?
+# ## Load the logs
 #
-# Say first what you expect. This is what the simulator expects of a cluster that loses the master which leads both
-# etcd and Vault, with the timing of the embedded cluster:
+# Secrets in known formats are masked, and timestamps are converted to UTC. If the logs also cover earlier incidents,
+# pass `since=` and `until=`. For timestamps in local time, pass `timezone=`.
 
 # %%
-from meshlab.parameters import Parameters
-from meshlab.simulate import load_scenario, simulate
-from meshlab.views.plots.timeline import plot_timeline
+import pandas as pd
 
-cluster = reference()
-lost = load_scenario(data_file("scenarios/lose-master.yaml"), cluster)
-expected = simulate(cluster, lost, replicates=50, parameters=Parameters.embedded())
-tables.outlooks(expected)
+import meshlab
 
-# %%
-title = "lose-master: who should be away, and for how long?"
-Picture(plot_timeline(expected.typical(), topology=cluster, title=title, zoom=True))
+pd.set_option("display.max_colwidth", 200)
+cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
+incident = meshlab.load_incident(LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None)
+incident
 
 # %% [markdown]
-# etcd elects within two seconds and Vault within a quarter of a minute; the chain nodes should notice nothing.
-#
-# ## A cluster to break
-#
-# The one that [notebook 02](02-guided-bring-up.ipynb) brought up; if there is none, it is started and brought up
-# here (approve and apply in the panel). An incident that was recorded earlier is taken as it is.
+# Unparsed lines play no part in the diagnosis. These files have the most of them:
 
 # %%
-folder = Path("../out/incident-notebook")
-if supervisor_pid(state_dir()) is None:
-    up(data_file("reference.yaml"))
-target = Target.embedded()
-
-# %% tags=["varies"]
-breaking = BreakPanel(cluster, target, folder, "master-1")
-if not breaking.recorded:
-    bringup = BringUpPanel(plan_bringup(cluster, target), cluster, target)
-    display(bringup)
-    bringup.result()
+incident.files().nlargest(8, "unparsed_lines")
 
 # %% [markdown]
-# ## Break it, and watch
+# ## What happened?
 #
-# The button watches the cluster through its ordinary interfaces for 75 seconds. After the first ten, master-1 loses
-# its power: no goodbye, only silence. (Or choose something else to break.) Each incident gets a folder of its own.
-
-# %% tags=["varies"]
-breaking
+# A *finding* is a symptom or a change detected in the logs. `incident.to_frame()` lists all of them, with their
+# evidence.
 
 # %%
-incident_folder = breaking.result()
+incident.plot()
+
+# %%
+incident.to_frame()[["start", "duration_s", "component", "description"]].head(15)
 
 # %% [markdown]
 # ## Why?
 #
-# Every candidate fault, simulated and compared with what was seen. This is what the cluster's own outsides tell;
-# nothing here was told who broke it.
+# A cause ranks higher the more findings it explains. The probabilities compare the candidates with each other; they
+# are no guarantee that the first one is right.
 
 # %%
-with Bar("simulating every fault that could have done it") as bar:
-    found = post_mortem(incident_folder, seed=0, progress=bar.at)
-tables.Prose(["Most likely: " + " and ".join(found.explanation.best.components)])
-
-# %% tags=["varies"]
-tables.causes(found.explanation)
+incident.causes()[["cause", "probability", "components"]].head().round(3)
 
 # %% [markdown]
-# ## What was seen, moment by moment
-#
-# Move the slider, or jump to a moment where something changed. *Predicted* is a typical history of the most likely
-# cause.
-
-# %% tags=["varies"]
-from meshlab.views.panels.incident import IncidentPanel
-
-incident = IncidentPanel(cluster, found.report.observed, found.replay.predicted)
-incident
-
-# %% [markdown]
-# ## Did it behave as it should?
-#
-# The outage of each service, as simulated for that cause and as observed. A service outside its interval means that
-# the model, or the cluster, is not what we think.
-
-# %% tags=["varies"]
-tables.outages(found.replay.outages)
-
-# %% [markdown]
-# ## The report
-#
-# For those who were not there: self-contained, every sentence with the lines it rests on.
+# Check the first cause against the log records that it cites. The `text` column has each record as it was written.
 
 # %%
-from meshlab.views.links import Links
-from meshlab.views.plots.report_figures import write_report
-
-written = write_report(found.report, incident_folder)
-Links(
-    [
-        (written.html, "the report, one page that needs nothing else"),
-        (written.markdown, "the same as Markdown"),
-        (written.timeline, "predicted above observed"),
-        (written.outages, "how long each service was away"),
-    ]
-)
+incident.logs(cause=1)[["time", "message", "file", "line"]]
 
 # %% [markdown]
-# And the panel above as one page that needs no kernel, to be sent to somebody: [incident.html](../out/incident.html).
+# ## Explore the logs
+#
+# `incident.logs()` is a DataFrame. Filter it with `component=`, `program=`, `level=`, `contains=`, `since=` and
+# `until=`, or with pandas. Which programs logged the most warnings and errors?
 
 # %%
-from meshlab.views.incident_page import write_page
-
-causes = " and ".join(found.explanation.best.components)
-page = write_page(
-    incident, Path("../out/incident.html"), "What happened?", f"The most likely cause: {causes}"
-)
+problems = incident.logs(level="warning")
+counts = problems.groupby(["component", "program", "level"], observed=True, dropna=False).size()
+counts.nlargest(10).reset_index(name="records")
 
 # %% [markdown]
-# ## What to change
-#
-# The proposals of the report, most urgent first.
+# Drag across the timeline to zoom in, point at a bar to read its records, or search for text.
 
 # %% tags=["varies"]
-tables.proposals(found.report)
+incident.widget("logs")
 
 # %% [markdown]
-# ## And if nobody had been watching?
-#
-# Mostly nobody is, and there is only what people saved: logs, tables from a terminal, a support bundle. Here these are
-# the files that were collected after the fault, without one sample of the watch; put your own folder or archive in
-# their place. All lines are laid on one clock, and rules find the facts that they decide together.
-
-# %% tags=["varies"]
-from meshlab.incident.gathered import gather
-from meshlab.incident.report.files.known import cause_lines, clock_lines, missing, read
-
-saved = Path("../out/incident-files")
-known = gather([incident_folder / "logs"], saved, topology=cluster).to_dict()
-tables.Prose([read(known), *clock_lines(known["clocks"]), *cause_lines(known["ranking"]), *missing(known)])
-
-# %% [markdown]
-# Every line in lanes: drag over a stretch to see it closer, point at a bar for its lines, search for words.
-
-# %% tags=["varies"]
-from meshlab.views.panels.lines import LinesPanel
-
-LinesPanel(saved)
-
-# %% [markdown]
-# And each fact with its lines, on a page to send to somebody:
+# ## Impact and next steps
 
 # %%
-from meshlab.views.plots.facts_page import facts_written
+incident.outages()
 
-facts = Path("../out/incident-files.html")
-facts.write_text(facts_written(saved, known, facts.parent)[0], encoding="utf-8")
-Links([(facts, "what the files say, one page that needs nothing else")])
+# %%
+incident.actions()
 
 # %% [markdown]
-# ## What to do next
+# ## Write the report
 #
-# - **Heal** in the panel above gives master-1 its power back. Its Vault pod then waits, sealed, for people.
-# - Watch a real incident with `meshlab observe`, and explain its folder with `meshlab incident FOLDER`.
-# - After one that nobody watched: `meshlab incident collect`, then `meshlab triage` of all that you have.
-# - What a KMS seal would have changed is in [notebook 01](01-capacity-planning.ipynb).
+# The report is one self-contained page that quotes its evidence. A name ending in `.md` writes Markdown.
+
+# %%
+incident.report(f"{OUT}/post-mortem.html")
+
+# %% [markdown]
+# ## Optional: run a failure drill
+#
+# The remaining cells run only with `DRILL = True`. They emulate `cluster` on this computer, cut the power of a control
+# plane node, and compare the recording with the simulation. This takes a few minutes and needs the `emulate` extra.
+#
+# ### Predict the outage
+
+# %%
+if DRILL:
+    victim = cluster.control_plane[0].name
+    expected = cluster.simulate(fail=victim, duration="2m", replicates=50)
+    display(expected, expected.plot())
+
+# %% [markdown]
+# ### Start the embedded cluster
+#
+# Approve and run the plan in the panel, then run this cell again. If an earlier drill has left a recording, that
+# recording is used and the bring-up is skipped.
+
+# %% tags=["varies"]
+if DRILL:
+    live = cluster.emulate()
+    drill = live.drill(machine=victim, folder=f"{OUT}/incident-notebook")
+    if not drill.recorded:
+        bringup = live.plan().widget()
+        display(bringup)
+        bringup.result()
+
+# %% [markdown]
+# ### Inject the fault
+#
+# Choose a fault and press the red button, or call `drill.run()`. The cluster is probed for 75 seconds, and the fault
+# starts after the first ten. Each recording gets its own folder.
+
+# %% tags=["varies"]
+if DRILL:
+    display(drill)
+
+# %% [markdown]
+# ### Compare predicted and observed
+#
+# The diagnosis is not told which fault was injected: it simulates every candidate and compares each with the
+# recording. Move the slider to step through the incident.
+
+# %% tags=["varies"]
+if DRILL:
+    recording = drill.incident()
+    display(recording, recording.widget())
+
+# %% [markdown]
+# Downtime outside its predicted interval means that the model or the cluster needs a closer look.
+
+# %% tags=["varies"]
+if DRILL:
+    display(recording.outages(), recording.actions())
+
+# %% [markdown]
+# ### Share the results
+#
+# The report, and the slider as a page that works without Jupyter:
+
+# %% tags=["varies"]
+if DRILL:
+    display(recording.report(drill.folder / "report.html"))
+    display(recording.export_replay(f"{OUT}/incident.html"))
+
+# %% [markdown]
+# **Heal** in the drill panel removes the fault, and `live.stop_emulator()` shuts the embedded cluster down.
+#
+# On a real cluster, `meshlab observe` records an incident while it happens, and `meshlab incident collect` saves the
+# logs afterwards. Set `LOGS` to the folder that either command writes.

@@ -133,8 +133,9 @@ class Run(NamedTuple):
 class Pieces:
     """Reads one file with a table of readers. `tally` is complete when the last piece was given."""
 
-    def __init__(self, readers: Sequence[Reader]) -> None:
+    def __init__(self, readers: Sequence[Reader], max_listed: int = MOST_LISTED) -> None:
         self.tally = Tally()
+        self._max_listed = max_listed
         self._readers: tuple[Reader, ...] = tuple(Careful(reader.afresh()) for reader in readers)
         glancing = {reader.name for reader in readers if _glances(reader)}
         self._glancing = {reader.name: reader for reader in self._readers if reader.name in glancing}
@@ -253,7 +254,7 @@ class Pieces:
             return
         yield from self._let_go()  # what goes on after this line is of this line
         self.tally.not_understood += 1
-        if len(self.tally.listed) < MOST_LISTED:
+        if len(self.tally.listed) < self._max_listed:
             self.tally.listed.append((line.number, text[:200]))
 
     def _understood(self, line: Line, text: str, found: list[Found]) -> Iterator[Piece]:

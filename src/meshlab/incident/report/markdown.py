@@ -14,7 +14,9 @@ from meshlab.model.plain_text import plain
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
 
 
-def markdown(report: Page, figures: Mapping[str, str] | None = None, at: Path | None = None) -> str:
+def markdown(
+    report: Page, figures: Mapping[str, str] | None = None, at: Path | None = None, *, links: bool = True
+) -> str:
     """Gives the report as Markdown; every text is escaped, evidence is linked to its line.
 
     Parameters
@@ -23,8 +25,11 @@ def markdown(report: Page, figures: Mapping[str, str] | None = None, at: Path | 
         The files of its pictures, by name.
     at
         The folder that the report will stand in: links lead from there. None: beside the evidence.
+    links
+        False cites ``file:line`` as plain text, for evidence in a temporary folder.
     """
     way = Path(relpath(report.evidence, at)).as_posix() if report.evidence and at else "."
+    way = way if links else ""
     parts = [f"# {escape(report.title)}", escape(report.subtitle)]
     for section in report.sections:
         parts.append(f"## {escape(section.title)}")
@@ -92,7 +97,7 @@ def _links(places: Iterable[str], way: str) -> str:
     found = []
     for place in places:
         name, _, line = place.rpartition(":")
-        if line.isdigit():
+        if way and line.isdigit():
             # Everything but letters, digits and the marks of a path is encoded: no scheme, no end of the link.
             path = name if way == "." else f"{way}/{name}"
             found.append(f"[{escape(place)}]({quote(plain(path, line=True), safe='/._-')}#L{line})")

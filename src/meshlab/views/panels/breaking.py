@@ -106,6 +106,25 @@ class BreakPanel(Panel):
         self._worker = work
         work.start()
 
+    def record(self, progress: Callable[[int, int], None] | None = None) -> Path:
+        """Record a new incident in the calling thread and return its folder.
+
+        `progress` receives the elapsed and the total seconds.
+        """
+        with self._turn:
+            if self.watching:
+                raise MeshlabError("a recording is already in progress: wait until it ends")
+            self._error = self._said = ""
+            self._now, self._dealt = 0.0, False
+            self._worker, folder = threading.current_thread(), self._next()
+        try:
+            self._watch(folder, self.blow, progress)
+        finally:
+            self._worker = None
+        if self._error:
+            raise MeshlabError(self._error)
+        return folder
+
     @in_turn
     def heal(self) -> None:
         """Takes every fault away again: the victim gets its power back."""
@@ -144,7 +163,7 @@ class BreakPanel(Panel):
     def _words(self) -> str:
         return f"Watch, and {self.blow.words}"
 
-    def _watch(self, folder: Path, blow: Blow) -> None:
+    def _watch(self, folder: Path, blow: Blow, report: Callable[[int, int], None] | None = None) -> None:
         from meshlab.incident.watch import watch
 
         def progress(now: float, end: float, silent: str) -> None:
@@ -152,6 +171,8 @@ class BreakPanel(Panel):
             if now >= self.calm and not self._dealt:
                 self._dealt = True
                 self._fault(dict(blow.body))
+            if report:
+                report(int(now), int(end))
             self._refresh()
 
         try:

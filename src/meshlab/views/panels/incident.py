@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import replace
 from textwrap import shorten
 from typing import TYPE_CHECKING
 
@@ -15,6 +16,7 @@ from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
+    from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
 
@@ -93,11 +95,14 @@ class IncidentPanel(Panel):
 
         return plot_topology(self.topology, timeline_state=self.seen(time))
 
-    def lanes(self) -> Figure:
+    def lanes(self, ax: Axes | None = None) -> Figure:
         """Gives the swim lanes of both histories, where things happen, of what was not well all the time."""
+        from meshlab.incident.report.sections import AUTOMATIC
         from meshlab.views.plots.timeline import default_lanes, plot_timeline
 
-        histories = [self.observed]
+        # Log warnings are events too, and would be drawn with the marker for elections and boots.
+        events = tuple(event for event in self.observed.events if event.kind in AUTOMATIC)
+        histories = [replace(self.observed, events=events)]
         if self.predicted is not None:
             histories.insert(0, self.predicted.clipped(self.observed.horizon))
         every = default_lanes(histories, self.topology)
@@ -113,6 +118,7 @@ class IncidentPanel(Panel):
             topology=self.topology,
             title=f"{title.capitalize()}{rest}",
             zoom=True,
+            ax=ax,
         )
 
     def seen(self, time: float) -> dict[str, State]:

@@ -35,10 +35,8 @@ class LinesPanel(Panel):
     def html(self) -> str:
         """Gives how many lines there are, and of whom."""
         if not self._said:
-            return "<p>No line has a time.</p>"
-        return (
-            f"<p>{self._said['total']:,} lines with a time, of {escape(', '.join(self._said['parts']))}.</p>"
-        )
+            return "<p>No log record has a usable timestamp.</p>"
+        return f"<p>{self._said['total']:,} timestamped log records from {escape(', '.join(self._said['parts']))}.</p>"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets

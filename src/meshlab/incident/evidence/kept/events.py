@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
@@ -42,6 +42,8 @@ LONGEST_RAW = 64 << 10
 _SHOWN = ("file", "line", "offset", "length", "kind", "text", "reader")
 _READERS = {reader.name: reader for reader in READERS}
 _AT_ONCE = 10_000
+_MAX_OPEN = 64
+"""A support bundle can hold more files than a process may have open (256 by default on macOS)."""
 
 
 class _Sources:
@@ -54,6 +56,8 @@ class _Sources:
     def record(self, file: str, offset: int, length: int) -> bytes:
         """Gives a record as it was written."""
         if file not in self._open:
+            if len(self._open) >= _MAX_OPEN:
+                self._open.pop(next(iter(self._open))).close()
             self._open[file] = (self._folder / file).open("rb")
         self._open[file].seek(offset)
         return self._open[file].read(length)
@@ -184,7 +188,7 @@ def insist_unchanged(folder: Path) -> None:
         raise InputError.single(folder / SOURCES / name, "is gone, or was changed since it was read", hint)
 
 
-def said_at(folder: Path, places: np.ndarray) -> Iterator[dict[str, Any]]:
+def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None, None]:
     """Gives what stands at some places of what is kept, in their order, each with its line as it was written."""
     kept, concluded = table(folder / FILE, _SHOWN), table(folder / CONCLUDED, Concluded._fields)
     with _Sources(folder) as sources:

@@ -1,0 +1,100 @@
+"""Inject a fault into the embedded cluster and record it as an incident."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from meshlab.api.arguments import Duration, seconds
+from meshlab.api.incidents.incident import Incident, load_incident
+from meshlab.api.incidents.inputs import PathArgument
+from meshlab.model import InputError, MeshlabError, Topology
+from meshlab.model.topology import UnknownComponent
+from meshlab.views.bar import Bar
+from meshlab.views.panels.breaking import BreakPanel
+
+if TYPE_CHECKING:
+    from meshlab.live.target import Target
+
+
+class Drill(BreakPanel):
+    """A prepared fault. Display it and press its button, or call `run`. The fault lasts until `heal`."""
+
+    def run(self) -> Incident:
+        """Start a new recording, inject the fault and return the incident. An interrupt ends the recording early.
+
+        Raises
+        ------
+        MeshlabError
+            The embedded cluster is not running or not provisioned, or a recording is in progress.
+        """
+        with Bar("Recording (seconds)") as bar:
+            folder = self.record(bar.at)
+        return load_incident(folder)
+
+    def incident(self) -> Incident:
+        """Return the latest recording. With ``MESHLAB_APPROVE=embedded``, make one first if there is none.
+
+        Raises
+        ------
+        MeshlabError
+            Nothing has been recorded yet, or the recording failed.
+        """
+        return load_incident(self.result())
+
+    def __repr__(self) -> str:
+        return f"Drill on {self.topology.name}: {self.blow.title}; recorded for {self.seconds:g} s by .run()"
+
+
+def drill(
+    topology: Topology,
+    target: Target | None,
+    *,
+    machine: str | None = None,
+    fault: str = "fail",
+    folder: PathArgument = "incident",
+    duration: Duration = "75s",
+    baseline: Duration = "10s",
+) -> Drill:
+    """Prepare a fault for a provisioned embedded cluster. Nothing happens until the drill is run.
+
+    Parameters
+    ----------
+    machine
+        A machine name, or a role (``"control-plane"``, the default, or ``"worker"``) for its first machine.
+    fault
+        ``"fail"`` (power loss) or ``"restart"`` of that machine; or ``"partition"`` or ``"degrade"`` of the first
+        link between two sites. The widget offers every link.
+    folder
+        Where the recording is written. Later ones get a numeric suffix; none is overwritten.
+    duration, baseline
+        The length of the whole recording, and of its part before the fault, such as ``"2m"``.
+
+    Raises
+    ------
+    MeshlabError
+        The target is not an embedded cluster, or an argument is invalid.
+    """
+    if target is None or target.real:
+        raise MeshlabError("a drill runs only on the embedded cluster: use cluster.emulate().drill()")
+    total, before = seconds("duration", duration), seconds("baseline", baseline)
+    if before >= total:
+        message = f"must be shorter than duration ({total:g} s), got {before:g} s"
+        raise InputError.single("baseline", message)
+    victim = _victim(topology, machine or "control-plane")
+    prepared = Drill(
+        topology, target, Path(folder).expanduser().absolute(), victim, seconds=total, calm=before
+    )
+    faults = {str(one.body["fault"]): one for one in reversed(prepared.blows)}
+    if fault not in faults:
+        raise UnknownComponent(fault, sorted(faults), "fault")
+    prepared.blow = faults[fault]
+    return prepared
+
+
+def _victim(topology: Topology, name_or_role: str) -> str:
+    choices: dict[str, str] = {machine.role: machine.name for machine in reversed(topology.machines)}
+    choices |= {machine.name: machine.name for machine in topology.machines}
+    if name_or_role not in choices:
+        raise UnknownComponent(name_or_role, choices, "machine or role")
+    return choices[name_or_role]

@@ -1,0 +1,68 @@
+"""Validation of the paths, example names and times that the incident API accepts."""
+
+from __future__ import annotations
+
+import io
+import math
+import os
+from collections.abc import Iterable, Iterator
+from datetime import UTC, datetime
+from glob import glob
+from pathlib import Path
+from typing import cast
+
+from meshlab.model import InputError
+from meshlab.model.near import near_names
+from meshlab.model.reading import near_file
+from meshlab.model.spec import data_file
+
+PathArgument = str | os.PathLike[str]
+TimeArgument = str | datetime | None
+_HINT = "pass the path of a log file, a folder or an archive, or a list of them"
+
+
+def source_paths(source: PathArgument | Iterable[PathArgument]) -> list[Path]:
+    """Resolve paths, glob patterns and example names. Every one of them must exist."""
+    several = isinstance(source, Iterable) and not isinstance(source, str | bytes | io.IOBase)
+    items = list(cast("Iterable[object]", source)) if several else [source]
+    if not items:
+        raise InputError.single("source", "the list of paths is empty", _HINT)
+    return [path for item in items for path in _resolve(item)]
+
+
+def _resolve(item: object) -> Iterator[Path]:
+    if not isinstance(item, str | os.PathLike):
+        raise InputError.single("source", f"expected a path, got {type(item).__name__}", _HINT)
+    text = os.path.expanduser(item)  # noqa: PTH111 - Path would turn an empty string into "."
+    # Pasted log text may hold secrets, so it is not repeated in the error.
+    if not text.strip() or "\n" in text:
+        raise InputError.single("source", "expected a path, got empty or multi-line text", _HINT)
+    examples = {path.name: path for path in data_file("examples").iterdir()}
+    if os.path.exists(text):  # noqa: PTH110 - Path.exists raises on an overlong name
+        yield Path(text)
+    elif text in examples:
+        yield examples[text]
+    elif matches := sorted(glob(text, recursive=True)):  # noqa: PTH207 - patterns may be absolute
+        yield from map(Path, matches)
+    else:
+        near = near_names(text, examples)
+        hint = f"did you mean the bundled example {near[0]!r}?" if near else near_file(Path(text))
+        raise InputError.single(text, "no such file or folder", hint)
+
+
+def time_range(since: TimeArgument, until: TimeArgument) -> tuple[float, float]:
+    """Return a range in Unix seconds. A missing end is infinite, and a time without a zone is UTC."""
+    start = -math.inf if since is None else _timestamp("since", since)
+    end = math.inf if until is None else _timestamp("until", until)
+    if end < start:
+        raise InputError.single("until", f"{until} is earlier than since={since}", "swap them")
+    return start, end
+
+
+def _timestamp(argument: str, value: str | datetime) -> float:
+    try:
+        time = value if isinstance(value, datetime) else datetime.fromisoformat(value)
+        return (time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp()
+    except (TypeError, ValueError):
+        hint = "pass a datetime or ISO 8601 text, such as '2026-11-28 03:00'"
+        raise InputError.single(argument, f"{value!r} is not a date and time", hint) from None

@@ -1,0 +1,156 @@
+"""The log records of an evidence store as a DataFrame."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from contextlib import closing
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import Any
+
+import numpy as np
+import pandas as pd
+
+from meshlab.incident.evidence.kept.events import LONGEST_RAW, insist_unchanged, said_at
+from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, table
+from meshlab.incident.evidence.names import program_of
+from meshlab.incident.evidence.pieces import Pieces
+from meshlab.incident.evidence.readers.table import READERS
+from meshlab.incident.evidence.rows import ALWAYS
+from meshlab.incident.evidence.sources.places import about
+from meshlab.incident.evidence.sources.store import SOURCES
+from meshlab.model.topology import UnknownComponent
+
+LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
+DTYPES: dict[str, Any] = {
+    "time": "datetime64[us, UTC]",
+    "component": "category",
+    "program": "category",
+    "level": pd.CategoricalDtype(list(LEVELS), ordered=True),
+    "message": "string",
+    "file": "category",
+    "line": "int64",
+    "text": "string",
+    "kind": "category",
+    "time_error_s": "float64",
+    "parsed": "bool",
+}
+
+
+class LogTable:
+    """An index of all records. Text is read from the masked copies, for the selected rows only."""
+
+    def __init__(self, folder: Path, summary: Mapping[str, Any]) -> None:
+        insist_unchanged(folder)
+        self._folder = folder
+        index = _parsed(folder)
+        unparsed = pd.DataFrame(list(_unparsed(folder, summary)), columns=["file", "line", "text"])
+        self._unparsed = dict(enumerate(unparsed.pop("text"), len(index)))
+        if len(unparsed):
+            origins = [_origin(file, index) for file in unparsed["file"].unique()]
+            unparsed = unparsed.merge(pd.DataFrame(origins), on="file", how="left").assign(parsed=False)
+            index = pd.concat([index, unparsed], ignore_index=True)
+        for column in ("component", "program", "kind"):
+            index[column] = index[column].where(index[column] != "")
+        index["level"] = index["level"].where(index["level"].isin(LEVELS))
+        self._index = index.sort_values(["seconds", "file", "line"])
+
+    def select(
+        self,
+        patterns: Mapping[str, str | Iterable[str] | None],
+        *,
+        level: str | None,
+        within: tuple[float, float],
+        parsed: bool | None,
+        contains: str | None,
+        cited: Iterable[Mapping[str, Any]] | None,
+        progress: Callable[[int, int], None],
+    ) -> pd.DataFrame:
+        """Return the matching records. `patterns` maps a column to names or glob patterns."""
+        rows = self._index
+        for column, wanted in patterns.items():
+            if wanted is not None:
+                rows = rows[rows[column].isin(list(self._matching(column, wanted)))]
+        if level is not None:
+            if str(level).lower() not in LEVELS:
+                raise UnknownComponent(str(level), LEVELS, "log level")
+            rows = rows[rows["level"].isin(LEVELS[LEVELS.index(level.lower()) :])]
+        if within != ALWAYS:
+            rows = rows[rows["seconds"].between(*within)]
+        if cited is not None:
+            places = [(line["file"], line["line"]) for line in cited]
+            rows = rows[pd.MultiIndex.from_frame(rows[["file", "line"]]).isin(places)]
+        if parsed is not None:
+            rows = rows[rows["parsed"] == parsed]
+        rows = self._with_text(rows, contains or "", progress)
+        microseconds = (rows["seconds"].to_numpy(float) * 1e6).round().astype("datetime64[us]")
+        rows = rows.assign(time=pd.to_datetime(microseconds, utc=True))
+        return rows[list(DTYPES)].astype(DTYPES).reset_index(drop=True)
+
+    def _matching(self, column: str, wanted: str | Iterable[str]) -> Iterator[str]:
+        names = sorted(self._index[column].dropna().unique())
+        for pattern in [wanted] if isinstance(wanted, str) else wanted:
+            matches = [name for name in names if name == pattern or fnmatchcase(name, pattern)]
+            if not matches:
+                raise UnknownComponent(pattern, names, f"logged {column}")
+            yield from matches
+
+    def _with_text(
+        self, rows: pd.DataFrame, contains: str, progress: Callable[[int, int], None]
+    ) -> pd.DataFrame:
+        records = said_at(self._folder, rows.index[rows["parsed"]].to_numpy())
+        needle, kept, messages, texts = contains.lower(), [], [], []
+        with closing(records):
+            for number, position in enumerate(rows.index):
+                progress(number, len(rows))
+                if position in self._unparsed:
+                    message = text = self._unparsed[position]
+                else:
+                    record = next(records)
+                    message, text = record["text"], record["raw"].rstrip("\r\n")
+                if not needle or needle in text.lower() or needle in message.lower():
+                    kept.append(number)
+                    messages.append(message or text)
+                    texts.append(text)
+        return rows.iloc[kept].assign(message=messages, text=texts)
+
+
+def _parsed(folder: Path) -> pd.DataFrame:
+    """Return the stored records, indexed by their position in the store."""
+    rows: pd.DataFrame = table(folder / FILE, ("file", "line", "program", "level", "kind")).to_pandas()
+    resolved = table(folder / CONCLUDED, Concluded._fields).to_pandas()
+    earliest, latest = (resolved[end].where(np.isfinite(resolved[end])) for end in ("earliest", "latest"))
+    by_file = rows["file"].map({name: program_of(name) for name in rows["file"].unique()})
+    return rows.assign(
+        component=resolved["component"],
+        program=rows["program"].where(rows["program"] != "", by_file),
+        seconds=(earliest + latest) / 2,
+        time_error_s=(latest - earliest) / 2,
+        parsed=True,
+    )
+
+
+def _origin(file: str, parsed: pd.DataFrame) -> dict[str, str]:
+    """Attribute a file's unparsed lines to the only component of its other records, or to the machine in its path."""
+    components = parsed.loc[parsed["file"] == file, "component"].unique()
+    component = components[0] if len(components) == 1 else about(file)[0].get("machine", "")
+    return {"file": file, "component": component, "program": program_of(file)}
+
+
+def _unparsed(folder: Path, summary: Mapping[str, Any]) -> Iterator[tuple[str, int, str]]:
+    """Yield the file, number and text of every line that no parser recognised."""
+    for file in summary["files"]:
+        name, count = file["path"], file["not_understood"]
+        if not count:
+            continue
+        numbers = set(summary["not_understood"].get(name, ()))
+        with (folder / SOURCES / name).open("rb") as stream:
+            if len(numbers) < count:  # The store lists only the first few.
+                parser = Pieces(READERS, max_listed=count)
+                deque(parser.runs(stream), maxlen=0)
+                numbers = {number for number, _ in parser.tally.listed}
+                stream.seek(0)
+            for number, line in enumerate(stream, 1):
+                if number in numbers:
+                    yield name, number, line[:LONGEST_RAW].decode("utf-8", "replace").rstrip("\r\n")

@@ -1,0 +1,157 @@
+"""A timeline of the findings of an incident, above the log activity of each component."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING, Any
+
+from meshlab.incident.report.files.known import brief
+from meshlab.incident.report.files.lanes import Axis, seconds
+from meshlab.model import State
+from meshlab.model.plain_text import plain
+from meshlab.model.units import duration
+from meshlab.views.plots.lanes import STEPS
+from meshlab.views.plots.time_axis import canvas
+from meshlab.views.style import FAINT, INK, MUTED, look
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+MAX_FINDINGS, MAX_COMPONENTS, MAX_LABEL = 20, 10, 66
+_LEVELS = (("other log records", FAINT, 0.12), ("warnings", "#e69f00", 0.24), ("errors", "#a3200f", 0.4))
+"""Label, colour and half height of the marks of each severity."""
+_TICK_SPACING = 0.11
+
+
+def plot_findings(
+    findings: Mapping[int, Mapping[str, Any]],
+    activity: Mapping[str, Any],
+    *,
+    within: tuple[float, float] = (-math.inf, math.inf),
+    highlight: str = "",
+    ax: Axes | None = None,
+) -> Figure:
+    """Draw one row per finding and per component that logged, with long quiet periods compressed.
+
+    Parameters
+    ----------
+    findings
+        `Finding.to_dict` of each finding, by number.
+    activity
+        The result of `meshlab.incident.report.lines.lines`.
+    within
+        The period to show, in Unix seconds.
+    highlight
+        The text of a finding that is always drawn, in bold.
+    """
+    dated = [number for number, one in findings.items() if one["began"]]
+    chosen = sorted(dated, key=lambda n: (findings[n]["text"] != highlight, not findings[n]["state"]))
+    shown = {n: findings[n] for n in sorted(chosen[:MAX_FINDINGS], key=lambda n: findings[n]["began"])}
+    parts = activity.get("parts", [])
+    labels = [f"{number}. {brief(one['text'])}" for number, one in shown.items()]
+    labels += ["other logs" if name == "nobody named" else f"{name} logs" for name in parts[:MAX_COMPONENTS]]
+    figure, axes = canvas(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
+    axes.set_title("What do the logs show, and when?", loc="left", fontweight="bold", color=INK, pad=38)
+    if not activity:
+        axes.text(0.5, 0.5, "No log record has a usable timestamp.", ha="center", transform=axes.transAxes)
+        axes.set_axis_off()
+        return figure
+    moments = [seconds(one[end]) for one in shown.values() for end in ("began", "ended") if one[end]]
+    first, last = max(activity["from"], within[0]), min(activity["to"], within[1])
+    bins = activity["grains"]
+    times = [activity["from"] + (at + 0.5) * bins["width"] for at in bins["at"]]
+    # Between the first finding and the last, only periods without any log record are compressed.
+    start, end = min(moments, default=first), max(moments, default=last)
+    scale = Axis([*moments, *(time for time in times if start <= time <= end)], (first, last))
+    for row, one in enumerate(shown.values()):
+        _draw_finding(axes, row, one, scale, last)
+    _draw_activity(axes, len(shown), bins, [scale(time) for time in times])
+    axes.set_yticks(range(len(labels)), [_shorten(label) for label in labels], fontsize=8.5, parse_math=False)
+    for label, one in zip(axes.get_yticklabels(), shown.values(), strict=False):
+        label.set_fontweight("bold" if one["text"] == highlight else "normal")
+    axes.set(xlim=(0, 1), ylim=(len(labels) - 0.4, -0.6))
+    axes.tick_params(axis="y", length=0)
+    axes.spines[["top", "right", "left"]].set_visible(False)
+    caption = _draw_time_axis(axes, scale)
+    if len(shown) < len(findings):
+        caption += f"; {len(shown)} of {len(findings)} findings shown"
+    if len(parts) > MAX_COMPONENTS:
+        caption += f"; {MAX_COMPONENTS} of {len(parts)} components shown"
+    axes.set_xlabel(caption, fontsize=9, color=MUTED)
+    legend = {name: handle for handle, name in zip(*axes.get_legend_handles_labels(), strict=True)}
+    axes.legend(
+        legend.values(),
+        legend,
+        loc="lower left",
+        bbox_to_anchor=(0, 1),
+        ncols=6,
+        frameon=False,
+        fontsize=8,
+        borderaxespad=0,
+    )
+    return figure
+
+
+def _draw_finding(axes: Axes, row: int, finding: Mapping[str, Any], scale: Axis, last: float) -> None:
+    start = scale(seconds(finding["began"]))
+    end = max(start, scale(seconds(finding["ended"]) if finding["ended"] else last))
+    style = look(State(finding["state"]) if finding["state"] else None)
+    axes.axhline(row, color=FAINT, lw=0.4, ls=":", zorder=0)
+    axes.barh(
+        row,
+        end - start,
+        0.6,
+        start,
+        fc=style.colour,
+        hatch=style.hatch,
+        ec=MUTED,
+        lw=0.6,
+        label=finding["state"],
+    )
+    if not finding["ended"]:
+        axes.plot(end + 0.01, row, ">", color=INK, ms=5, label="no end logged", clip_on=False)
+    elif end - start < 0.005:
+        axes.plot(start, row, "o", mfc=style.colour, mec=INK, ms=6)
+
+
+def _draw_activity(axes: Axes, first_row: int, bins: Mapping[str, Any], positions: list[float]) -> None:
+    import numpy as np
+
+    x, part, rank = np.array(positions), np.array(bins["part"]), np.array(bins["rank"])
+    for severity, (label, colour, half) in enumerate(_LEVELS):
+        chosen = (rank == severity) & (part < MAX_COMPONENTS) & (x > 0) & (x < 1)
+        if chosen.any():
+            y = first_row + part[chosen]
+            axes.vlines(x[chosen], y - half, y + half, color=colour, lw=1.2, label=label)
+    if first_row:
+        axes.axhline(first_row - 0.5, color=MUTED, lw=0.6)
+
+
+def _draw_time_axis(axes: Axes, scale: Axis) -> str:
+    """Draw the ticks and the compressed periods, and return the axis label."""
+    days = {datetime.fromtimestamp(time, UTC).date() for period in scale.stretches for time in period}
+    pattern = "%H:%M:%S" if len(days) == 1 else "%H:%M:%S\n%Y-%m-%d"
+    least = sum(end - start for start, end in scale.stretches) * _TICK_SPACING
+    step = next((step for step in STEPS if step >= least), math.ceil(least / 86400) * 86400)
+    ticks: dict[float, str] = {}
+    for number, (start, end) in enumerate(scale.stretches):
+        times: list[float] = [*range(math.ceil(start / step) * step, int(end) + 1, step)]
+        for time in times or [(start + end) / 2]:
+            if scale(time) - max(ticks, default=-1.0) >= _TICK_SPACING:
+                ticks[scale(time)] = datetime.fromtimestamp(time, UTC).strftime(pattern)
+        if number:
+            left, length = scale(start) - scale.GAP, duration(start - scale.stretches[number - 1][1])
+            axes.axvspan(left, left + scale.GAP, color="#eef1f4", zorder=0, label="time compressed")
+            axes.text(
+                left + 0.003, 0.99, length, rotation=90, va="top", fontsize=7.5, transform=axes.transAxes
+            )
+    axes.set_xticks(list(ticks), list(ticks.values()), fontsize=8.5)
+    return f"time (UTC) on {days.pop()}" if len(days) == 1 else "time (UTC)"
+
+
+def _shorten(text: str) -> str:
+    text = plain(text, line=True)
+    return text if len(text) <= MAX_LABEL else text[: MAX_LABEL - 1] + "…"
