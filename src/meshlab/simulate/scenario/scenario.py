@@ -64,9 +64,9 @@ class Fault:
         return cls("degrade", at, (), lasts, ((a,), (b,)), "both", latency, loss)
 
     @classmethod
-    def restart(cls, component: str, at: float, machine: str = "") -> Fault:
+    def restart(cls, component: str = "", at: float | None = None, machine: str = "") -> Fault:
         """A machine is restarted in order; or the process of a component on one ends, and is started anew."""
-        return cls("restart", at, (component,), 0.0, machine=machine)
+        return cls._on_process("restart", component, at, 0.0, machine)
 
     @classmethod
     def lose_disk(cls, machine: str, at: float, lasts: float = FOREVER) -> Fault:
@@ -84,9 +84,18 @@ class Fault:
         return cls("fill", at, (group,), lasts)
 
     @classmethod
-    def pause(cls, component: str, at: float, lasts: float = FOREVER, machine: str = "") -> Fault:
+    def pause(
+        cls, component: str = "", at: float | None = None, lasts: float = FOREVER, machine: str = ""
+    ) -> Fault:
         """A machine hangs; or only the process of a component on one."""
-        return cls("pause", at, (component,), lasts, machine=machine)
+        return cls._on_process("pause", component, at, lasts, machine)
+
+    @classmethod
+    def _on_process(cls, kind: str, component: str, at: float | None, lasts: float, machine: str) -> Fault:
+        """Return a fault of a component on a machine, or of the whole machine if only `machine` is given."""
+        if at is None or not (component or machine):
+            raise TypeError(f"Fault.{kind}() requires `at` and a component or machine")
+        return cls(kind, at, (component or machine,), lasts, machine=machine if component else "")
 
     @classmethod
     def halt(cls, chain: str, at: float, lasts: float = FOREVER) -> Fault:

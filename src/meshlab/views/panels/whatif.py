@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -122,13 +122,21 @@ class WhatIfPanel(Panel):
         """Gives the answers as tables, without drawings: what a saved notebook shows."""
         return answer_html(self.answer, self.base, bars=False)
 
-    def export(self, samples: int = WORLDS, progress: Progress | None = None) -> tuple[WrittenPlan, ...]:
+    def export(
+        self,
+        samples: int = WORLDS,
+        progress: Progress | None = None,
+        *,
+        tick: Callable[[], None] | None = None,
+    ) -> tuple[WrittenPlan, ...]:
         """Writes the plan of the design as it is turned now, as HTML and as Markdown.
 
         Parameters
         ----------
         progress
             Called before each step with how many are done, how many there are, and which comes next.
+        tick
+            Called without arguments as the work advances, ``meshlab.planning.report.STEPS`` times.
 
         Raises
         ------
@@ -149,6 +157,7 @@ class WhatIfPanel(Panel):
             samples=samples,
             seed=self.quick.seed,
             progress=progress,
+            tick=tick,
         )
         note = "" if change == Change() else turned(change)
         files = [self.folder / f"capacity-plan{kind}" for kind in (".html", ".md")]
