@@ -1,0 +1,96 @@
+"""Describe the public API of the meshlab on ``sys.path``.
+
+Record a release from its source tree::
+
+    PYTHONPATH=TREE/src python tests/compat/api_surface.py TREE > tests/compat/data/RELEASE/api.txt
+
+Each line is a name or a command, a tab, and its parameters or flags. ``name=`` marks an optional parameter.
+"""
+
+from __future__ import annotations
+
+import ast
+import inspect
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+IMPORT = re.compile(r"from (meshlab[\w.]*) import (\([^)]*\)|[\w, ]+)")
+
+
+def resolve(location: str) -> Any:
+    """Return the object at ``module:name`` or ``module:name.member``."""
+    module, _, path = location.partition(":")
+    name, _, member = path.partition(".")
+    value = getattr(__import__(module, fromlist=[name]), name)
+    if not member:
+        return value
+    # A property may have become a dataclass field.
+    return getattr(value, "__dataclass_fields__", {}).get(member) or getattr(value, member)
+
+
+def parameters(value: Any) -> list[str]:
+    """Return a callable's parameters; those after ``*`` or ``*args`` are keyword-only."""
+    if inspect.isclass(value) and hasattr(value, "__members__"):
+        return []  # an enum's signature depends on the Python version
+    try:
+        signature = inspect.signature(value)
+    except (TypeError, ValueError):
+        return []
+    found: list[str] = []
+    for one in signature.parameters.values():
+        if one.kind is one.KEYWORD_ONLY and not any(name.startswith("*") for name in found):
+            found.append("*")
+        variadic = {one.VAR_POSITIONAL: "*args", one.VAR_KEYWORD: "**kwargs"}
+        found.append(variadic.get(one.kind, one.name + ("" if one.default is one.empty else "=")))
+    return found
+
+
+def commands(label: str = "meshlab", command: Any = None) -> Iterator[tuple[str, list[str]]]:
+    """Yield every command with its flags."""
+    if command is None:
+        from typer.main import get_command
+
+        command = get_command(resolve("meshlab.cli:app"))
+    options = (option for one in command.params for option in (*one.opts, *one.secondary_opts))
+    yield label, sorted(option for option in options if option.startswith("-"))
+    if hasattr(command, "list_commands"):
+        context = command.context_class(command)
+        for name in command.list_commands(context):
+            yield from commands(f"{label} {name}", command.get_command(context, name))
+
+
+def _public_names(tree: Path) -> set[str]:
+    """Return what packages export and what the documentation, notebooks and docstring examples import."""
+    pages = (tree / "README.md", *tree.glob("docs/*.md"), *tree.glob("notebooks/**/*.py"))
+    texts = [page.read_text() for page in pages]
+    names = set()
+    for path in tree.glob("src/meshlab/**/*.py"):
+        source = path.read_text()
+        texts += re.findall(r">>> .*", source)
+        if path.name == "__init__.py" and (found := re.search(r"^__all__ = (\[.*?\])", source, re.S | re.M)):
+            package = ".".join(path.parent.relative_to(tree / "src").parts)
+            names |= {f"{package}:{name}" for name in ast.literal_eval(found[1])}
+    for module, imported in IMPORT.findall("\n".join(texts)):
+        names |= {f"{module}:{part.split()[0]}" for part in imported.strip("()").split(",") if part.strip()}
+    return names
+
+
+def _members(value: Any) -> Iterator[str]:
+    if inspect.isclass(value) or inspect.ismodule(value):
+        for name, member in inspect.getmembers_static(value):
+            home = getattr(getattr(member, "fget", member), "__module__", None) or ""
+            own = home == value.__name__ if inspect.ismodule(value) else home.startswith("meshlab")
+            if own and not name.startswith("_"):
+                yield name
+
+
+if __name__ == "__main__":
+    surface = dict(commands())
+    for public in _public_names(Path(sys.argv[1])):
+        for location in (public, *(f"{public}.{member}" for member in _members(resolve(public)))):
+            surface[location] = parameters(resolve(location))
+    for location, accepted in sorted(surface.items()):
+        print(f"{location}\t{' '.join(accepted)}".rstrip())

@@ -1,0 +1,69 @@
+"""Pack the state that a release wrote, with what that release reads from it. See data/README.md.
+
+PYTHONPATH=TREE/src python tests/compat/record_state.py FOLDER tests/compat/data/RELEASE
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import sys
+import tarfile
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+
+def _provision(package: str, name: str) -> Any:
+    try:
+        return getattr(import_module(f"meshlab.provision.{package}.{name.lower()}"), name)
+    except ModuleNotFoundError:  # b71deb8 had no subpackages
+        return getattr(import_module(f"meshlab.provision.{name.lower()}"), name)
+
+
+def contents(folder: Path) -> dict[str, Any]:
+    """Summarize what the meshlab on ``sys.path`` reads from a state folder."""
+    from meshlab.incident.record import Incident
+    from meshlab.live.target import Target
+
+    workspace = folder / "clusters" / "hybrid"
+    plan = _provision("plan", "Plan").load(next(workspace.glob("runs/*/plan.json")))
+    store = _provision("cluster", "Strongbox")(workspace / "strongbox.bin", workspace / "strongbox.key")
+    with _provision("cluster", "Journal")(workspace / "journal.sqlite", read_only=True) as journal:
+        runs = {run.run: str(run.outcome) for run in journal.runs()}
+        records = [(one.step, str(one.kind), one.text, one.data) for one in journal.records()]
+    target = Target.embedded(folder)
+    incident = Incident.load(folder / "incident")
+    return {
+        "plan": {"hash": plan.hash, "run": plan.run, "steps": len(plan)},
+        "journal": {"runs": runs, "records": len(records), "digest": _digest(records)},
+        "secrets": {name: _digest(store.need(name).reveal_bytes().hex()) for name in store.names()},
+        "target": {"real": target.real, "aws": target.aws_endpoint, "dial": target.dial("10.20.1.11")},
+        "incident": {
+            "machines": len(incident.topology.machines),
+            "events": len(incident.timeline.events),
+            "rows": len(incident.rows),
+            "digest": _digest([(one.component, one.text) for one in incident.rows]),
+        },
+    }
+
+
+def _digest(value: object) -> str:
+    return hashlib.sha256(json.dumps(value, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def _anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+    if Path(member.name).name.startswith("runner."):
+        return None
+    member.uid = member.gid = member.mtime = 0
+    member.uname = member.gname = ""
+    return member
+
+
+if __name__ == "__main__":
+    source, destination = map(Path, sys.argv[1:])
+    for path in source.rglob("target.json"):
+        path.write_text(json.dumps(json.loads(path.read_text()) | {"directory": ""}, indent=2))
+    (destination / "contents.json").write_text(json.dumps(contents(source), indent=2) + "\n")
+    with tarfile.open(destination / "state.tar.xz", "w:xz") as archive:
+        archive.add(source, ".", filter=_anonymous)

@@ -1,0 +1,137 @@
+"""Every released name, argument, command and flag is still accepted."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import takewhile
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from api_surface import commands, parameters, resolve
+
+from meshlab.commands.incidents.group import USUAL
+from meshlab.model.spec.load import data_file, parse, reference
+from meshlab.parameters import Parameters
+from meshlab.planning import cost
+from meshlab.planning.report import STEPS, answers
+from meshlab.simulate import Fault
+
+DATA = Path(__file__).parent / "data"
+RELEASES = sorted(path.parent.name for path in DATA.glob("*/api.txt"))
+
+# The two releases disagree about these positions, and the later one is kept. Listed in docs/compatibility.md.
+CONFLICTS = {
+    "b71deb8": {
+        "meshlab.model:Disk": ["reordered"],
+        "meshlab.model:Topology": ["reordered"],
+        "meshlab:Topology": ["reordered"],
+        "meshlab.planning.report:Answers": ["requires day", "reordered"],
+        "meshlab.views.whatif_panel:WhatIfPanel.export": ["reordered"],
+        # Only the name of the first parameter differs: see test_faults_accept_a_machine_by_keyword.
+        "meshlab:Fault.pause": ["reordered"],
+        "meshlab:Fault.restart": ["reordered"],
+        "meshlab.simulate:Fault.pause": ["reordered"],
+        "meshlab.simulate:Fault.restart": ["reordered"],
+    }
+}
+
+pytestmark = pytest.mark.filterwarnings("ignore:meshlab.* is deprecated:DeprecationWarning")
+
+
+def snapshot(release: str) -> dict[str, list[str]]:
+    rows = (line.partition("\t") for line in (DATA / release / "api.txt").read_text().splitlines())
+    return {name: accepted.split() for name, _, accepted in rows}
+
+
+def breaks(old: list[str], new: list[str]) -> list[str]:
+    """Return the reasons why a call that matched the old parameters may not match the new ones."""
+
+    def positional(names: list[str]) -> list[str]:
+        return [name.rstrip("=") for name in takewhile(lambda name: not name.startswith("*"), names)]
+
+    kept = {name.rstrip("=") for name in new} | {"*"}
+    found = [f"removed {name.rstrip('=')}" for name in old if name.rstrip("=") not in kept]
+    found += [f"requires {name}" for name in new if name.isidentifier() and name not in old]
+    before, after = positional(old), positional(new)
+    if before != after[: len(before)] and not ("*args" in new and after == before[: len(after)]):
+        found.append("reordered")
+    return found
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [
+        ("a b=", "a= b= c= * d=", []),
+        ("a", "*args a=", []),
+        ("a * b=", "a", ["removed b"]),
+        ("a b=", "a b", ["requires b"]),
+        ("a b=", "a c= b=", ["reordered"]),
+        ("a b=", "a * b=", ["reordered"]),
+    ],
+)
+def test_signature_comparison(old: str, new: str, expected: list[str]) -> None:
+    assert breaks(old.split(), new.split()) == expected
+
+
+@pytest.mark.parametrize("release", RELEASES)
+def test_released_names_and_arguments(release: str) -> None:
+    broken = {}
+    for location, old in snapshot(release).items():
+        if ":" in location:
+            try:
+                reasons = breaks(old, parameters(resolve(location)))
+            except (ImportError, AttributeError) as error:
+                reasons = [repr(error)]
+            if reasons:
+                broken[location] = reasons
+    assert broken == CONFLICTS.get(release, {})
+
+
+def test_released_commands_and_flags() -> None:
+    current = dict(commands())
+    current["meshlab incident"] += current[f"meshlab incident {USUAL}"]  # the group forwards to this command
+    for release in RELEASES:
+        for command, flags in snapshot(release).items():
+            if ":" not in command:
+                assert set(flags) <= set(current[command]), (release, command)
+
+
+def test_with_file_overrides_rows() -> None:
+    with pytest.warns(DeprecationWarning, match="measured.with_file") as caught:
+        updated = Parameters.defaults().with_file(path=data_file("parameters-embedded.csv"))
+    assert updated == Parameters.embedded() != Parameters.defaults()
+    assert caught[0].filename == __file__
+
+
+@pytest.mark.parametrize("location", ["meshlab:import_design", "meshlab.model.exchange:import_design"])
+def test_import_design_accepts_path(location: str, tmp_path: Path) -> None:
+    path = tmp_path / "design.mmd"
+    path.write_text("flowchart TD\n  a[master-1] --- b[worker-1]\n")
+    imported = resolve(location)(path=path)
+    assert [machine.name for machine in imported.topology.machines] == ["master-1", "worker-1"]
+    assert imported.gaps
+
+
+def test_elsewhere_lists_regions_other_than_the_priced_one() -> None:
+    cluster = reference()
+    assert cluster.sites[0].region == cost.PRICED_REGION
+    assert cost.elsewhere(cluster) == ()
+    moved = cluster.with_component(replace(cluster.sites[0], region="eu-west-1"))
+    assert cost.elsewhere(moved) == ("eu-west-1",)
+
+
+def test_answers_ticks_steps_times_per_design() -> None:
+    cluster = parse(
+        "{meshlab: v1, name: tiny, sites: [{name: dc, network: 10.40.0.0/24}],"
+        " machines: [{name: cp, role: control-plane, site: dc, address: 10.40.0.11}]}"
+    )
+    tick, progress = Mock(), Mock()
+    answers(cluster, samples=100, changed={"same": cluster}, tick=tick, progress=progress)
+    assert tick.call_count == 2 * STEPS
+    assert progress.called
+
+
+def test_faults_accept_a_machine_by_keyword() -> None:
+    assert Fault.pause(machine="master-1", at=1.0, lasts=2.0) == Fault.pause("master-1", 1.0, 2.0)
+    assert Fault.restart(machine="master-1", at=1.0) == Fault.restart("master-1", 1.0)

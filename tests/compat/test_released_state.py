@@ -1,0 +1,294 @@
+"""State written by each release opens whole, tampering is detected, and newer formats are refused."""
+
+from __future__ import annotations
+
+import json
+import sqlite3
+import tarfile
+from collections.abc import Callable
+from contextlib import closing
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from record_state import contents
+
+from meshlab.incident.cases import noted
+from meshlab.incident.evidence.kept.store import table
+from meshlab.incident.evidence.sources.manifest import BEGINS, lacking
+from meshlab.incident.evidence.sources.store import changed
+from meshlab.incident.gathered import gather, gathered_in, read_incident
+from meshlab.incident.observe.samples import read_samples
+from meshlab.live.secret import Secret
+from meshlab.live.target import DialRule, Target
+from meshlab.model import InputError
+from meshlab.model.formats import VERSIONS, NewerFormat, marker
+from meshlab.model.spec import load, reference
+from meshlab.parameters import Parameters
+from meshlab.parameters.measured import with_file
+from meshlab.provision.cluster.copies import Copies
+from meshlab.provision.cluster.journal import Journal, JournalDamaged
+from meshlab.provision.cluster.mend import mend
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.cluster.seal import verify
+from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.plan.plan import BadPlan, Plan
+from meshlab.provision.run.attach import attach, begun
+from meshlab.simulate import load_scenario
+
+DATA = Path(__file__).parent / "data"
+FIRST, SECOND = "b71deb8", "440d48ed"
+
+every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
+first_release = pytest.mark.parametrize("release", [FIRST])
+
+
+@pytest.fixture
+def release() -> str:
+    return SECOND
+
+
+@pytest.fixture
+def state(release: str, tmp_path: Path) -> Path:
+    with tarfile.open(DATA / release / "state.tar.xz") as archive:
+        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # added in Python 3.11.4
+        archive.extractall(tmp_path / "state")
+    return tmp_path / "state"
+
+
+@pytest.fixture
+def workspace(state: Path) -> Workspace:
+    return Workspace(state / "clusters" / "hybrid")
+
+
+@pytest.fixture
+def plan_file(workspace: Workspace) -> Path:
+    return next(workspace.directory.glob("runs/*/plan.json"))
+
+
+def edit(path: Path, change: Callable[[dict[str, Any]], object]) -> Path:
+    data = json.loads(path.read_text())
+    change(data)
+    path.write_text(json.dumps(data))
+    return path
+
+
+def sql(path: Path, statement: str) -> list[Any]:
+    with closing(sqlite3.connect(path, isolation_level=None)) as db:
+        return db.execute(statement).fetchall()
+
+
+def downgrade(plan: dict[str, Any]) -> None:
+    plan["format"] = marker("plan", 1)
+    for step in plan["steps"]:
+        del step["reads"]
+
+
+@every_release
+def test_state_reads_as_it_did_in_its_release(release: str, state: Path) -> None:
+    assert contents(state) == json.loads((DATA / release / "contents.json").read_text())
+    assert read_incident(state / "incident").timeline.events
+
+
+@every_release
+def test_released_spec_and_scenarios_load(state: Path) -> None:
+    cluster = load(state / "reference.yaml")
+    scenarios = [load_scenario(path, cluster) for path in state.glob("scenarios/*.yaml")]
+    assert scenarios and all(scenario.faults for scenario in scenarios)
+
+
+@every_release
+def test_finished_run_can_be_inspected(state: Path, plan_file: Path) -> None:
+    run = attach(Target.embedded(state), "hybrid", plan_file.parent.name)
+    assert run.outcome is Outcome.DONE
+    assert run.results().keys() == {step.id for step in run.plan}
+    assert run.timeline().events
+
+
+@first_release
+def test_interrupted_format_1_run_is_planned_again(
+    state: Path, workspace: Workspace, plan_file: Path
+) -> None:
+    sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
+    target = Target.embedded(state)
+    assert begun(target, "hybrid", lambda plan: True) is None
+    with pytest.raises(BadPlan, match="format 1"):
+        attach(target, "hybrid", plan_file.parent.name, runner=["false"]).resume()
+
+
+@every_release
+def test_saving_a_released_plan_only_adds_the_marker(plan_file: Path) -> None:
+    written, plan = json.loads(plan_file.read_text()), Plan.load(plan_file)
+    plan.save(plan_file)
+    assert json.loads(plan_file.read_text()) == written | {"format": marker("plan", plan.format)}
+    assert Plan.load(plan_file).hash == Plan.from_dict(plan.to_dict()).hash == written["hash"]
+
+
+@every_release
+@pytest.mark.parametrize(
+    "change",
+    [{"settings": {"a": 1}}, {"intent": "remove"}, {"reads": ["aws/vpc"]}, {"only": "etcd"}, {"until": "x"}],
+    ids=lambda change: next(iter(change)),
+)
+def test_edited_plan_is_refused(plan_file: Path, tmp_path: Path, change: dict[str, Any]) -> None:
+    copy = plan_file.rename(tmp_path / "plan.json")
+    with pytest.raises(InputError, match="altered"):
+        Plan.load(edit(copy, lambda plan: plan["steps"][-1].update(change)))
+
+
+@pytest.mark.parametrize(
+    ("release", "change"),
+    [
+        (SECOND, downgrade),
+        (SECOND, lambda plan: plan.update(format=marker("plan", 1))),
+        (FIRST, lambda plan: plan.update(format=marker("plan", 2))),
+    ],
+)
+def test_forged_format_is_refused(plan_file: Path, tmp_path: Path, change: Any) -> None:
+    with pytest.raises(InputError, match="altered"):
+        Plan.load(edit(plan_file.rename(tmp_path / "plan.json"), change))
+
+
+def test_plan_of_a_run_cannot_be_replaced_by_recomputing_its_hash(plan_file: Path) -> None:
+    Plan.from_dict(json.loads(edit(plan_file, downgrade).read_text())).save(plan_file)
+    with pytest.raises(InputError, match="altered"):
+        Plan.load(plan_file)
+
+
+@first_release
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"name": "production"},
+        {"aws_endpoint": ""},
+        {"aws_endpoint": "https://ec2.example.com"},
+        {"aws_profile": "production"},
+        {"omni_endpoint": "https://omni.example.com"},
+        {"dial_rules": []},
+        {"dial_rules": [{"source": "10.0.0.0/24", "to": "192.0.2.0/24"}]},
+        {"kubeconfig": "admin.yaml"},
+        {"real": True},
+        {"format": marker("target")},
+    ],
+    ids=lambda change: next(iter(change)),
+)
+def test_any_other_target_is_real(state: Path, change: dict[str, Any]) -> None:
+    assert Target.load(edit(state / "target.json", lambda target: target.update(change))).real is True
+
+
+def test_real_is_inferred_when_omitted_and_survives_saving(tmp_path: Path) -> None:
+    rules = (DialRule("10.0.0.0/8", "127.0.0.0/8"),)
+    assert Target("embedded", tmp_path, dial_rules=rules).real is True  # it would call AWS itself
+    embedded = Target("embedded", tmp_path, aws_endpoint="http://127.0.0.1:1", dial_rules=rules)
+    assert embedded.real is False
+    for target in (embedded, replace(embedded, real=True)):
+        target.save(tmp_path / "target.json")
+        assert Target.load(tmp_path / "target.json") == target
+
+
+@every_release
+def test_journal_is_upgraded_and_then_detects_edits(release: str, workspace: Workspace) -> None:
+    store = Strongbox.of(workspace)
+    with Journal(workspace.journal) as journal:
+        assert verify(journal, store) is (release != FIRST)  # format 1 was not sealed
+    assert sql(workspace.journal, "PRAGMA user_version") == [(VERSIONS["journal"],)]
+    sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
+    with Journal(workspace.journal) as journal, pytest.raises(JournalDamaged):
+        verify(journal, store)
+
+
+def test_sealed_journal_cannot_be_edited_by_downgrading_it(workspace: Workspace) -> None:
+    sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
+    sql(workspace.journal, "DROP TABLE chain")
+    sql(workspace.journal, "PRAGMA user_version = 1")
+    with Journal(workspace.journal) as journal, pytest.raises(JournalDamaged):
+        verify(journal, Strongbox.of(workspace))
+
+
+def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
+    original, restored = Strongbox.of(workspace), Strongbox(state / "new.bin", state / "new.key")
+    passphrase = Secret("throwaway test passphrase", name="passphrase")
+    Strongbox(state / "strongbox.backup", passphrase=passphrase).fill(restored)
+    for name in set(original.names()) - {"copies/key"}:  # the snapshot was taken after the backup
+        assert restored.need(name).reveal_bytes() == original.need(name).reveal_bytes()
+    assert list(Copies(workspace, original).read("sample")) == [b"first", b"second"]
+
+
+READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
+    "plan": ("plan.json", Plan.load),
+    "target": ("target.json", Target.load),
+    "incident": ("incident/incident.json", lambda path: read_incident(path.parent)),
+    "samples": ("incident/samples.jsonl", read_samples),
+    "gathered": ("incident/gathered.json", lambda path: gathered_in(path.parent)),
+    "sources": ("incident/sources.json", lambda path: changed(path.parent)),
+    "case": ("incident/case.json", lambda path: noted(path.parent)),
+    "collection": (
+        "manifest.json",
+        lambda path: BEGINS.match(raw := path.read_bytes()) and lacking("m", [raw]),
+    ),
+    "calibration": ("calibration.json", lambda path: with_file(Parameters(), path)),
+}
+
+
+@pytest.mark.parametrize("kind", READERS)
+def test_newer_json_is_refused(state: Path, kind: str) -> None:
+    name, read = READERS[kind]
+    (state / name).write_text(json.dumps({"format": marker(kind, VERSIONS[kind] + 1), "new": 1}) + "\n")
+    with pytest.raises(NewerFormat):
+        read(state / name)
+
+
+@pytest.mark.parametrize("read", [load, lambda path: load_scenario(path, reference())])
+def test_newer_yaml_is_refused(tmp_path: Path, read: Callable[[Path], object]) -> None:
+    (tmp_path / "new.yaml").write_text("meshlab: v99\nnew: 1\n")
+    with pytest.raises(NewerFormat):
+        read(tmp_path / "new.yaml")
+
+
+def test_newer_journal_is_neither_opened_nor_repaired(workspace: Workspace) -> None:
+    sql(workspace.journal, "PRAGMA user_version = 99")
+    before = workspace.journal.read_bytes()
+    with pytest.raises(NewerFormat):
+        Journal(workspace.journal)
+    with pytest.raises(NewerFormat):
+        mend(workspace, ())
+    assert workspace.journal.read_bytes() == before
+
+
+def test_newer_snapshot_and_secret_store_are_refused(workspace: Workspace) -> None:
+    store = Strongbox.of(workspace)
+    for path, use in (
+        (workspace.directory / "copies" / "sample", lambda: list(Copies(workspace, store).read("sample"))),
+        (workspace.strongbox, lambda: store.put("new", Secret("value", name="new"))),
+    ):
+        path.write_bytes(path.read_bytes().replace(b" 1\n", b" 99\n", 1))
+        with pytest.raises(NewerFormat):
+            use()
+
+
+def test_evidence_table_opens_unless_it_is_newer(state: Path) -> None:
+    from pyarrow import parquet
+
+    path = state / "incident" / "evidence.parquet"
+    lines = table(path, ["line"])
+    assert lines.num_rows > 0
+    parquet.write_table(lines.replace_schema_metadata({"format": marker("evidence", 99)}), path)
+    with pytest.raises(NewerFormat):
+        table(path, ["line"])
+
+
+def test_ingest_marks_its_tables_and_never_overwrites_a_newer_incident(tmp_path: Path) -> None:
+    from pyarrow import parquet
+
+    log, folder = tmp_path / "etcd.log", tmp_path / "incident"
+    log.write_text('{"level":"info","ts":"2026-01-01T00:00:00Z","msg":"starting an etcd server"}\n')
+    gather([log], folder)
+    assert parquet.read_metadata(folder / "evidence.parquet").metadata[b"format"].decode() == marker(
+        "evidence"
+    )
+    about = edit(folder / "incident.json", lambda about: about.update(format=marker("incident", 99)))
+    with pytest.raises(NewerFormat):
+        gather([log], folder)
+    assert json.loads(about.read_text())["format"] == marker("incident", 99)
