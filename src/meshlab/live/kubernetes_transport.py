@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
@@ -261,4 +262,4 @@ def refusal(status: int, text: str) -> KubernetesError:
 def _plain(error: Exception) -> str:
     """An urllib3 error without its chain of object representations."""
     text = str(getattr(error, "reason", None) or error)
-    return text.rpartition(">: ")[2] or text
+    return re.sub(r"^HTTPS?Connection\w*\(.*?\): ", "", text.rpartition(">: ")[2] or text)

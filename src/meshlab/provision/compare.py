@@ -160,6 +160,8 @@ def _action(
             " snapshot, or destroy the cluster first",
             "needs-you",
         )
+    if look.hint and step.id in ours:
+        look = Absent(f"{look.reason}. {look.hint}")
     if not waits(step):
         return Action.CREATE, look.reason
     unseen = next((name for name, action in before.items() if action is Action.UNREACHABLE), None)

@@ -145,8 +145,8 @@ def _target(topology: Topology, target: object, directory: Path | None) -> Targe
 
         return running.target_for(topology) if directory is None else Target.embedded(directory)
     else:
-        name = os.path.expanduser(target)
-        if name != "live" and not os.path.exists(name):
+        name = str(Path(target).expanduser())
+        if name != "live" and not Path(name).exists():
             hint = "".join(f" Did you mean {near!r}?" for near in near_names(name, ("embedded", "live")))
             raise NoTarget(f"unknown target {name!r}: use 'embedded', 'live' or a target file.{hint}")
         found = target_for(name, topology)

@@ -284,8 +284,19 @@ class _Probes:
         return found
 
     def _vault_pod(self, pod: str) -> Any:
+        from meshlab.provision.systems.vault import keys
+
+        target, box = self.connections.target, self.connections.strongbox
+
+        def autopilot() -> Any:
+            with self.connections.vault(pod, keys.token(target, box)) as client:
+                return client.autopilot()
+
         with self.connections.vault(pod) as client:
-            return client.health()
+            health = client.health()
+        if health.active and keys.has_token(target, box):
+            self.reads.start(("vault", "autopilot state"), autopilot)
+        return health
 
     @property
     def _vault_client(self) -> Any:

@@ -9,6 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING
 
 from meshlab.live.clients import BOUND_VAULT_TOKEN, SYSTEMS, Clients, not_bound
+from meshlab.live.no_way import NoWay
 from meshlab.live.reach.ways import Ways
 from meshlab.live.target import Target
 from meshlab.once import Once
@@ -169,7 +170,6 @@ class Connections:
         NoWay
             There is no endpoint of it, or no key.
         """
-        from meshlab.live.no_way import NoWay
         from meshlab.live.omni.client import OmniClient
         from meshlab.live.omni.reach import account_for
 
@@ -254,6 +254,8 @@ class Connections:
         from meshlab.live.talos.errors import TalosError
 
         config = None if maintenance else self._bound.talos or self.talosconfig
+        if config is None and not maintenance and self.foreign:
+            raise NoWay(not_bound("talos"))
         timeout = self.target.patience.call if timeout_s is None else timeout_s
         silence = self._silence
         if silence is not None:

@@ -1,0 +1,368 @@
+"""`bind` with the user's own clients, on a cluster that meshlab did not create."""
+
+from __future__ import annotations
+
+import json
+import pickle
+import sys
+import threading
+from collections.abc import Iterator
+from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from pathlib import Path
+from typing import Any
+from urllib.parse import urlsplit
+
+import hvac
+import pytest
+from kubernetes.client import CoreV1Api
+
+import awslab
+import meshlab
+import user_clients
+from meshlab.api.live.arguments import BindError
+from meshlab.api.live.binding import bind
+from meshlab.api.live.observed import observe
+from meshlab.api.live.status import status
+from meshlab.api.live.survey import Survey, TalosMachine
+from meshlab.live.aws.errors import AwsError
+from meshlab.live.kubernetes import KubernetesError, Timeouts
+from meshlab.live.kubernetes_bound import BoundKubernetesApi
+from meshlab.live.kubernetes_streams import secured
+from meshlab.live.no_way import NoWay
+from meshlab.live.omni.reach import account_of
+from meshlab.live.omni.signature import ServiceAccount
+from meshlab.live.reach.ways import Ways
+from meshlab.live.talos.talosconfig import Talosconfig
+from meshlab.live.target import NoTarget, Target
+from meshlab.model import InputError
+from meshlab.provision.cluster.bound import missing_clients, require_clients
+from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.simulate.scenario.checks import check_scenario
+from meshlab.simulate.scenario.scenario import Fault, Scenario
+from own_time import PATIENCE_S
+from user_clients import api_client, aws_session, node, vault_pod
+
+lab, make_lab, state = awslab.lab, awslab.make_lab, user_clients.state
+pytestmark = pytest.mark.usefixtures("state")
+
+CLUSTER = meshlab.reference()
+TOKEN = "do-not-show-this-token"
+AUTOPILOT = "/v1/sys/storage/raft/autopilot/state"
+
+
+class Server(ThreadingHTTPServer):
+    """Canned Kubernetes and Vault responses by path; any other path is forbidden. It also serves as a proxy."""
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.requests: list[tuple[str, Any]] = []
+        self.nodes = [node(machine, CLUSTER) for machine in CLUSTER.machines]
+        self.pods = [vault_pod(*one) for one in enumerate(CLUSTER.control_plane)]
+        self.voters = {
+            f"id-{n}": {"address": f"secrets-{n}.internal:8201", "healthy": True} for n in range(3)
+        }
+        kinds = [{"kind": k, "name": f"{k.lower()}s", "namespaced": k == "Pod"} for k in ("Node", "Pod")]
+        self.replies: dict[str, Any] = {
+            "/readyz": "ok",
+            "/api/v1": {"resources": kinds},
+            "/api/v1/nodes": {"metadata": {"resourceVersion": "1"}, "items": self.nodes},
+            "/api/v1/pods": {"metadata": {"resourceVersion": "1"}, "items": self.pods},
+            "/v1/sys/health": {"initialized": True, "sealed": False, "standby": False},
+            "/v1/sys/leader": {"leader_address": "https://secrets-1.internal:8200"},
+            AUTOPILOT: {"data": {"leader": "id-1", "voters": list(self.voters), "servers": self.voters}},
+        }
+        self.clients = {"kubernetes": api_client(self.url), "vault": hvac.Client(self.url, token=TOKEN)}
+
+
+class Handler(BaseHTTPRequestHandler):
+    server: Server
+
+    def do_GET(self) -> None:
+        self.server.requests.append((self.path, self.headers))
+        denied = {"message": "forbidden", "errors": ["permission denied"]}
+        reply = self.server.replies.get(urlsplit(self.path).path, denied)
+        self.send_response(404 if reply is None else 403 if reply is denied else 200)
+        self.send_header("Content-Type", "application/json")
+        self.end_headers()
+        self.wfile.write((reply if isinstance(reply, str) else json.dumps(reply)).encode())
+
+    def do_CONNECT(self) -> None:
+        self.server.requests.append((self.path, self.headers))
+        self.send_error(403)
+
+    def log_message(self, *_: Any) -> None:
+        pass
+
+
+@pytest.fixture
+def server(state: Path) -> Iterator[Server]:
+    with Server() as made:
+        threading.Thread(target=made.serve_forever, args=(0.01,), daemon=True).start()
+        yield made
+        made.shutdown()
+
+
+def read(**clients: Any) -> Any:
+    return bind(CLUSTER, **clients).status(CLUSTER, timeout=PATIENCE_S)
+
+
+def test_bind_makes_no_call_and_reads_create_no_state(server: Server, state: Path) -> None:
+    live = CLUSTER.bind(**server.clients)
+    machine = live.machine("master-2")
+    shown = [repr(live), repr(live.binding), repr(live.binding.target), repr(machine)]
+    assert server.requests == []
+    found = live.status()
+    frame = found.to_frame()
+    assert (frame.index.name, list(frame)) == ("component", ["state", "source", "detail"])
+    assert list(frame.state[["worker-1", "vault", "etcd", "management"]]) == [
+        "up",
+        "up",
+        "unknown",
+        "unknown",
+    ]
+    assert [machine.status()[row].state for row in ("ec2", "node", "vault")] == ["unknown", "up", "up"]
+    assert live.drift().differences == ()
+    assert len(found.plot().axes[0].patches) == len(frame)
+    assert TOKEN not in "".join([*shown, repr(found), found._repr_html_()])
+    assert not state.exists()
+
+
+def test_a_bound_machine_equals_the_plain_one_and_its_copies_hold_no_client(server: Server) -> None:
+    live, plain = CLUSTER.bind(**server.clients), CLUSTER.machine("master-1")
+    machine = live.machine("master-1")
+    assert (machine, plain, hash(machine)) == (plain, machine, hash(plain))
+    assert type(replace(machine, cores=8)) is type(pickle.loads(pickle.dumps(machine))) is type(plain)
+    with pytest.raises(TypeError):
+        pickle.dumps(live.binding)
+
+
+def test_the_kubernetes_client_supplies_proxy_headers_and_a_fresh_token(server: Server) -> None:
+    tokens = ["Bearer first"]
+    client = api_client(
+        server.url,
+        proxy=server.url,
+        api_key={"authorization": "Bearer expired"},
+        refresh_api_key_hook=lambda configuration: configuration.api_key.update(authorization=tokens[-1]),
+    )
+    client.set_default_header("Impersonate-User", "viewer")
+    headers, binding = dict(client.default_headers), bind(CLUSTER, kubernetes=CoreV1Api(client))
+    with Connections.read_only(binding.target, CLUSTER.name) as connections:
+        assert connections.kubernetes.ready()
+        tokens.append("Bearer second")
+        assert connections.kubernetes.ready()
+    assert [(path, sent["Authorization"], sent["Impersonate-User"]) for path, sent in server.requests] == [
+        (f"{server.url}/readyz", token, "viewer") for token in tokens
+    ], "an absolute URL is what a proxy receives"
+    assert client.default_headers == headers
+    assert len(client.rest_client.pool_manager.pools) == 1, "still open"
+
+
+def test_port_forwarding_goes_through_the_clients_proxy(server: Server) -> None:
+    client = api_client(server.url.replace("http", "https"), proxy=server.url)
+    with pytest.raises(KubernetesError, match="403"):
+        secured(BoundKubernetesApi(client, Timeouts(PATIENCE_S, PATIENCE_S)), "vault", "vault-0", 8200, None)
+    assert [path for path, _ in server.requests] == [f"127.0.0.1:{server.server_port}"]
+
+
+@pytest.mark.parametrize("adapter", [hvac.adapters.JSONAdapter, hvac.adapters.RawAdapter])
+def test_the_vault_client_supplies_hooks_namespace_and_its_current_token(
+    server: Server, adapter: Any
+) -> None:
+    client, seen = hvac.Client(server.url, token="old", namespace="team", adapter=adapter), []
+    client.session.hooks["response"].append(lambda response, **_: seen.append(response.request.method))
+    live = CLUSTER.bind(vault=client)
+    client.token = TOKEN
+    assert live.status()["vault"].state == "up"
+    assert seen == ["GET"] * 3
+    assert {(sent["X-Vault-Token"], sent["X-Vault-Namespace"]) for _, sent in server.requests} == {
+        (TOKEN, "team")
+    }
+
+
+def test_a_denied_read_is_unknown_and_the_rest_still_reports(server: Server) -> None:
+    del server.replies["/api/v1/nodes"], server.replies[AUTOPILOT]
+    found = read(**server.clients)
+    assert [found[name].state for name in ("master-1", "kubernetes-api", "vault")] == ["unknown", "up", "up"]
+    assert "forbidden" in found["master-1"].detail
+    assert "permission denied" in found["vault"].detail
+    drift = CLUSTER.bind(**server.clients).drift()
+    assert (drift.differences, bool(drift)) == ((), True)
+
+
+def test_a_client_that_hangs_is_abandoned_at_the_deadline(server: Server) -> None:
+    release = threading.Event()
+    server.clients["vault"].adapter.request = lambda *_, **__: release.wait()
+    found = bind(CLUSTER, vault=server.clients["vault"]).status(CLUSTER, timeout=0.05)
+    release.set()
+    assert found["vault"].state == "unknown"
+    assert "0.05 s" in found["vault"].detail
+
+
+def test_a_missing_extra_is_named(server: Server, monkeypatch: pytest.MonkeyPatch) -> None:
+    binding = bind(CLUSTER, **server.clients, omni=(server.url, ServiceAccount.generate("viewer")))
+    monkeypatch.setitem(sys.modules, "grpc", None)
+    found = binding.status(CLUSTER, timeout=PATIENCE_S)
+    assert "meshlab[live]" in found["management"].detail
+    assert found["vault"].state == "up"
+
+
+def test_a_token_that_the_http_library_rejects_is_not_quoted(server: Server) -> None:
+    found = read(
+        kubernetes=api_client(server.url, api_key={"authorization": f"Bearer {TOKEN}\n"}),
+        vault=hvac.Client(server.url.replace("//", f"//me:{TOKEN}@"), token=f"{TOKEN}\n"),
+    )
+    assert set(found.to_frame().state) == {"unknown"}
+    assert TOKEN not in found.to_frame().to_csv() + "".join(found.notes)
+
+
+def test_drift_lists_missing_and_extra_nodes_versions_and_voters(server: Server) -> None:
+    server.nodes[5] = node(replace(CLUSTER.machine("worker-3"), address="10.40.0.99"), CLUSTER)
+    server.nodes[0]["status"]["nodeInfo"]["kubeletVersion"] = "v1.35.0"
+    server.replies[AUTOPILOT]["data"]["voters"].pop()
+    assert {(one.component, one.actual) for one in CLUSTER.bind(**server.clients).drift().differences} == {
+        ("worker-3", "missing"),
+        ("ip-10-40-0-99.ec2.internal", "present"),
+        ("master-1", "v1.35.0"),
+        ("vault", "master-1, master-2"),
+    }
+
+
+def test_a_simulation_starts_from_the_observed_leaders_and_failures(server: Server) -> None:
+    server.nodes[3] = node(CLUSTER.machine("worker-1"), CLUSTER, "Unknown")
+    server.pods[2]["metadata"]["labels"]["vault-sealed"] = "true"
+    live = CLUSTER.bind(**server.clients)
+    seen = live.binding.observe(CLUSTER, timeout=PATIENCE_S)
+    assert (seen.down, seen.members_down) == (("worker-1",), (("vault", "master-3"),))
+    scenario = seen.apply_to(Scenario("again", 600, (Fault.fail("worker-1", 60, 60),)))
+    check_scenario(scenario, CLUSTER)
+    assert scenario.initial == {"vault": "master-2"}
+    downtime = live.simulate(fail="master-2", duration="10m", replicates=2).to_frame().downtime_p50_s
+    assert downtime["vault"] > 590 > downtime["etcd"]
+
+
+@pytest.mark.parametrize(("silent", "expected"), [(1, "unreachable"), (3, "unknown")])
+def test_silence_counts_only_where_comparable_machines_respond(silent: int, expected: str) -> None:
+    answers: Any = {
+        ("talos", "machine status", m.name): TalosMachine(no_response="timeout")
+        if n < silent
+        else TalosMachine("running")
+        for n, m in enumerate(CLUSTER.machines)
+    }
+    survey = Survey(CLUSTER, answers)
+    assert status(survey)["master-1"].state == expected
+    assert observe(survey).down == (() if expected == "unknown" else ("master-1",))
+
+
+@pytest.mark.parametrize("argument", ["target", "aws", "talos", "kubernetes", "vault", "omni", "state_dir"])
+def test_a_wrong_type_names_the_argument_but_not_the_value(argument: str) -> None:
+    with pytest.raises(BindError, match=f"{argument}=.*got dict") as caught:
+        bind(CLUSTER, **{argument: {"token": TOKEN}})
+    assert TOKEN not in str(caught.value)
+
+
+def test_bad_targets_and_talosconfigs_are_rejected(tmp_path: Path) -> None:
+    with pytest.raises(BindError):
+        bind(CLUSTER)
+    with pytest.raises(NoTarget, match="Did you mean 'embedded'"):
+        bind(CLUSTER, "embeded")
+    for text in (
+        f"key: [{TOKEN}",
+        "context: a\ncontexts: {a: {endpoints: 5}}",
+        "context: a\ncontexts: {a: {auth: 1}}",
+    ):
+        (tmp_path / "config").write_text(text)
+        with pytest.raises(InputError) as caught:
+            bind(CLUSTER, talos=tmp_path / "config")
+        assert TOKEN not in str(caught.value)
+
+
+def test_ambient_credentials_are_not_used(
+    server: Server, state: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AWS_ENDPOINT_URL", server.url)
+    monkeypatch.setenv("AWS_ACCESS_KEY_ID", "ambient")
+    monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "ambient")
+    monkeypatch.setenv(
+        "OMNI_SERVICE_ACCOUNT_KEY", ServiceAccount.generate("ambient").environment_value().reveal()
+    )
+    target = bind(CLUSTER, Target("mine", state, omni_endpoint=server.url), **server.clients).target
+    assert account_of(target) is None
+    with Connections.read_only(target, CLUSTER.name) as connections:
+        with pytest.raises(AwsError, match="aws="):
+            connections.aws.identity()
+        with pytest.raises(NoWay, match="omni="), connections.omni():
+            pass
+    assert server.requests == []
+
+
+@pytest.mark.parametrize("options", [{}, {"destroy": True}])
+def test_a_running_cluster_without_state_is_neither_brought_up_nor_destroyed(
+    server: Server, state: Path, options: dict[str, bool]
+) -> None:
+    for clients in (server.clients, {"talos": Talosconfig("theirs", (server.url,))}):
+        with pytest.raises(CannotPlan, match="state_dir="):
+            CLUSTER.bind(Target.for_loopback(state), **clients).plan(**options)
+
+
+def test_a_plan_is_checked_for_clients_and_node_names(server: Server, state: Path) -> None:
+    target = bind(CLUSTER, Target.for_loopback(state), kubernetes=server.clients["kubernetes"]).target
+    plan = plan_reboot(CLUSTER, target, ["master-1"])
+    assert set(missing_clients(plan, target)) == {"talos", "vault"}
+    server.replies["/api/v1/nodes/master-1"] = None
+    steps = tuple(
+        replace(
+            plan.steps[0],
+            id=f"kubernetes/{verb}",
+            operation=f"kubernetes.{verb}",
+            settings={"node": "master-1"},
+        )
+        for verb in ("drain", "uncordon")
+    )
+    with pytest.raises(CannotPlan, match="cannot drain master-1"):
+        require_clients(replace(plan, steps=steps), target)
+
+
+def test_untagged_instances_are_found_by_address(lab: awslab.Lab, tmp_path: Path) -> None:
+    instance = lab.launch(lab.net())
+    lab.until(instance, "running")
+    lab.ec2.stop_instances(InstanceIds=[instance])
+    lab.until(instance, "stopped")
+    session, calls = aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
+    assert read(aws=session)["master-1"][:2] == ("down", "aws")
+    drift = bind(CLUSTER, aws=session).drift(CLUSTER, timeout=PATIENCE_S).to_frame()
+    assert list(drift.actual) == ["stopped", "m6i.large", "missing", "missing"]
+    lab.launch(lab.net())
+    assert read(aws=session)["master-1"].state == "unknown", "two VPCs have this address"
+    assert set(calls) == {"DescribeInstances"}
+
+
+def test_a_plan_creates_the_vpc_through_the_users_session(
+    make_lab: Any, tmp_path: Path, state: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    lab = make_lab(zone_ids={zone.name: zone.zone_id for zone in CLUSTER.zones})
+    dialled = []
+
+    def refuse(_: Ways, address: str) -> str:
+        dialled.append(address)
+        raise NoWay("this test has no machines")
+
+    monkeypatch.setattr(Ways, "dial", refuse)
+    session, calls = aws_session(tmp_path, lab.cloud.endpoint, lab.cloud.credentials)
+    plan = CLUSTER.bind(aws=session).plan()
+    calls.clear()
+    with pytest.raises(CannotPlan, match="omni="):
+        plan.apply(approve=plan.approval)
+    assert "CreateVpc" not in calls
+    run = plan.apply(approve=plan.approval, until="aws/vpc").wait()
+    assert run.next_step == "aws/vpc-dns"
+    assert "CreateVpc" in calls
+    assert "CreateSubnet" not in calls
+    assert len(lab.ec2.describe_vpcs(Filters=[{"Name": "cidr", "Values": ["10.20.0.0/16"]}])["Vpcs"]) == 1
+    run.abort()
+    secret = lab.cloud.credentials.secret_key.reveal_bytes()
+    assert not [path for path in state.rglob("*") if path.is_file() and secret in path.read_bytes()]
+    assert dialled == []

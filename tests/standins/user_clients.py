@@ -1,0 +1,83 @@
+"""Clients as a user creates them, and a cluster as another tool leaves it. Everything is on loopback."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Any
+
+import boto3
+import botocore.session
+import pytest
+from botocore.config import Config
+from kubernetes import client
+
+from meshlab.live.aws.credentials import Credentials
+from meshlab.model import Machine, Topology
+
+
+@pytest.fixture
+def state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    """A state directory that does not exist yet, and an environment without proxies or credentials."""
+    for name in list(os.environ):
+        if name.lower().endswith("_proxy") or name.startswith(("AWS_", "VAULT_", "OMNI_")):
+            monkeypatch.delenv(name)
+    monkeypatch.setenv("AWS_EC2_METADATA_DISABLED", "true")
+    monkeypatch.setenv("MESHLAB_STATE", str(tmp_path / "state"))
+    monkeypatch.setenv("MESHLAB_KEYS", str(tmp_path / "state" / "keys"))
+    return tmp_path / "state"
+
+
+def aws_session(folder: Path, endpoint: str, keys: Credentials) -> tuple[Any, list[str]]:
+    """Return a session whose profile names the endpoint, and the operations that its event hook sees."""
+    (folder / "aws-config").write_text(f"[default]\nendpoint_url = {endpoint}\n")
+    core = botocore.session.Session()
+    core.set_config_variable("config_file", str(folder / "aws-config"))
+    core.set_config_variable("credentials_file", os.devnull)
+    core.set_default_client_config(Config(proxies={"none": ""}))
+    session = boto3.Session(
+        keys.access_key, keys.secret_key.reveal(), region_name="us-east-1", botocore_session=core
+    )
+    calls: list[str] = []
+
+    def record(request: Any, event_name: str, **_: Any) -> None:
+        assert request.url.startswith(endpoint)
+        calls.append(event_name.rpartition(".")[2])
+
+    session.events.register("before-send", record)
+    return session, calls
+
+
+def node_name(machine: Machine) -> str:
+    return f"ip-{machine.address.replace('.', '-')}.ec2.internal"
+
+
+def node(machine: Machine, topology: Topology, ready: str = "True") -> dict[str, Any]:
+    labels = {"node-role.kubernetes.io/control-plane": ""} if machine.role == "control-plane" else {}
+    versions = topology.versions
+    return {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": node_name(machine), "labels": labels},
+        "status": {
+            "addresses": [{"type": "InternalIP", "address": machine.address}],
+            "conditions": [{"type": "Ready", "status": ready}],
+            "nodeInfo": {"kubeletVersion": versions.kubernetes, "osImage": f"Talos ({versions.talos})"},
+        },
+    }
+
+
+def vault_pod(number: int, machine: Machine, **labels: str) -> dict[str, Any]:
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": f"secrets-{number}", "labels": {"app.kubernetes.io/name": "vault", **labels}},
+        "spec": {"nodeName": node_name(machine), "containers": [{"name": "vault", "image": "vault"}]},
+    }
+
+
+def api_client(url: str, **settings: Any) -> Any:
+    configuration = client.Configuration(host=url)
+    for name, value in {"proxy": None, "no_proxy": None, **settings}.items():
+        setattr(configuration, name, value)
+    return client.ApiClient(configuration)
