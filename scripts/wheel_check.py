@@ -64,7 +64,10 @@ def tried(extra: str, wheel: Path, scratch: Path) -> bool:
     home, folder = scratch / extra, scratch / f"{extra}-project"
     folder.mkdir()
     venv.create(home, with_pip=True)
-    asked = {"base": str(wheel), "git": f"meshlab @ git+{ROOT.as_uri()}"}.get(extra, f"{wheel}[{extra}]")
+    url = ROOT.as_uri().replace(
+        "file://", "git+file://localhost", 1
+    )  # pip 23 rejects a git URL without a host
+    asked = {"base": str(wheel), "git": f"meshlab @ {url}"}.get(extra, f"{wheel}[{extra}]")
     install = [
         PYTHON,
         "-m",

@@ -27,6 +27,7 @@ PACKAGES = ["jupyterlab>=4.3"]
         ({"url": "file:///deleted/m.whl"}, PACKAGES),
         ({"url": "https://token@example.com/m.git", **GIT}, PACKAGES),
         ({"url": "https://example.com/m.whl?token=secret"}, PACKAGES),
+        ({"url": "file:///usr", **GIT}, ["meshlab[lab] @ git+file://localhost/usr@abc123"]),
         (None, PACKAGES),
     ],
 )
