@@ -110,7 +110,7 @@ class _Reader:
                 faults.append(fault)
                 places.append(("faults", index))
         leaders = self._leaders(root.get("leaders") or {})
-        scenario = Scenario(str(root.get("name", Path(self.file).stem)), horizon, tuple(faults), leaders)
+        scenario = Scenario(str(root.get("name") or Path(self.file).stem), horizon, tuple(faults), leaders)
         if horizon > 0:
             for finding in faults_findings(scenario, self.topology):
                 self._found(finding, places[finding.index] if finding.index >= 0 else ())
