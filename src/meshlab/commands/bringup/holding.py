@@ -24,6 +24,8 @@ def hold(
 
     The flag is in the run's journal and outlives every process. `--release` lets a runner that waits go on; where none
     is at work, `meshlab apply` (or `destroy`) goes on with the run. `--end` is for one that waits for what never comes.
+
+    A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--end` interrupts it.
     """
     from meshlab.provision.cluster.journal import Journal
     from meshlab.provision.cluster.lease import runner_alive
@@ -49,6 +51,8 @@ def hold(
     said = f"{runs[-1]}: " + (
         "released" if release else "held: nothing more is started, what is in flight finishes"
     )
+    if release and alive and attach(where, topology.name, runs[-1]).paused:
+        said += "; still paused at its stop point: `meshlab status` shows how to continue"
     if not alive:
         said += "; no runner is at work: the command that started the run goes on with it"
     answer({"run": runs[-1], "held": not release, "runner_alive": alive}, as_json, said)

@@ -17,6 +17,20 @@ Override = Annotated[
         "--override", help="the words that overrule the guard's refusal of this plan, as it prints them"
     ),
 ]
+Until = Annotated[
+    str | None,
+    typer.Option(
+        "--until", metavar="STEP", help="run up to and including this step (an id from `plan`), then pause"
+    ),
+]
+OneStep = Annotated[bool, typer.Option("--step", help="run the next step, then pause")]
+PauseBeforeIrreversible = Annotated[
+    bool,
+    typer.Option(
+        "--pause-before-irreversible",
+        help="pause before a step that cannot be undone; repeat the command to confirm that step",
+    ),
+]
 Reboot = Annotated[
     list[str] | None,
     typer.Option(

@@ -19,7 +19,9 @@ from meshlab.commands.bringup.options import (
     MakeRoom,
     MendClocks,
     MendMembers,
+    OneStep,
     Override,
+    PauseBeforeIrreversible,
     Reboot,
     Recover,
     Rekey,
@@ -29,6 +31,7 @@ from meshlab.commands.bringup.options import (
     RotateJwt,
     Save,
     Snapshot,
+    Until,
     Upgrade,
     Yes,
 )
@@ -55,6 +58,7 @@ if TYPE_CHECKING:
     from meshlab.provision.guard.rule import Verdict
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.attach import Attached
+    from meshlab.provision.run.drive import Pace
 
 
 def plan(
@@ -195,13 +199,20 @@ def apply(
     override: Override = None,
     yes: Yes = False,
     as_json: Json = False,
+    until: Until = None,
+    step: OneStep = False,
+    pause_before_irreversible: PauseBeforeIrreversible = False,
 ) -> None:
     """Brings the cluster up (or upgrades it, or reboots machines), or goes on with an interrupted run.
 
     Shows the plan in short and asks; a script says --yes or --approve. Ctrl-C holds the run, the same command goes on.
 
+    With --until or --step it pauses there and exits with 0; without them it runs all remaining steps.
+
     Example: `meshlab apply data/reference.yaml --yes`
     """
+    from meshlab.provision.run.drive import Pace
+
     asked = Asked(
         reboot=tuple(reboot or ()),
         upgrade=upgrade,
@@ -225,7 +236,7 @@ def apply(
         made = asked.plan(topology, where, mode)
     for line in shown.passed_over(made, topology):
         say(line)
-    run = _run(made, topology, where, approve, yes, override)
+    run = _run(made, topology, where, approve, yes, override, Pace(until, step, pause_before_irreversible))
     verified = ", verified" if run.plan.purpose == "bring-up" else ""
     left = (
         f"; now take {', '.join(asked.retire)} out of the spec, or `apply` brings it back"
@@ -234,7 +245,7 @@ def apply(
         if asked.reseal
         else ""
     )
-    answer(_outcome(run), as_json, f"done: {len(run.plan)} steps{verified}{left}")
+    _report(run, asked.command(str(spec), target), as_json, f"done: {len(run.plan)} steps{verified}{left}")
 
 
 def destroy(
@@ -246,11 +257,16 @@ def destroy(
     leave_out: LeaveOut = None,
     yes: Yes = False,
     as_json: Json = False,
+    until: Until = None,
+    step: OneStep = False,
+    pause_before_irreversible: PauseBeforeIrreversible = False,
 ) -> None:
     """Takes everything of the cluster away and proves it. Shows what goes, and asks.
 
     Example: `meshlab destroy data/reference.yaml --yes`
     """
+    from meshlab.provision.run.drive import Pace
+
     asked = Asked(destroy=True, leave_out=tuple(leave_out or ()))
     topology = topology_of(spec)
     where = target_of(target, topology)
@@ -258,8 +274,8 @@ def destroy(
         made = asked.plan(topology, where, mode)
     for line in shown.left_out(made, asked.leave_out):
         say(line)
-    run = _run(made, topology, where, approve, yes, override)
-    answer(_outcome(run), as_json, "done: nothing is left")
+    run = _run(made, topology, where, approve, yes, override, Pace(until, step, pause_before_irreversible))
+    _report(run, asked.command(str(spec), target), as_json, "done: nothing is left")
 
 
 def drift(spec: Spec, target: TargetName = "embedded", mode: By = None, as_json: Json = False) -> None:
@@ -343,7 +359,13 @@ def _how_to_approve(made: Plan, command: str, begun: bool) -> str:
 
 
 def _run(
-    made: Plan, topology: Topology, target: Target, typed: str | None, yes: bool, override: str | None = None
+    made: Plan,
+    topology: Topology,
+    target: Target,
+    typed: str | None,
+    yes: bool,
+    override: str | None = None,
+    pace: Pace | None = None,
 ) -> Attached:
     """Runs a plan, approved as the caller said."""
     from meshlab.provision.run.brief import brief
@@ -357,6 +379,7 @@ def _run(
         say,
         override=override,
         show=lambda verdicts: say(brief(made, verdicts)),
+        pace=pace,
     )
 
 
@@ -379,10 +402,11 @@ def _typed(made: Plan, target: Target, typed: str | None, yes: bool, wanted: str
     return input("> ")
 
 
-def _outcome(run: Attached) -> dict[str, Any]:
-    return {
-        "run": run.plan.run,
-        "outcome": run.outcome.value,
-        "steps": run.steps(),
-        "timeline": run.timeline().to_dict(),
-    }
+def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
+    """Print how the run ended, or where it is paused and how to continue it."""
+    now = run.standing()
+    state = now.to_dict()
+    keys = ("run", "outcome", "steps", "paused", "pause_reason", "next_step", "warnings")
+    document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
+    paused = [*shown.standing(now), f"to continue: {command} (add --step or --until STEP to pause again)"]
+    answer(document, as_json, "\n".join(paused) if now.open else done)

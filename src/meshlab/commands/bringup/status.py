@@ -29,6 +29,7 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.plan.plan import Plan
+    from meshlab.provision.run.standing import Standing
     from meshlab.provision.systems.chains.following import Following
     from meshlab.provision.systems.talos.upkeep.troubles import Troubles
 
@@ -48,6 +49,7 @@ def status(
     as_json: Json = False,
 ) -> None:
     """Says how the run stands, who holds it and what is up. Example: `meshlab status data/reference.yaml`"""
+    from meshlab.provision.cluster.workspace import ClientsRequired
     from meshlab.provision.run import others
     from meshlab.provision.run.standing import standing
 
@@ -65,7 +67,11 @@ def status(
     certificate, ours = vault_certificate(topology, where), access(topology, where)
     lines = [now.sentence() if now else f"no run of {topology.name} was begun on {where.name} from here"]
     if now and now.open:
-        lines.append(_how_to_go_on(now.plan, spec, where, target))
+        lines += now.pause_notes()
+        if now.in_process:
+            lines.append(str(ClientsRequired(now.plan.run)))
+        else:
+            lines.append(_how_to_go_on(now.plan, spec, where, target, _pending_stops(now)))
     if other:
         lines.append(other)
     if up is None:
@@ -106,7 +112,16 @@ def status(
     answer(document, as_json, "\n".join(lines))
 
 
-def _how_to_go_on(begun: Plan, spec: Path, where: Target, target: str) -> str:
+def _pending_stops(now: Standing) -> str:
+    """Return the options that keep the stop points which the run has not reached yet."""
+    from meshlab.provision.run.stops import Stops
+
+    until = now.stops.until
+    options = f" --until {until}" if until and Stops(until).allowed(now.plan, now.settled) else ""
+    return options + (" --pause-before-irreversible" if now.stops.before_irreversible else "")
+
+
+def _how_to_go_on(begun: Plan, spec: Path, where: Target, target: str, stops: str = "") -> str:
     """Names the command that goes on with exactly this run: of the spec, or of what this was when the run was begun."""
     from meshlab.model.spec import load
     from meshlab.provision.cluster.workspace import Workspace
@@ -119,7 +134,7 @@ def _how_to_go_on(begun: Plan, spec: Path, where: Target, target: str) -> str:
             topology = load(file)
             asked = Asked.of(begun, topology)
             if asked.plan(topology, where, mode, looked=False).run == begun.run:
-                return f"to go on with it: {asked.command(str(file), target)}"
+                return f"to go on with it: {asked.command(str(file), target)}{stops}"
     return (
         "no command goes on with it, for it was begun from Python or by another version of meshlab:"
         f" `{asked.command(str(spec), target)}` makes a new plan"

@@ -166,6 +166,12 @@ class Attached:
         return next_steps(self.plan, self.results())
 
     @property
+    def started(self) -> bool:
+        """Whether the plan has been approved and its run is in the journal."""
+        with self._journal() as journal:
+            return journal.run(self.plan.run) is not None
+
+    @property
     def in_process(self) -> bool:
         """Whether the run uses the user's clients in a thread instead of a detached runner."""
         return self._directory.in_process.exists()
@@ -177,6 +183,7 @@ class Attached:
 
     @pause_before_irreversible.setter
     def pause_before_irreversible(self, enabled: bool) -> None:
+        self._check_clients()
         if not enabled and self.standing().pause_reason == "irreversible":
             self.hold()
         update_stops(self._directory, self.plan, lambda stops: replace(stops, before_irreversible=enabled))
@@ -247,9 +254,9 @@ class Attached:
             raise NotApproved(
                 f"run {self.plan.run} was superseded ({now.text}): create and approve a new plan"
             )
+        if not self.started:
+            raise NotApproved(f"the plan has not been applied: approve it with `{phrase(self.plan)}`")
         with self._journal() as journal:
-            if journal.run(self.plan.run) is None:
-                raise NotApproved(f"the plan has not been applied: approve it with `{phrase(self.plan)}`")
             verify(journal, Strongbox.of(self._workspace))
         self._check_clients()
         if now.paused and self.target.clients and not RunnerThread.running(self._directory, self.target):
@@ -324,8 +331,8 @@ class Attached:
             journal.hold(True, by=getpass.getuser())
 
     def pause(self) -> None:
-        """`hold` the run unless it is closed: the flag is per cluster and would pause a later run."""
-        if self.outcome not in (Outcome.DONE, Outcome.SUPERSEDED):
+        """`hold` the run if it is open: the flag is per cluster and must not pause another run."""
+        if self.started and self.outcome not in (Outcome.DONE, Outcome.SUPERSEDED):
             self.hold()
 
     def end(self) -> bool:

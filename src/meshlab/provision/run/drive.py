@@ -1,23 +1,34 @@
-"""Running a plan to its end from a terminal: approve, start or attach, say what happens, hold on Ctrl-C."""
+"""Run a plan from a terminal or a notebook cell: approve, start or attach, report progress, pause on Ctrl-C."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, LiveError, Topology
-from meshlab.provision.cluster.approval import approve, phrase
+from meshlab.provision.cluster.approval import approve, consume, phrase
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.guard.observed import live_guard
 from meshlab.provision.guard.rule import Refused, Verdict
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attach import Attached, start_or_attach
+from meshlab.provision.run.attach import Attached, attach, open_runs, start_or_attach
 from meshlab.provision.run.standing import SETTLED_WORDS, stands
+from meshlab.provision.run.stops import check_stop
 from meshlab.provision.run.telling import Telling
 
 Say = Callable[[str], None]
+
+
+@dataclass(frozen=True)
+class Pace:
+    """How far one command or call takes a run; see `start_or_attach`. The default is the whole plan."""
+
+    until: str | None = None
+    step: bool = False
+    pause_before_irreversible: bool = False
 
 
 def drive(
@@ -29,8 +40,9 @@ def drive(
     *,
     override: str | None = None,
     show: Callable[[Mapping[str, Verdict]], None] | None = None,
+    pace: Pace | None = None,
 ) -> Attached:
-    """Runs a plan, or joins its run, until it is over.
+    """Runs a plan, or joins its run, until it is over or reaches a stop point.
 
     Parameters
     ----------
@@ -43,6 +55,8 @@ def drive(
         What the person typed against the guard's refusals; None where nothing was.
     say
         Told each step's end and what it waits for.
+    pace
+        Where to pause. It replaces the stop points of a run that has already started.
 
     Raises
     ------
@@ -55,38 +69,115 @@ def drive(
     LiveError
         The live side failed; the same call goes on with the run.
     """
-    approval = None
+    pace = pace or Pace()
+    check_stop(plan, pace.until, pace.step, "--until")
+    attached = Attached(plan, topology, target)
+
+    def advance() -> None:
+        if start_if_new(attached, words, pace, override=override, show=show):
+            return
+        now = attached.standing()
+        if not now.open:
+            return
+        attached.pause_before_irreversible = pace.pause_before_irreversible
+        say(f"resuming run {plan.run}: {now.place} steps done")
+        if pace.step:
+            attached.step()
+        elif pace.until is not None:
+            attached.run_to(pace.until)
+        else:
+            attached.resume()
+
+    watch(attached, say, advance, "run the same command to continue")
+    return attached
+
+
+def start_if_new(
+    attached: Attached,
+    words: Callable[[str], str],
+    pace: Pace,
+    *,
+    override: str | None = None,
+    show: Callable[[Mapping[str, Verdict]], None] | None = None,
+    replace_paused: bool = False,
+) -> bool:
+    """Approve and start a plan's run, and return True. If the run exists, only record the override.
+
+    With `replace_paused`, a paused run of another plan is ended once this one has passed the guard and is approved.
+    The other parameters are those of `drive`.
+    """
+    plan, topology, target = attached.plan, attached.topology, attached.target
+    approval = overriding = None
     with Journal(Workspace.of(target, plan.cluster).journal) as journal:
-        overriding = None
         if override is not None:
             overriding = approve(plan, override, journal, purpose="override")
-        if plan.changes and journal.run(plan.run) is None:
+        if journal.run(plan.run) is not None:
+            if overriding is not None:
+                consume(overriding, plan, journal, plan.run)
+            return False
+        if plan.changes:
             with live_guard(topology, target) as guard:
                 if show is not None:
                     show({verdict.step: verdict for verdict in guard.verdicts(plan)})
                 if overriding is None:
                     guard.insist(plan)
             approval = approve(plan, words(phrase(plan)), journal)
-        known, records = journal.run(plan.run), journal.records(plan.run)
-        said = max((record.seq for record in records), default=0)
-    steps = stands(plan, records)
-    telling = Telling(plan, [step for step, word in steps.items() if word in SETTLED_WORDS], say)
-    if known is not None and known.outcome is not Outcome.DONE:
-        say(f"going on with the run {plan.run}: {telling.place} done")
-    attached = start_or_attach(plan, topology, target, approval, override=overriding)
+    for run in open_runs(target, plan.cluster) if replace_paused else ():
+        other = attach(target, plan.cluster, run)
+        if other.paused:
+            other.end()
+    start_or_attach(
+        plan,
+        topology,
+        target,
+        approval,
+        override=overriding,
+        until=pace.until,
+        step=pace.step,
+        pause_before_irreversible=pace.pause_before_irreversible,
+    )
+    return True
+
+
+def watch(
+    attached: Attached,
+    say: Say,
+    advance: Callable[[], object],
+    how_to_continue: str,
+    *,
+    stop_on_hold: bool = False,
+    timeout_s: float | None = None,
+) -> None:
+    """Call `advance`, then report progress until the run ends or pauses. Ctrl-C pauses the run.
+
+    Raises
+    ------
+    Refused, CheckFailed, LiveError
+        The run is neither done nor paused.
+    TimeoutError
+        It is still running after `timeout_s` seconds.
+    """
+    plan, records = attached.plan, attached.records()
+    telling = Telling(plan, [s for s, word in stands(plan, records).items() if word in SETTLED_WORDS], say)
     try:
-        for event in attached.follow(after=said):
+        advance()
+        after = max((record.seq for record in records), default=0)
+        for event in attached.follow(after, stop_on_hold=stop_on_hold, timeout_s=timeout_s):
             telling.tell(event)
     except KeyboardInterrupt:
-        attached.hold()
-        telling.flush()
-        say(f"held at {telling.place}: nothing more is started; the same command goes on with it")
+        if attached.started:
+            attached.pause()
+            telling.flush()
+            say(f"pausing at {telling.place.strip()}: steps in progress finish first; {how_to_continue}")
         raise
     telling.flush()
-    if attached.outcome is Outcome.CHECK_FAILED:
-        raise CheckFailed(attached.text or "a verification does not hold")
-    if attached.outcome is Outcome.REFUSED:
-        raise Refused(f"{attached.text}\nto do it all the same, type: {phrase(plan, 'override')}")
-    if attached.outcome is not Outcome.DONE:
-        raise LiveError(attached.text or "the run was interrupted; the same command goes on with it")
-    return attached
+    now = attached.standing()
+    if now.outcome is Outcome.CHECK_FAILED:
+        raise CheckFailed(now.text or "verification failed")
+    if now.outcome is Outcome.REFUSED:
+        raise Refused(f"{now.text}\nto do it all the same, type: {phrase(plan, 'override')}")
+    if now.state == "interrupted":
+        log = Workspace.of(attached.target, plan.cluster).run(plan.run).log
+        raise LiveError(f"the run was interrupted (see {log}); {how_to_continue}")
+    if now.outcome.final and now.outcome is not Outcome.DONE:
+        raise LiveError(now.text)

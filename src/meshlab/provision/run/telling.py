@@ -72,7 +72,7 @@ class Telling:
         found, self._found = self._found, []
         if not found:
             return
-        checks = sum(map(_is_check, found))
+        checks = sum(map(is_check, found))
         others = len(found) - checks
         there = "gone" if any(step.intent == "remove" for step in found) else "there"
         if len(found) == 1:
@@ -108,8 +108,9 @@ def titled(title: str, text: str) -> str:
 
 def status_label(step: Step, status: str) -> str:
     """Return a step's status for display: a finished check or wait has "passed"."""
-    return "passed" if status in SETTLED_WORDS and _is_check(step) else status
+    return "passed" if status in SETTLED_WORDS and is_check(step) else status
 
 
-def _is_check(step: Step) -> bool:
+def is_check(step: Step) -> bool:
+    """Return whether a step only verifies or waits, and changes nothing."""
     return step.intent == "check" or (step.intent == "ensure" and isinstance(operation_for(step), Waiting))

@@ -1,0 +1,86 @@
+"""Validate the keyword arguments of `Cluster.plan` and convert them to a plan request."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from dataclasses import fields, replace
+from pathlib import Path
+from typing import Any
+
+from meshlab.api.arguments import names
+from meshlab.model import InputError, Topology
+from meshlab.model.near import near_names
+from meshlab.provision.request import Asked
+
+_DEFAULTS = {field.name: field.default for field in fields(Asked)}
+_CHOICES = {
+    "mode": ("omni", "direct"),
+    "upgrade": ("talos", "kubernetes"),
+    "rotate_ca": ("talos", "kubernetes"),
+    "recover": ("etcd", "vault"),
+    "save": ("etcd", "vault"),
+}
+
+
+def request_from(topology: Topology, options: Mapping[str, Any]) -> Asked:
+    """Return the request for these options. Errors name Python arguments, not command-line flags."""
+    known = ["mode", *_DEFAULTS]
+    for name in options:
+        if name not in known:
+            near = near_names(name, known)
+            hint = f"did you mean {near[0]!r}?" if near else f"the options are {', '.join(known)}"
+            raise InputError.single("plan", f"unknown option {name!r}", hint)
+    values = {name: _value(topology, name, value) for name, value in options.items() if value is not None}
+    values.pop("mode", None)
+    try:
+        return Asked(**values)
+    except InputError as error:
+        raise InputError(
+            replace(p, file=as_keywords(p.file), message=as_keywords(p.message), hint=as_keywords(p.hint))
+            for p in error.problems
+        ) from None
+
+
+def as_keywords(text: str) -> str:
+    """Spell the command-line flags in a message as keyword arguments.
+
+    Examples
+    --------
+    >>> as_keywords("add --recover etcd or --leave-out")
+    "add recover='etcd' or leave_out="
+    """
+
+    def keyword(found: re.Match[str]) -> str:
+        return f"{found[1].replace('-', '_')}={repr(found[2]) if found[2] else ''}"
+
+    flags = "|".join(name.replace("_", "-") for name in ("mode", *_DEFAULTS))
+    return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", keyword, text)
+
+
+def _value(topology: Topology, name: str, value: Any) -> Any:
+    if name in _CHOICES:
+        if value not in _CHOICES[name]:
+            hint = "the version is taken from the design: cluster.update('versions', talos=...)"
+            message = f"must be {' or '.join(map(repr, _CHOICES[name]))}, got {value!r}"
+            raise InputError.single(name, message, hint if name == "upgrade" else "")
+        return value
+    if _DEFAULTS[name] is False:
+        if not isinstance(value, bool):
+            raise InputError.single(name, f"must be True or False, got {value!r}")
+        return value
+    if name == "snapshot":
+        return Path(str(value)).expanduser()
+    if name == "rekey":
+        if not (isinstance(value, str) and value):
+            raise InputError.single(name, f"must be threshold/shares, such as '3/5', got {value!r}")
+        return value
+    machines = tuple(topology.machine(one).name for one in names(topology, value))
+    # An empty selection must not turn into the default operation, a bring-up.
+    if not machines and name not in ("lost", "leave_out"):
+        raise InputError.single(name, "no machine was given")
+    if name == "make_room":
+        if len(machines) > 1:
+            raise InputError.single(name, f"takes one machine, got {len(machines)}")
+        return machines[0]
+    return machines

@@ -1,0 +1,391 @@
+"""Plans for a cluster: inspect the steps, then approve and apply them."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from html import escape
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Any
+
+from meshlab.api.arguments import Names, extras_named
+from meshlab.api.provisioning.options import as_keywords, request_from
+from meshlab.api.provisioning.runs import Run, advance_and_wait
+from meshlab.api.result import Result, frame_of, listed, plotted
+from meshlab.live.clients import Clients
+from meshlab.live.target import NoTarget, Target
+from meshlab.model import Topology
+from meshlab.provision import notices
+from meshlab.provision.cluster.approval import NotApproved, phrase
+from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.cluster.stuck import protect_this_process
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.observed import verdicts
+from meshlab.provision.guard.rule import Verdict
+from meshlab.provision.plan.draft import CannotPlan, Mode
+from meshlab.provision.plan.phases import phases
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.preview import money, preview, seconds
+from meshlab.provision.request import Asked
+from meshlab.provision.run.attach import Attached, attach
+from meshlab.provision.run.brief import cautions, counted
+from meshlab.provision.run.drive import Pace, start_if_new
+from meshlab.provision.run.histories import left
+from meshlab.provision.run.stops import check_stop, critical_sequences, find_step, is_irreversible
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from meshlab.views.panels.bringup import BringUpPanel
+
+_BIND_FIRST = "use cluster.bind(...).plan(), or cluster.emulate().plan() to rehearse it"
+
+
+def plan(
+    topology: Topology,
+    target: Target | None,
+    *,
+    mode: Mode | None = None,
+    upgrade: str | None = None,
+    reboot: Names | None = None,
+    destroy: bool = False,
+    **other: Any,
+) -> ClusterPlan:
+    """Plan a bring-up, or one other operation. If that operation has an unfinished run, return its plan.
+
+    Parameters
+    ----------
+    topology, target
+        The design and the live systems. Without a target the plan is an offline preview.
+    mode
+        ``"omni"`` or ``"direct"``: what configures the machines. An existing cluster keeps its mode.
+    upgrade
+        ``"talos"`` or ``"kubernetes"``: a rolling upgrade to the version in the design.
+    reboot
+        Machines to reboot, one at a time.
+    destroy
+        Delete the cluster; ``leave_out=`` names unreachable machines that are not wiped.
+    **other
+        ``retire=machines``, ``recover="etcd"|"vault"`` (with ``lost=machines``, ``snapshot=path``),
+        ``save="etcd"|"vault"``, ``rotate_ca="talos"|"kubernetes"``, ``rekey="3/5"``, ``make_room=machine``, or True
+        for ``reseal``, ``rotate_jwt``, ``defragment``, ``mend_members`` or ``mend_clocks``, as in ``meshlab plan``.
+
+    Raises
+    ------
+    InputError
+        An option is unknown or invalid, or two operations were requested.
+    CannotPlan
+        The operation is not possible in the cluster's state, or needs a live cluster.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> plan(reference(), None, reboot="master-1").to_frame().index[0]
+    'talos/reboot-master-1'
+    """
+    request = request_from(
+        topology, {"mode": mode, "upgrade": upgrade, "reboot": reboot, "destroy": destroy} | other
+    )
+    if target is None:
+        made = _offline(request, topology, mode)
+        return ClusterPlan(made, topology, None, Guard(topology).verdicts(made), request.leave_out)
+    protect_this_process(Workspace.of(target, topology.name).journal)
+    made = request.plan(topology, target, mode)
+    return ClusterPlan(
+        made, topology, target, tuple(verdicts(made, topology, target).values()), request.leave_out
+    )
+
+
+def _offline(request: Asked, topology: Topology, mode: Mode | None) -> Plan:
+    if not (request == Asked() or request.destroy or request.upgrade or request.reboot):
+        raise CannotPlan(f"the steps of this operation depend on the live cluster's state: {_BIND_FIRST}")
+    with TemporaryDirectory(prefix="meshlab-preview-") as folder:
+        # A real target gives real durations; with no clients, nothing can be contacted.
+        target = Target("offline", Path(folder), mode=mode or "", clients=Clients())
+        workspace = Workspace(target.cluster_directory(topology.name))
+        workspace.directory.mkdir(parents=True)
+        workspace.strongbox_key.touch()  # keeps the user's key directory untouched
+        return request.plan(topology, target, mode, looked=False)
+
+
+@dataclass(frozen=True, repr=False)
+class StepPreview:
+    """The description of one step, as text and as HTML."""
+
+    text: str
+
+    def __repr__(self) -> str:
+        return self.text
+
+    def _repr_html_(self) -> str:
+        title, _, body = self.text.partition("\n")
+        return f'<p><strong>{escape(title)}</strong></p><p style="white-space: pre-wrap">{escape(body)}</p>'
+
+
+class ClusterPlan(Result):
+    """The steps of one operation on a cluster, from `Cluster.plan`. Nothing changes until it is approved.
+
+    Attributes
+    ----------
+    plan, topology, target
+        The underlying `Plan`, the design, and the live systems (None for an offline preview).
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> steps = meshlab.reference().plan(mode="direct").to_frame()
+    >>> list(steps.index[steps["irreversible"]])
+    ['talos/bootstrap', 'vault/init']
+    """
+
+    def __init__(
+        self,
+        plan: Plan,
+        topology: Topology,
+        target: Target | None,
+        verdicts: Sequence[Verdict] = (),
+        leave_out: Sequence[str] = (),
+    ) -> None:
+        self.plan = plan
+        self.topology = topology
+        self.target = target
+        self._verdicts = {verdict.step: verdict for verdict in verdicts}
+        self._leave_out = leave_out
+
+    @property
+    def approval(self) -> str:
+        """The phrase that approves exactly this plan, such as ``"apply c0dc5391"``."""
+        return phrase(self.plan)
+
+    @property
+    def mode(self) -> str:
+        """``"omni"`` or ``"direct"``: what configures the machines."""
+        return self.plan.mode
+
+    @property
+    def empty(self) -> bool:
+        """Whether there is nothing to change."""
+        return self.plan.empty
+
+    @property
+    def run(self) -> Run | None:
+        """This plan's run, wherever it was started; None before that. Reading it starts nothing.
+
+        For a plan with nothing to change, it is the last finished run of the same operation.
+        """
+        if self.target is None:
+            return None
+        attached = Attached(self.plan, self.topology, self.target)
+        if attached.started:
+            return Run(attached)
+        if self.empty:
+            with Journal(Workspace.of(self.target, self.plan.cluster).journal) as journal:
+                done = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
+            for name in reversed(done):
+                if name.startswith(f"{self.plan.purpose}-{self.plan.life}-"):
+                    earlier = attach(self.target, self.plan.cluster, name)
+                    if earlier.plan.name == self.plan.name:
+                        return Run(earlier)
+        return None
+
+    def apply(
+        self,
+        approve: str | None = None,
+        *,
+        until: str | None = None,
+        step: bool = False,
+        pause_before_irreversible: bool = False,
+        override: str | None = None,
+        replace: bool = False,
+        wait: bool = True,
+        progress: bool = True,
+    ) -> Run:
+        """Approve the plan and run it, to the end or to a stop point. Ctrl-C pauses the run.
+
+        Running the cell again is safe: an interrupted or failed run continues up to its stop point, and a paused run
+        stays paused. Continue it with the methods of `Run`, or with a new `until`.
+
+        Parameters
+        ----------
+        approve
+            The phrase shown with the plan. Not needed if nothing changes or the run has already started.
+        until
+            Run the steps up to and including this one, in plan order, then pause.
+        step
+            Run only the first step, then pause.
+        pause_before_irreversible
+            Pause before each step that cannot be undone (in a destroy plan, before the first deletion).
+        override
+            The phrase from a refusal by the quorum guard. It disables the guard for the rest of this run.
+        replace
+            Abandon a paused run of another plan. Its changes stay in place.
+        wait
+            Block until the run is paused or done.
+        progress
+            Print a line per step while waiting.
+
+        Raises
+        ------
+        InputError
+            `until` is unknown or inside a time-critical sequence. Nothing was started.
+        NotApproved
+            The phrase is missing or belongs to another plan.
+        NoTarget
+            The plan is an offline preview.
+        RunStillOpen
+            Another run holds the cluster's lease.
+        Refused, CheckFailed, LiveError
+            See `Run.wait`. The run remains available as `run`.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> plan = meshlab.reference().emulate().plan()  # doctest: +SKIP
+        >>> plan.apply(approve=plan.approval, step=True, progress=False).state  # doctest: +SKIP
+        'paused'
+        """
+        attached = Attached(self.plan, self.topology, self._live_target())
+        check_stop(self.plan, until, step)
+        needs_phrase = not self.empty and (approve is not None or not attached.started)
+        if needs_phrase and str(approve).split() != self.approval.split():
+            raise NotApproved(f"this plan is not approved: review it, then pass approve={self.approval!r}")
+
+        def start() -> None:
+            pace = Pace(until, step, bool(pause_before_irreversible))
+            overriding = None if override is None else str(override)
+            if not start_if_new(
+                attached, lambda _: str(approve), pace, override=overriding, replace_paused=replace
+            ):
+                attached.reattach(until, pause_before_irreversible)
+
+        if wait:
+            advance_and_wait(attached, start, progress)
+        else:
+            start()
+        return Run(attached, progress)
+
+    def widget(self) -> BringUpPanel:
+        """Return the panel with the approval field and Next step, Run to here, Run all and Pause.
+
+        Raises
+        ------
+        NoTarget
+            The plan is an offline preview.
+        """
+        target = self._live_target()
+        with extras_named():
+            from meshlab.views.panels.bringup import BringUpPanel
+
+            return BringUpPanel(self.plan, self.topology, target)
+
+    def preview(self, step: str) -> StepPreview:
+        """Describe one step: its purpose, changes, preconditions, duration and cost.
+
+        Parameters
+        ----------
+        step
+            A step id from the index of `to_frame`.
+
+        Raises
+        ------
+        InputError
+            There is no such step; the nearest id is suggested.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> "[aws/vpc]" in meshlab.reference().plan().preview("aws/vpc").text
+        True
+        """
+        return StepPreview(preview(self.plan, find_step(self.plan, step)))
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per step, in plan order, indexed by step id.
+
+        The columns are phase, title, action, guard (the quorum guard's verdict at planning time), irreversible,
+        duration_p50_s and duration_p95_s (estimates), and cost_usd_per_month (the change; NaN if the price is unknown).
+        """
+        phase, changes = phases(self.plan, self.topology), {step.id for step in self.plan.changes}
+        rows = []
+        for step in self.plan:
+            cost = math.nan if step.cost.missing else step.cost.monthly
+            verdict = self._verdicts.get(step.id)
+            rows.append(
+                (
+                    step.id,
+                    phase[step.id],
+                    step.title,
+                    str(self.plan.actions.get(step.id, "unknown")),
+                    verdict.ruling if verdict else "unknown",
+                    is_irreversible(self.plan, step),
+                    step.duration.quantile(0.5),
+                    step.duration.quantile(0.95),
+                    (-cost if step.intent == "remove" else cost) if cost and step.id in changes else 0.0,
+                )
+            )
+        text = dict.fromkeys(("step", "phase", "title", "action", "guard"), str)
+        numbers = dict.fromkeys(("duration_p50_s", "duration_p95_s", "cost_usd_per_month"), float)
+        return frame_of(rows, {**text, "irreversible": bool, **numbers})
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Plot the steps, their dependencies and the critical path.
+
+        Parameters
+        ----------
+        ax
+            Axes to draw on, which are returned; by default a new figure is.
+        """
+        with extras_named():
+            from meshlab.views.plots.steps import plot_steps
+
+            return plotted(plot_steps(self.plan, ax), ax, f"Steps and dependencies: {self.plan.name}")
+
+    @property
+    def title(self) -> str:
+        """The operation, its target and mode, and the approval phrase."""
+        if self.target is None:
+            return f"{self.plan.name} (offline preview, {self.mode} mode): {len(self.plan)} steps"
+        kind = "real infrastructure" if self.target.real else "emulated"
+        approval = "" if self.empty else f". Approval phrase: {self.approval}"
+        return f"{self.plan.name} on {self.target.name} ({kind}, {self.mode} mode): {counted(self.plan)}{approval}"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """What to know before approving: refusals, irreversible steps, duration, cost and omissions."""
+        made = self.plan
+        notes = [f"{v.step}: {v.text}" for v in self._verdicts.values() if v.ruling == "refused"]
+        if self.target is None:
+            notes.append(f"Not compared with a live cluster. To apply it, {_BIND_FIRST}.")
+        elif not self.empty and (run := self.run):
+            notes.append(f"Already started ({run.state}); see plan.run.")
+        if irreversible := [step.id for step in made.changes if is_irreversible(made, step)]:
+            notes.append(f"Irreversible: {listed(irreversible)}.")
+        if not self.empty:
+            cost = (
+                f"; {money(made.monthly_cost, made.unpriced)}" if made.monthly_cost or made.unpriced else ""
+            )
+            billed = " on real infrastructure" if cost and self.target and not self.target.real else ""
+            notes.append(f"Takes about {seconds(left(made, ()))}{cost}{billed}.")
+        notes += [
+            f"No pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}." for s in critical_sequences(made)
+        ]
+        notes += cautions(made)
+        omitted = [*notices.unseen(made), *notices.passed_over(made, self.topology)]
+        return [*notes, *map(as_keywords, [*omitted, *notices.left_out(made, self._leave_out)])]
+
+    def _display_frame(self) -> pd.DataFrame:
+        frame = self.to_frame()
+        frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in self.plan.changes]))
+        columns = ["steps", "changes", "cost_usd_per_month"]
+        return frame.groupby("phase", sort=False)[columns].agg(lambda values: values.sum(skipna=False))
+
+    def _live_target(self) -> Target:
+        if self.target is None:
+            raise NoTarget(f"an offline preview cannot be applied: {_BIND_FIRST}")
+        return self.target

@@ -1,0 +1,260 @@
+"""The run of an approved plan: advance it, pause it and inspect its results."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from meshlab.api.arguments import Duration, extras_named, seconds
+from meshlab.api.result import Result, Table, frame_of, plotted
+from meshlab.model import LiveError, Timeline
+from meshlab.provision.cluster.records import SETTLED, Kind
+from meshlab.provision.plan.phases import phases
+from meshlab.provision.run.attach import Attached
+from meshlab.provision.run.drive import watch
+from meshlab.provision.run.standing import SETTLED_WORDS, stands
+from meshlab.provision.run.telling import is_check, status_label
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+
+def advance_and_wait(
+    attached: Attached, advance: Callable[[], object], progress: bool, timeout_s: float | None = None
+) -> None:
+    """Call `advance` and block until the run is paused or done."""
+
+    def report(line: str) -> None:
+        if progress:
+            print(line, flush=True)
+
+    watch(attached, report, advance, "plan.run.resume() continues", stop_on_hold=True, timeout_s=timeout_s)
+
+
+class Run(Result):
+    """The run of an approved plan, from `ClusterPlan.apply` or `ClusterPlan.run`.
+
+    Its state is in the cluster's journal, so it survives a kernel restart. A paused run keeps the cluster's lease,
+    and the quorum guard checks the live cluster again before each disruptive step. Methods that wait print progress,
+    pause the run on Ctrl-C and raise the errors listed under `wait`.
+
+    Attributes
+    ----------
+    progress
+        Whether methods that wait print a line per step.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> plan = meshlab.reference().emulate().plan()  # doctest: +SKIP
+    >>> run = plan.apply(approve=plan.approval, until="aws/vpc")  # doctest: +SKIP
+    >>> run.step().resume().wait().state  # doctest: +SKIP
+    'done'
+    """
+
+    def __init__(self, attached: Attached, progress: bool = True) -> None:
+        self._attached = attached
+        self.progress = progress
+
+    @property
+    def id(self) -> str:
+        """The run's name in the journal and in ``meshlab status``."""
+        return self._attached.plan.run
+
+    @property
+    def state(self) -> str:
+        """The current state.
+
+        ``running``, ``pausing``, ``paused``, ``interrupted`` (the runner is gone), ``done``, ``failed``,
+        ``check-failed``, ``refused`` (by the quorum guard), ``needs-you`` (manual action) or ``superseded``.
+        """
+        return self._attached.standing().state
+
+    @property
+    def next_step(self) -> str | None:
+        """The id of the first unfinished step; None once the run is done."""
+        step = self._attached.next_step
+        return step.id if step else None
+
+    def step(self, *, wait: bool = True) -> Run:
+        """Run the next step, or retry the one that failed, and pause. A time-critical sequence counts as one step.
+
+        Parameters
+        ----------
+        wait
+            Block until the step has finished. If the run is still on its way to a pause, that is awaited first.
+        """
+        now = self._attached.standing()
+        if wait and (now.state == "pausing" or (now.state == "running" and now.stops.until)):
+            self.wait()
+        return self._advance(self._attached.step, wait)
+
+    def run_to(self, step: str, *, wait: bool = True) -> Run:
+        """Run the steps up to and including `step`, in plan order, and pause.
+
+        Parameters
+        ----------
+        step
+            A step id from the index of `to_frame`.
+        wait
+            Block until the run has paused.
+
+        Raises
+        ------
+        InputError
+            The step is unknown or inside a time-critical sequence.
+        """
+        return self._advance(lambda: self._attached.run_to(step), wait)
+
+    def resume(self, *, wait: bool = False) -> Run:
+        """Run the remaining steps in the background, after a pause, a failure or a kernel restart.
+
+        With ``pause_before_irreversible``, this confirms the step the run is paused at; it pauses before the next one.
+
+        Parameters
+        ----------
+        wait
+            Block as `wait` does.
+        """
+        return self._advance(self._attached.resume, wait)
+
+    def pause(self, *, wait: bool = True) -> Run:
+        """Start no more steps. Steps in progress finish, as does a time-critical sequence.
+
+        Parameters
+        ----------
+        wait
+            Block until no step is in progress.
+        """
+        return self._advance(self._attached.pause, wait and self.state in ("running", "pausing"))
+
+    def wait(self, timeout: Duration | None = None) -> Run:
+        """Block until the run is done or paused.
+
+        Parameters
+        ----------
+        timeout
+            How long to wait, such as ``"10m"``; no limit by default.
+
+        Raises
+        ------
+        LiveError
+            A step failed or the runner was interrupted; `resume` retries.
+        Refused
+            The next step would cost a Raft group its quorum.
+        CheckFailed
+            Verification failed; see `checks`.
+        TimeoutError
+            The timeout passed. The run continues.
+        """
+        limit = None if timeout is None else seconds("timeout", timeout, allow_zero=True)
+        advance_and_wait(self._attached, lambda: None, self.progress, limit)
+        return self
+
+    def abort(self) -> Run:
+        """Stop the runner, even within a step, and release the lease. Nothing is rolled back; `resume` continues.
+
+        Raises
+        ------
+        LiveError
+            The runner is still inside an API call after five minutes.
+        """
+        if self._attached.standing().open:
+            self._attached.pause()
+            if not self._attached.end():
+                raise LiveError("the runner is still inside an API call and will stop when that returns")
+        return self
+
+    def _advance(self, action: Callable[[], None], wait: bool) -> Run:
+        if wait:
+            advance_and_wait(self._attached, action, self.progress)
+        else:
+            action()
+        return self
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per step: phase, title, state, attempts, started_s, duration_s and detail.
+
+        ``started_s`` counts from the run's first event. The state is ``waiting``, ``working``, ``done``, ``passed``
+        (a check), ``adopted`` (already in place), ``failed``, ``refused`` or ``needs-you``.
+        """
+        plan, records = self._attached.plan, self._attached.records()
+        phase, states = phases(plan, self._attached.topology), stands(plan, records)
+        rows = []
+        for step in plan:
+            own = [record for record in records if record.step == step.id]
+            started = own[0].time - records[0].time if own else math.nan
+            duration = next((r.time - own[0].time for r in own if r.kind in SETTLED), math.nan)
+            attempts = sum(record.kind is Kind.INTENT for record in own)
+            detail = own[-1].text if own and own[-1].kind not in (Kind.INTENT, Kind.ADOPTED) else ""
+            detail, state = detail.removeprefix(f"{step.title}: "), status_label(step, states[step.id])
+            rows.append((step.id, phase[step.id], step.title, state, attempts, started, duration, detail))
+        text = dict.fromkeys(("step", "phase", "title", "state"), str)
+        return frame_of(
+            rows, text | {"attempts": int, "started_s": float, "duration_s": float, "detail": str}
+        )
+
+    def checks(self) -> Table:
+        """Return the latest verification results, indexed by check, with columns ``passed`` and ``measured``.
+
+        A bring-up lists each property of the design that it measured; other plans list their checks and waits.
+        """
+        plan = self._attached.plan
+        claims = next(
+            (r.data["claims"] for r in reversed(self._attached.records()) if "claims" in r.data), ()
+        )
+        rows = [(claim["claim"], claim["holds"], claim["measured"]) for claim in claims]
+        if plan.purpose != "bring-up" and not rows:
+            rows = [
+                (row["title"], row["state"] == "passed", row["detail"])
+                for step, row in self.to_frame().iterrows()
+                if is_check(plan[str(step)]) and row["state"] not in ("waiting", "working")
+            ]
+        frame = frame_of(rows, {"check": str, "passed": bool, "measured": str})
+        return Table(
+            f"{frame['passed'].sum()} of {len(frame)} checks passed" if rows else "Not verified yet", frame
+        )
+
+    def timeline(self) -> Timeline:
+        """Return the state of each component over the run so far, in seconds from its first event."""
+        return self._attached.timeline()
+
+    def plot(self, ax: Axes | None = None) -> Figure | Axes:
+        """Plot when each finished step ran, one row per phase.
+
+        Parameters
+        ----------
+        ax
+            Axes to draw on, which are returned; by default a new figure is.
+        """
+        with extras_named():
+            from meshlab.views.plots.run_progress import plot_run
+
+            return plotted(
+                plot_run(self.to_frame(), self.title, ax), ax, f"Step times by phase. {self.title}"
+            )
+
+    @property
+    def title(self) -> str:
+        """The plan, its target, the state and the number of finished steps."""
+        now = self._attached.standing()
+        return f"{now.plan.name} on {now.plan.target}: {now.state}, {now.place} steps finished"
+
+    @property
+    def notes(self) -> Sequence[str]:
+        """The next step and warnings of a paused run, or why it stopped."""
+        now = self._attached.standing()
+        notes = [*now.pause_notes(), *([now.text] if now.outcome.final and now.text else [])]
+        if now.open and now.in_process:
+            notes.append(
+                "Runs in this process with your clients. After a restart, bind them again and resume."
+            )
+        return notes
+
+    def _display_frame(self) -> pd.DataFrame:
+        frame = self.to_frame()
+        counts = frame.assign(steps=1, finished=frame["state"].isin([*SETTLED_WORDS, "passed"]))
+        return counts.groupby("phase", sort=False)[["steps", "finished"]].sum()

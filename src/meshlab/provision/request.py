@@ -1,0 +1,243 @@
+"""Select the kind of plan from the options given on the command line or in Python."""
+
+from __future__ import annotations
+
+import shlex
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Literal
+
+from meshlab.model.errors import InputError
+
+if TYPE_CHECKING:
+    from meshlab.live.target import Target
+    from meshlab.model import Topology
+    from meshlab.provision.maintenance.rotation.authority import Of
+    from meshlab.provision.maintenance.saving import Saved
+    from meshlab.provision.maintenance.upgrade import Software
+    from meshlab.provision.plan.draft import Mode
+    from meshlab.provision.plan.plan import Plan
+
+Recovered = Literal["etcd", "vault"]
+
+
+@dataclass(frozen=True)
+class Asked:
+    """What is to be planned; bring-up where nothing else is said.
+
+    Parameters
+    ----------
+    reboot
+        The machines to reboot, in this order.
+    upgrade
+        What to upgrade on all machines.
+    retire
+        The machines that leave the cluster.
+    recover, snapshot
+        What to bring back after its quorum was lost for good, and the copy to do it from.
+    lost
+        The machines that are gone for good, of those that leave, or of the masters of an etcd to recover.
+    rekey
+        The new unseal shares of Vault, how many are enough and how many there are: ``3/5``.
+    reseal
+        Whether Vault is to get the seal that the spec names.
+    rotate_ca
+        Whose certificate authority is followed by a new one.
+    rotate_jwt
+        Whether the clients of Ethereum nodes get another secret.
+    save
+        What to save a copy of.
+    defragment
+        Whether to give back what etcd's databases do not use.
+    mend_members
+        Whether to make etcd's members the masters of the spec again.
+    mend_clocks
+        Whether to set the clocks that are off.
+    make_room
+        The machine whose full system volume is emptied.
+    destroy, leave_out
+        Whether to take everything away, and the dead machines that this does not wait for.
+    """
+
+    reboot: tuple[str, ...] = ()
+    upgrade: Software | None = None
+    retire: tuple[str, ...] = ()
+    recover: Recovered | None = None
+    lost: tuple[str, ...] = ()
+    snapshot: Path | None = None
+    rekey: str = ""
+    reseal: bool = False
+    rotate_ca: Of | None = None
+    rotate_jwt: bool = False
+    save: Saved | None = None
+    defragment: bool = False
+    mend_members: bool = False
+    mend_clocks: bool = False
+    make_room: str = ""
+    destroy: bool = False
+    leave_out: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        kinds = {
+            "--destroy": self.destroy,
+            "--recover": self.recover,
+            "--retire": self.retire,
+            "--upgrade": self.upgrade,
+            "--reboot": self.reboot,
+            "--rekey": self.rekey,
+            "--reseal": self.reseal,
+            "--rotate-ca": self.rotate_ca,
+            "--rotate-jwt": self.rotate_jwt,
+            "--save": self.save,
+            "--defragment": self.defragment,
+            "--mend-members": self.mend_members,
+            "--mend-clocks": self.mend_clocks,
+            "--make-room": self.make_room,
+        }
+        given = [option for option, value in kinds.items() if value]
+        if len(given) > 1:
+            raise InputError.single(
+                given[0], f"this and {given[1]} are two plans", f"leave {given[1]} out; it can come after"
+            )
+        if self.leave_out and not self.destroy:
+            raise InputError.single("--leave-out", "only a destroy leaves machines out", "add --destroy")
+        if self.lost and not (self.recover == "etcd" or self.retire):
+            raise InputError.single(
+                "--lost", "this goes with another option", "add --retire MACHINE or --recover etcd"
+            )
+        if self.snapshot and not self.recover:
+            raise InputError.single("--snapshot", "this is for a recovery", "add --recover etcd or vault")
+
+    @classmethod
+    def of(cls, plan: Plan, topology: Topology) -> Asked:
+        """Gives what a plan was made for, as its steps tell."""
+        from meshlab.provision.bringup import left_out
+        from meshlab.provision.maintenance.clocks import mends_clocks
+        from meshlab.provision.maintenance.defragment import defragments
+        from meshlab.provision.maintenance.members import mends_members
+        from meshlab.provision.maintenance.reboot import rebooted
+        from meshlab.provision.maintenance.recovery.etcd import recovered
+        from meshlab.provision.maintenance.recovery.vault_copy import restored
+        from meshlab.provision.maintenance.retire import lost_ones, retired
+        from meshlab.provision.maintenance.room import emptied
+        from meshlab.provision.maintenance.rotation.authority import rotated
+        from meshlab.provision.maintenance.rotation.jwt import renews_jwt
+        from meshlab.provision.maintenance.rotation.seal import reseals
+        from meshlab.provision.maintenance.rotation.shares import rekeyed
+        from meshlab.provision.maintenance.saving import saved
+        from meshlab.provision.maintenance.upgrade import upgraded
+
+        if plan.purpose == "destroy":
+            return cls(destroy=True, leave_out=tuple(left_out(plan, topology)))
+        if plan.purpose == "recovery":
+            etcd = recovered(plan, topology)
+            if etcd:
+                return cls(recover="etcd", lost=etcd[0], snapshot=etcd[1])
+            return cls(recover="vault", snapshot=restored(plan))
+        if reseals(plan):
+            return cls(reseal=True)
+        if defragments(plan):
+            return cls(defragment=True)
+        if mends_members(plan):
+            return cls(mend_members=True)
+        if mends_clocks(plan):
+            return cls(mend_clocks=True)
+        if machine := emptied(plan):
+            return cls(make_room=machine)
+        if renews_jwt(plan):
+            return cls(rotate_jwt=True)
+        if of := rotated(plan):
+            return cls(rotate_ca=of)
+        if what := saved(plan):
+            return cls(save=what)
+        if shares := rekeyed(plan):
+            return cls(rekey=shares)
+        if leaving := retired(plan):
+            return cls(retire=leaving, lost=lost_ones(plan))
+        upgrade = upgraded(plan)
+        return cls(upgrade=upgrade[0]) if upgrade else cls(reboot=tuple(rebooted(plan)))
+
+    def plan(
+        self, topology: Topology, target: Target, mode: Mode | None = None, *, looked: bool = True
+    ) -> Plan:
+        """Gives the plan, or that of its run where this was begun.
+
+        Parameters
+        ----------
+        mode
+            Who configures the machines; None: as the cluster was begun, else as target or spec say.
+        looked
+            Whether a new plan is compared with the live systems.
+        """
+        from meshlab.provision.bringup import destroy, plan_bringup
+        from meshlab.provision.maintenance.clocks import plan_clocks
+        from meshlab.provision.maintenance.defragment import plan_defragmentation
+        from meshlab.provision.maintenance.members import plan_members
+        from meshlab.provision.maintenance.reboot import plan_reboot
+        from meshlab.provision.maintenance.recovery.etcd import plan_recovery
+        from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
+        from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
+        from meshlab.provision.maintenance.retire import plan_retirement
+        from meshlab.provision.maintenance.room import plan_room
+        from meshlab.provision.maintenance.rotation.authority import plan_rotation
+        from meshlab.provision.maintenance.rotation.jwt import plan_jwt
+        from meshlab.provision.maintenance.rotation.seal import plan_reseal
+        from meshlab.provision.maintenance.rotation.shares import plan_rekey
+        from meshlab.provision.maintenance.saving import plan_save
+        from meshlab.provision.maintenance.upgrade import plan_upgrade
+
+        if self.destroy:
+            return destroy(topology, target, mode, leave_out=self.leave_out, looked=looked)
+        if self.reboot:
+            return plan_reboot(topology, target, self.reboot)
+        if self.retire:
+            return plan_retirement(topology, target, self.retire, self.lost)
+        if self.rekey:
+            return plan_rekey(topology, target, self.rekey)
+        if self.reseal:
+            return plan_reseal(topology, target)
+        if self.rotate_ca:
+            return plan_rotation(topology, target, self.rotate_ca)
+        if self.rotate_jwt:
+            return plan_jwt(topology, target)
+        if self.save:
+            return plan_save(topology, target, self.save)
+        if self.defragment:
+            return plan_defragmentation(topology, target)
+        if self.mend_members:
+            return plan_members(topology, target)
+        if self.mend_clocks:
+            return plan_clocks(topology, target)
+        if self.make_room:
+            return plan_room(topology, target, self.make_room)
+        if self.recover == "vault" and self.snapshot:
+            return plan_restore(topology, target, self.snapshot)
+        if self.recover == "vault":
+            return plan_vault_recovery(topology, target)
+        if self.recover:
+            return plan_recovery(topology, target, self.lost, self.snapshot)
+        if self.upgrade:
+            return plan_upgrade(topology, target, self.upgrade, looked=looked)
+        return plan_bringup(topology, target, mode, looked=looked)
+
+    def command(self, spec: str, target: str = "embedded") -> str:
+        """Gives the command that runs such a plan, or goes on with its run."""
+        words = ["meshlab", "destroy" if self.destroy else "apply", spec]
+        words += [] if target == "embedded" else ["--target", target]
+        words += [word for name in self.reboot for word in ("--reboot", name)]
+        words += ["--upgrade", self.upgrade] if self.upgrade else []
+        words += [word for name in self.retire for word in ("--retire", name)]
+        words += ["--recover", self.recover] if self.recover else []
+        words += [word for name in self.lost for word in ("--lost", name)]
+        words += ["--snapshot", str(self.snapshot)] if self.snapshot else []
+        words += ["--rekey", self.rekey] if self.rekey else []
+        words += ["--reseal"] if self.reseal else []
+        words += ["--rotate-ca", self.rotate_ca] if self.rotate_ca else []
+        words += ["--rotate-jwt"] if self.rotate_jwt else []
+        words += ["--save", self.save] if self.save else []
+        words += ["--defragment"] if self.defragment else []
+        words += ["--mend-members"] if self.mend_members else []
+        words += ["--mend-clocks"] if self.mend_clocks else []
+        words += ["--make-room", self.make_room] if self.make_room else []
+        words += [word for name in self.leave_out for word in ("--leave-out", name)]
+        return shlex.join(words)

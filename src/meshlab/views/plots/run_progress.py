@@ -1,0 +1,31 @@
+"""A chart of when the steps of a run were executed."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from meshlab.views.plots.time_axis import canvas
+from meshlab.views.style import INK, MUTED
+
+if TYPE_CHECKING:
+    import pandas as pd
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+
+def plot_run(steps: pd.DataFrame, title: str, ax: Axes | None = None) -> Figure:
+    """Plot a bar per finished step and a row per phase, from the columns phase, started_s and duration_s."""
+    phases = steps.groupby("phase", sort=False)
+    figure, axes = canvas(ax, (8.0, 1.3 + 0.35 * phases.ngroups))
+    labels = []
+    for row, (phase, own) in enumerate(phases):
+        done = own.dropna(subset="duration_s")
+        spans = list(zip(done["started_s"], done["duration_s"], strict=True))
+        axes.broken_barh(spans, (row - 0.3, 0.6), facecolor=MUTED, edgecolor=INK, linewidth=0.8, alpha=0.6)
+        labels.append(f"{phase} ({len(done)}/{len(own)})")
+    axes.set_yticks(range(len(labels)), labels, parse_math=False)
+    axes.set(
+        ylim=(max(len(labels), 1) - 0.5, -0.5), xlabel="time since the run started, including pauses (s)"
+    )
+    axes.set_title(title, loc="left", fontsize=10, parse_math=False)
+    return figure
