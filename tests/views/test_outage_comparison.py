@@ -1,0 +1,43 @@
+"""The demo's table, the verdict and the outages figure compare the same quantity."""
+
+from __future__ import annotations
+
+import pytest
+
+from meshlab import demo
+from meshlab.incident.explain.replay import Replay, outages
+from meshlab.model import State, Timeline
+from meshlab.model.timeline import Lane
+from meshlab.simulate import Prediction, Scenario
+from meshlab.simulate.layers.objectives import ServiceOutlook
+from meshlab.views.plots.outages import plot_comparison
+
+API = "kubernetes-api"
+
+
+@pytest.mark.parametrize(
+    ("state", "seconds", "apparent", "inside"),
+    [
+        (State.DEGRADED, 1.2, [], True),
+        (State.DEGRADED, 0.3, [], False),
+        (State.DOWN, 20.0, [], False),
+        (State.DOWN, 20.0, [18.0, 22.0], True),
+    ],
+)
+def test_figure_and_table_show_what_the_verdict_compares(state, seconds, apparent, inside) -> None:
+    lane = Lane(API)
+    lane.at(10.0, state)
+    lane.at(10.0 + seconds, State.UP)
+    observed = Timeline("observed", 60.0, tuple(lane.until(60.0)))
+    prediction = Prediction(0, 60.0, 1, (), {API: ServiceOutlook(1.3, 0.96, 1.3, 1.76, 0.98)})
+    found = outages(prediction, observed, {API: apparent})
+    assert found[0].inside is inside
+
+    bars, marker = plot_comparison(found).axes[0].containers
+    low, high = bars[0].get_bbox().intervalx
+    (drawn,) = marker[0].get_xdata()
+    assert drawn == pytest.approx(seconds)
+    assert (low <= drawn <= high) == inside
+
+    table = demo._table(Replay(Scenario("test", 60.0), prediction, observed, found))
+    assert f"({low:.2f} to {high:.2f})" in table and f"{drawn:.2f} (" in table
