@@ -111,7 +111,7 @@ latency.plot()
 # %%
 link = max(cluster.links, key=lambda link: link.latency.mean, default=None)
 delays = ["5ms", "25ms", "45ms"]
-link and cluster.sweep(link, lambda c: c.latency(samples=2000), latency=delays).plot()
+link and cluster.sweep(link, lambda c: c.latency(samples=2000), latency=delays).plot(column="p99_ms")
 
 # %% [markdown]
 # ## Capacity
