@@ -14,11 +14,12 @@ from meshlab.api.arguments import Names, extras_named
 from meshlab.api.provisioning.options import as_keywords, request_from
 from meshlab.api.provisioning.runs import Run, advance_and_wait
 from meshlab.api.result import Result, frame_of, listed, plotted
-from meshlab.live.clients import Clients
+from meshlab.live.clients import Clients, not_bound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
 from meshlab.provision.cluster.approval import NotApproved, phrase
+from meshlab.provision.cluster.bound import missing_clients
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.stuck import protect_this_process
@@ -238,6 +239,8 @@ class ClusterPlan(Result):
             The phrase is missing or belongs to another plan.
         NoTarget
             The plan is an offline preview.
+        CannotPlan
+            A step before the stop point needs a client that is not bound. Nothing was started.
         RunStillOpen
             Another run holds the cluster's lease.
         Refused, CheckFailed, LiveError
@@ -364,6 +367,8 @@ class ClusterPlan(Result):
             notes.append(f"Not compared with a live cluster. To apply it, {_BIND_FIRST}.")
         elif not self.empty and (run := self.run):
             notes.append(f"Already started ({run.state}); see plan.run.")
+        unbound = missing_clients(made, self.target) if self.target else {}
+        notes += [f"{not_bound(system)} (first needed by {ids[0]})." for system, ids in unbound.items()]
         if irreversible := [step.id for step in made.changes if is_irreversible(made, step)]:
             notes.append(f"Irreversible: {listed(irreversible)}.")
         if not self.empty:

@@ -18,6 +18,7 @@ from dataclasses import dataclass, replace
 from meshlab.live.target import Target
 from meshlab.model import MeshlabError, Timeline, Topology
 from meshlab.provision.cluster.approval import Approval, NotApproved, consume, phrase
+from meshlab.provision.cluster.bound import require_clients
 from meshlab.provision.cluster.durable import make_folder, sync
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.lease import Busy, runner_alive, runner_hangs
@@ -32,7 +33,7 @@ from meshlab.provision.plan.step import Step
 from meshlab.provision.run.histories import executed
 from meshlab.provision.run.standing import Standing, stands
 from meshlab.provision.run.stops import Stops, check_stop, next_steps, update_stops
-from meshlab.provision.run.threaded import RunnerThread, require_clients
+from meshlab.provision.run.threaded import RunnerThread, mark_in_process
 
 RUNNER = (sys.executable, "-P", "-m", "meshlab.provision.run.runner")
 POLL_S = 0.1
@@ -94,6 +95,8 @@ def start_or_attach(
     ------
     InputError
         The run cannot pause at `until`. The approval is not consumed.
+    CannotPlan
+        A step before the stop point needs a client that is not bound.
     NotApproved, Refused, RunStillOpen, ClientsRequired
     JournalDamaged
         The journal is not as it was written, or not the one that was sealed; the text names the first entry.
@@ -107,6 +110,8 @@ def start_or_attach(
     with Journal(workspace.journal) as journal:
         known = journal.run(plan.run)
         if known is None:
+            plan.check_executable()
+            require_clients(plan, target, Stops(stops.until).allowed(plan, ()))
             strongbox = Strongbox.of(workspace)
             # First of all: a row that was altered and is then written anew could no longer be told from ours.
             verify(journal, strongbox)
@@ -244,6 +249,7 @@ class Attached:
             self._advance(until)
             update_stops(self._directory, self.plan, lambda s: replace(s, requested=(*s.requested, until)))
         elif now.open and not (now.held or now.paused):
+            require_clients(self.plan, self.target, now.stops.allowed(self.plan, now.settled))
             self._carry()
 
     def _advance(self, until: str | None, *, single: bool = False) -> None:
@@ -259,13 +265,14 @@ class Attached:
         with self._journal() as journal:
             verify(journal, Strongbox.of(self._workspace))
         self._check_clients()
+        steps = Stops(until).allowed(self.plan, now.settled)
+        require_clients(self.plan, self.target, steps)
         if now.paused and self.target.clients and not RunnerThread.running(self._directory, self.target):
             self.end()  # the waiting runner has other credentials than the ones bound now
         # Continuing confirms only the step that the run has stopped in front of.
         confirmed: set[str] = set()
         if now.next_step and (now.paused or (single and not now.alive)):
-            confirmed = {now.next_step.id} & now.stops.unconfirmed(self.plan)
-            confirmed &= Stops(until).allowed(self.plan, now.settled)
+            confirmed = {now.next_step.id} & now.stops.unconfirmed(self.plan) & steps
         update_stops(
             self._directory,
             self.plan,
@@ -295,6 +302,7 @@ class Attached:
             time.sleep(POLL_S / 5)
         if self.alive:
             return
+        self.plan.check_executable()
         runner = self._start_process() if self.target.clients is None else self._start_thread()
         while (not self.alive or self._failed()) and runner.is_alive() and time.monotonic() < deadline:
             time.sleep(POLL_S / 5)
@@ -304,7 +312,7 @@ class Attached:
         return outcome.final and outcome not in (Outcome.DONE, Outcome.SUPERSEDED)
 
     def _start_thread(self) -> threading.Thread:
-        require_clients(self._directory)
+        mark_in_process(self._directory)
         thread = RunnerThread(self._directory, self.target)
         thread.start()
         return thread
@@ -440,7 +448,7 @@ def begun(target: Target, cluster: str, wanted: Callable[[Plan], bool]) -> Plan 
     """Gives the plan of the last begun, unfinished run whose plan is wanted; None where there is none."""
     for run in reversed(open_runs(target, cluster)):
         plan = Plan.load(Workspace(target.cluster_directory(cluster)).run(run).plan)
-        if wanted(plan):
+        if plan.executable and wanted(plan):
             return plan
     return None
 
@@ -496,7 +504,7 @@ def _lay_out(directory: RunDirectory, plan: Plan, topology: Topology, target: Ta
     if target.clients is None:
         target.save(scratch.target)
     else:
-        require_clients(scratch)
+        mark_in_process(scratch)
     for written in (*scratch.path.iterdir(), scratch.path):
         sync(written)
     try:

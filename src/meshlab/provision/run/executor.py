@@ -118,7 +118,7 @@ class Executor:
             step = self._next()
             if step is not None:
                 self._flying[pool.submit(self._work, step)] = step
-            elif self._flying or not self._ready() or (self._failed and not self._journal.held):
+            elif self._flying or self._failed or not self._ready():
                 break
             else:
                 self._pause()
@@ -133,7 +133,7 @@ class Executor:
         text = "held by a person; nothing is in flight" if held else f"paused before {self._ready()[0].id}"
         self._on_pause()
         self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
-        while self._next() is None and (self._journal.held or not self._failed):
+        while self._next() is None:
             self._permit()
             if self._context.stop.wait(HOLD_POLL_S):
                 if held:

@@ -9,6 +9,7 @@ from meshlab.model.timeline import NOT_THERE_YET
 from meshlab.provision.cluster.records import SETTLED, Kind, Record
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.effects import effects_on
 
 Span = tuple[Step, float, float]
 """A step, and from when to when its effects last."""
@@ -106,8 +107,8 @@ def _lanes(plan: Plan, topology: Topology, spans: list[Span], horizon: float) ->
     cause = NOT_THERE_YET if plan.purpose == "bring-up" else ""
     changes: dict[str, list[tuple[float, State | None, str]]] = {}
     for step, start, end in spans:
-        for effect in step.effects:
-            if step.only or effect.component not in topology:
+        for effect in effects_on(step, topology):
+            if step.only:
                 continue
             told = changes.setdefault(effect.component, [])
             if effect.during is not None:

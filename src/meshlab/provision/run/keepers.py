@@ -162,6 +162,8 @@ def works_on_aws(plan: Plan) -> bool:
 
 def reaches_a_cloud(target: Target) -> bool:
     """Says whether AWS may be asked: an embedded target without a cloud of its own never asks the real one."""
+    if target.clients is not None:
+        return target.clients.aws is not None
     return target.real or bool(target.aws_endpoint)
 
 

@@ -87,6 +87,7 @@ def carry(
         Another runner has taken over.
     """
     plan = Plan.load(directory.plan)
+    plan.check_executable()
     if target is None:
         if directory.in_process.exists():
             raise ClientsRequired(plan.run)

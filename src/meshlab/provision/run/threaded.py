@@ -13,7 +13,7 @@ from meshlab.provision.cluster.workspace import RunDirectory
 POLL_S = 0.1
 
 
-def require_clients(directory: RunDirectory) -> None:
+def mark_in_process(directory: RunDirectory) -> None:
     """Mark a run as in-process, and remove what a detached runner would need or a signal could be sent to."""
     replace_durably(directory.in_process, b"")
     directory.target.unlink(missing_ok=True)

@@ -55,6 +55,11 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
     """
 
     def write(draft: Draft, situation: Situation) -> None:
+        if target.clients is not None and target.clients.vault is not None:
+            raise CannotPlan(
+                "restoring a snapshot can invalidate the token of the client passed as vault=: bind without it, so"
+                " that the root token in the secret store is used"
+            )
         if target.vault_token_file:
             raise CannotPlan(
                 "a copy takes Vault's tokens back to what they were, so this takes the root token: use a target without"

@@ -87,6 +87,11 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
     if draft.mode == "omni":
         _through_omni(draft, of, context, pods)
         return
+    if target.clients is not None and of in target.clients.systems:
+        raise CannotPlan(
+            f"the client passed as {of}= would lose access halfway through the rotation: bind without it, so that"
+            " the credentials in the secret store are used"
+        )
     if of == "kubernetes" and target.kubeconfig:
         raise CannotPlan(
             f"{target.kubeconfig} would not know the new authority half-way: use a target without a kubeconfig of its"

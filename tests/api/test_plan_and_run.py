@@ -1,0 +1,344 @@
+"""Running a plan step by step: stop points, pauses, the in-process runner and the command line."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from matplotlib.figure import Figure
+from typer.testing import CliRunner
+
+import fake_world
+import meshlab
+from fake_world import World, plan_of, quick_target, step
+from meshlab.api.provisioning.plans import ClusterPlan
+from meshlab.cli import app
+from meshlab.commands.bringup import plans as commands
+from meshlab.commands.bringup import status
+from meshlab.live.clients import Clients
+from meshlab.live.target import NoTarget, Target
+from meshlab.model import CheckFailed, InputError, LiveError, State
+from meshlab.model.spec import data_file, reference
+from meshlab.provision.cluster.approval import NotApproved, approve, phrase
+from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.records import Kind, Outcome
+from meshlab.provision.cluster.stuck import end_who_blocks
+from meshlab.provision.cluster.workspace import ClientsRequired, Workspace
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.guard.rule import Refused
+from meshlab.provision.plan.step import Effect, Step
+from meshlab.provision.request import Asked
+from meshlab.provision.run import executor, runner, stops
+from meshlab.provision.run.attach import Attached, Progress, RunStillOpen, attach, open_runs, start_or_attach
+from meshlab.provision.run.telling import Telling, titled
+from own_time import until
+
+CLUSTER = reference()
+Planner = Callable[..., ClusterPlan]
+
+
+@pytest.fixture
+def world(tmp_path: Path) -> World:
+    return World(tmp_path / "world")
+
+
+@pytest.fixture
+def target(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Target]:
+    """A target with user-supplied clients, so that runs execute in a thread of the test."""
+    monkeypatch.setattr(executor, "HOLD_POLL_S", 0.02)
+    found = replace(quick_target(tmp_path / "state"), clients=Clients())
+    yield found
+    for run in open_runs(found, "hybrid"):
+        attach(found, "hybrid", run).end()
+
+
+@pytest.fixture
+def planned(world: World, target: Target) -> Planner:
+    """Build a plan. Steps given by name are independent, so only a stop point holds them back."""
+
+    def build(*steps: str | Step, **more: object) -> ClusterPlan:
+        made = (step(world.path, one, "named") if isinstance(one, str) else one for one in steps)
+        return ClusterPlan(plan_of(*made, **more), CLUSTER, target)
+
+    return build
+
+
+def created(world: World) -> list[str]:
+    return sorted(str(row["name"]) for row in world.log())
+
+
+def test_until_step_resume_and_wait(planned: Planner, world: World) -> None:
+    plan = planned("a", "b", "c", "d")
+    assert plan.run is None
+    run = plan.apply(approve=plan.approval, until="b")
+    assert (run.state, run.next_step, created(world)) == ("paused", "c", ["a", "b"])
+    run.step()
+    assert list(run.to_frame()["attempts"]) == [1, 1, 1, 0]
+    for again in ({"until": "b"}, {"step": True}, {}):
+        assert plan.apply(plan.approval, **again).next_step == "d"
+    axes = Figure().subplots()
+    assert run.plot(axes) is axes and len(axes.collections[0].get_paths()) == 3
+    run.resume()
+    run.wait()
+    assert (run.state, run.next_step, created(world)) == ("done", None, ["a", "b", "c", "d"])
+
+
+def test_nothing_starts_without_the_phrase_or_with_an_unknown_step(planned: Planner, target: Target) -> None:
+    plan = planned("aws/vpc")
+    for wrong in (None, True, "apply 00000000"):
+        with pytest.raises(NotApproved):
+            plan.apply(wrong)
+    with pytest.raises(NotApproved):
+        Attached(plan.plan, CLUSTER, target).step()
+    with Journal(Workspace.of(target, "hybrid").journal) as journal:
+        approval = approve(plan.plan, plan.approval, journal)
+        with pytest.raises(InputError, match="did you mean 'aws/vpc'"):
+            start_or_attach(plan.plan, CLUSTER, target, approval, until="aws/vcp")
+        assert journal.runs() == []
+        assert journal.use_approval(approval.nonce, plan.plan.hash, "apply", "unused")
+
+
+def test_a_killed_runner_is_replaced_and_obeys_the_stop_point(
+    planned: Planner, world: World, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MESHLAB_TEST_KILL", "inside-effect:a")
+    monkeypatch.setenv("MESHLAB_TEST_KILL_MARK", str(world.path / "killed"))
+    command = (sys.executable, str(Path(fake_world.__file__).with_name("fake_runner.py")))
+    plan, detached = planned("a", "b").plan, replace(target, clients=None)
+    with Journal(Workspace.of(target, "hybrid").journal) as journal:
+        approval = approve(plan, phrase(plan), journal)
+    assert (
+        start_or_attach(plan, CLUSTER, detached, approval, runner=command, step=True).wait() is Outcome.FAILED
+    )
+    again = start_or_attach(plan, CLUSTER, detached, runner=command)
+    assert (again.wait(), again.alive, created(world)) == (Outcome.HELD, True, ["a"])
+
+
+def test_each_irreversible_step_is_confirmed_separately(
+    planned: Planner, world: World, target: Target
+) -> None:
+    plan = planned("a", step(world.path, "b", "once"), "c", step(world.path, "d", "once"))
+    for _ in range(2):
+        run = plan.apply(plan.approval, pause_before_irreversible=True)
+        assert created(world) == ["a"]
+    assert run.resume().wait().next_step == "d"
+    attached = Attached(plan.plan, CLUSTER, target)
+    assert attached.standing().pause_reason == "irreversible"
+    attached.pause_before_irreversible = False
+    assert run.wait().state == "paused"
+    assert run.step().state == "done"
+
+
+def test_ctrl_c_pauses_and_running_the_cell_again_does_not_resume(
+    planned: Planner, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def interrupt(*_: object) -> None:
+        raise KeyboardInterrupt
+
+    plan = planned(step(world.path, "a", "slow"), step(world.path, "b", "named", "a"))
+    with monkeypatch.context() as patch:
+        patch.setattr(Telling, "tell", interrupt)
+        with pytest.raises(KeyboardInterrupt):
+            plan.apply(plan.approval)
+    assert plan.run.state == "pausing"
+    with pytest.raises(TimeoutError):
+        plan.run.wait("0s")
+    (world.path / "gate").touch()
+    assert (plan.apply(plan.approval).state, created(world)) == ("paused", ["a"])
+
+
+def test_a_voter_lost_during_a_pause_makes_the_guard_refuse(
+    planned: Planner, world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    down: list[str] = []
+    for module in ("run.runner", "guard.observed"):
+        monkeypatch.setattr(f"meshlab.provision.{module}.guard_of", lambda *_: Guard(CLUSTER, lambda: down))
+    first = step(world.path, "a", "named", effects=(Effect("master-1", during=State.BOOTING),))
+    second = step(world.path, "b", "named", "a", effects=(Effect("master-2", during=State.BOOTING),))
+    plan = planned(first, second, purpose="maintenance")
+    run = plan.apply(plan.approval, step=True)
+    down.append("master-3")
+    with pytest.raises(Refused):
+        run.step()
+    assert (run.state, created(world)) == ("refused", ["a"])
+    down.clear()
+    assert run.step().state == "done"
+
+
+def test_a_time_critical_sequence_is_never_split(planned: Planner, world: World) -> None:
+    first, last = "omni/talos-version", "vault/kept-unsealed"
+    plan = planned(step(world.path, first, "slow"), step(world.path, last, "named", first), "z")
+    with pytest.raises(InputError, match=last):
+        plan.apply(plan.approval, until=first)
+    run = plan.apply(plan.approval, step=True, wait=False)
+    until(lambda: run.to_frame().loc[first, "state"] == "working", "the first step to start")
+    run.pause(wait=False)
+    (world.path / "gate").touch()
+    assert (run.wait().state, created(world)) == ("paused", [first, last])
+
+
+def test_upgrade_plans_have_their_critical_sequence_and_pause_warnings() -> None:
+    cluster = meshlab.reference()
+    [sequence] = stops.critical_sequences(cluster.plan(upgrade="talos", mode="omni").plan)
+    assert "omni/talos-upgraded" in sequence.steps
+    direct = cluster.plan(upgrade="talos", mode="direct").plan
+    cordoned, sealed = stops.pause_warnings(direct, direct.ancestors("talos/installer-master-1"))
+    assert "kubernetes/uncordon-master-1" in cordoned and "vault/unseal" in sealed
+    assert stops.pause_warnings(direct, direct.ancestors("talos/install-master-2")) == []
+
+
+def test_a_paused_run_keeps_the_lease_until_it_is_replaced(planned: Planner, world: World) -> None:
+    first, second = planned("a", "b"), planned("c", serial=1)
+    run = first.apply(first.approval, step=True)
+    with pytest.raises(RunStillOpen):
+        second.apply(second.approval)
+    second.apply(second.approval, replace=True)
+    with pytest.raises(NotApproved):
+        run.resume()
+    assert (run.state, created(world)) == ("superseded", ["a", "c"])
+
+
+def test_a_run_with_clients_gets_no_signal_and_continues_only_with_bound_clients(
+    planned: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    used: list[Clients] = []
+    monkeypatch.setattr(
+        fake_world.Named, "perform", lambda _, context: used.append(context.target.clients) or {}
+    )
+    monkeypatch.setattr(os, "kill", lambda *_: pytest.fail("a signal was sent"))
+    plan = planned("a", "b", "c")
+    plan.apply(plan.approval, step=True)
+    rebound = ClusterPlan(plan.plan, CLUSTER, replace(target, clients=Clients()))
+    rebound.run.step()
+
+    terminal = Attached(plan.plan, CLUSTER, replace(target, clients=None))
+    assert terminal.runner_pid is None and terminal.end()
+    with pytest.raises(ClientsRequired):
+        terminal.resume()
+    with pytest.raises(ClientsRequired):
+        runner.carry(Workspace.of(target, "hybrid").run(plan.plan.run), None)
+    assert rebound.run.state == "paused"
+    assert rebound.run.resume().wait().state == "done"
+    assert used == [target.clients, rebound.target.clients, rebound.target.clients]
+
+
+def test_a_kernel_that_blocks_the_journal_is_not_killed(tmp_path: Path) -> None:
+    code = """
+import pathlib, sqlite3, sys
+from meshlab.provision.cluster.stuck import protect_this_process
+protect_this_process(pathlib.Path(sys.argv[1]))
+db = sqlite3.connect(sys.argv[1], isolation_level=None)
+db.executescript("PRAGMA journal_mode=WAL; BEGIN IMMEDIATE")
+print(flush=True)
+sys.stdin.read()
+"""
+    journal, pipe = tmp_path / "journal.sqlite", subprocess.PIPE
+    with subprocess.Popen([sys.executable, "-c", code, journal], stdin=pipe, stdout=pipe) as kernel:
+        kernel.stdout.readline()
+        assert not end_who_blocks(journal)
+        (tmp_path / f".user-process-{kernel.pid}").unlink()
+        assert end_who_blocks(journal)
+    assert kernel.returncode == -signal.SIGKILL
+
+
+def test_losing_the_stop_points_ends_the_runner(planned: Planner, world: World, target: Target) -> None:
+    plan = planned("a", "b")
+    run = plan.apply(plan.approval, step=True)
+    path = Workspace.of(target, "hybrid").run(run.id).stops
+    intact = path.read_text()
+    path.unlink()
+    with pytest.raises(LiveError):
+        run.wait()
+    for damaged in (intact[:20], "[]", intact.replace('"a"', '"x"'), intact.replace("1", "2")):
+        path.write_text(damaged)
+        with pytest.raises(InputError):
+            run.resume()
+    assert created(world) == ["a"]
+
+
+def test_a_failed_check_is_reported_and_can_be_retried(planned: Planner, world: World) -> None:
+    plan = planned(step(world.path, "verify", "claims", intent="check"), purpose="maintenance")
+    with pytest.raises(CheckFailed):
+        plan.apply()
+    assert list(plan.run.checks().to_frame()["passed"]) == [False]
+    (world.path / "holds").touch()
+    assert list(plan.run.step().checks().to_frame()["passed"]) == [True]
+
+
+@pytest.mark.parametrize("command", ["apply", "destroy"])
+def test_the_command_line_pauses_and_status_shows_the_next_step(
+    command: str, planned: Planner, target: Target, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(Asked, "plan", lambda *_, **__: planned("a", "b", "c").plan)
+    monkeypatch.setattr(status, "_up", lambda *_: (None, {}))
+    monkeypatch.setattr(status, "_chains", lambda *_: {})
+    for module in (commands, status):
+        monkeypatch.setattr(module, "target_of", lambda *_: target)
+
+    def call(verb: str, *options: str) -> Any:
+        words = [verb, str(data_file("reference.yaml")), "--json", *options]
+        result = CliRunner().invoke(app, words, catch_exceptions=False)
+        assert result.exit_code == 0
+        return json.loads(result.stdout)
+
+    assert call(command, "--yes", "--until", "a")["next_step"] == "b"
+    assert call(command, "--until", "a")["next_step"] == "b"
+    assert call(command, "--step")["steps"] == {"a": "done", "b": "done", "c": "waiting"}
+    run = call("status")["run"]
+    assert (run["state"], run["pause_reason"], run["next_step"]) == ("paused", "stop-point", "c")
+    assert call(command)["outcome"] == "done"
+
+
+def test_an_offline_preview_touches_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    for variable in ("MESHLAB_STATE", "MESHLAB_KEYS"):
+        monkeypatch.setenv(variable, str(tmp_path / variable))
+    monkeypatch.setattr(socket.socket, "connect", lambda *_: pytest.fail("a connection was opened"))
+    plan = meshlab.reference().plan()
+    frame = plan.to_frame()
+    assert frame["cost_usd_per_month"].sum() == pytest.approx(plan.plan.monthly_cost)
+    assert list(frame.index[frame["irreversible"]]) == ["omni/cluster", "vault/init"]
+    assert len(repr(plan)) < 2000
+    with pytest.raises(NoTarget):
+        plan.apply(plan.approval)
+    assert not list(tmp_path.glob("MESHLAB_*"))
+
+
+def test_the_display_names_target_mode_and_phrase_and_escapes_text(planned: Planner) -> None:
+    plan = planned("<i>", name="<i>")
+    html = plan._repr_html_() + plan.preview("<i>")._repr_html_()
+    assert all(text in html for text in ("embedded", "direct", plan.approval)) and "<i>" not in html
+
+
+@pytest.mark.parametrize(
+    ("options", "named"),
+    [
+        ({"rebot": "master-1"}, "'reboot'"),
+        ({"reboot": "mastr-1"}, "'master-1'"),
+        ({"reboot": []}, "reboot"),
+        ({"destroy": "no"}, "True or False"),
+        ({"upgrade": "1.14"}, "'talos' or 'kubernetes'"),
+        ({"destroy": True, "rotate_jwt": True}, "rotate_jwt="),
+        ({"save": "etcd"}, "bind"),
+    ],
+)
+def test_invalid_options_are_named(options: dict[str, Any], named: str) -> None:
+    with pytest.raises(meshlab.MeshlabError, match=named):
+        meshlab.reference().plan(**options)
+
+
+def test_progress_shows_checks_as_passed_and_titles_once(world: World) -> None:
+    lines: list[str] = []
+    telling = Telling(plan_of(step(world.path, "a", "named", operation="aws.preflight")), (), lines.append)
+    telling.tell(Progress(1, 0.0, "a", Kind.ADOPTED, "it is there already"))
+    telling.flush()
+    assert lines[0].endswith(": passed")
+    assert (titled("Fetch", "Fetch"), titled("Fetch", "Fetch: denied")) == ("Fetch", "Fetch: denied")
