@@ -168,6 +168,11 @@ def test_plot_widget_and_markdown(example, tmp_path):
     assert "etcd.log:" in path.read_text() and "sources/" not in path.read_text()
 
 
+def test_a_file_name_need_not_be_a_valid_cluster_name(tmp_path):
+    (tmp_path / "_März (1).log").write_text(ROUTINE)
+    assert "März (1)" in meshlab.load_incident(tmp_path / "*.log").report(tmp_path / "r.html").read_text()
+
+
 def test_file_names_are_escaped(tmp_path):
     (tmp_path / "<img src=x>.log").touch()
     html = meshlab.load_incident([EXAMPLE, tmp_path])._repr_html_()

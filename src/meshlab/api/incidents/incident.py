@@ -68,7 +68,7 @@ def load_incident(
     source
         A log file, folder, archive (such as a ``talosctl support`` bundle) or glob pattern, or a list of them;
         a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or ``"slow-disk"``, a
-        bundled synthetic example.
+        bundled synthetic example. If only the subfolders tell which machine wrote a file, pass their parent folder.
     cluster
         The cluster that wrote the logs, or the path of its spec. It resolves addresses to machine names and
         allows the cause to be simulated. An incident folder remembers its cluster.

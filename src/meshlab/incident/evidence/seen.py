@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import replace
 
 from meshlab.incident.evidence.names import Names, is_address
@@ -20,6 +21,8 @@ def seen(names: Names, name: str) -> Topology:
 
     Where it names none of a control plane, the reference cluster stands in, and its `origin` says so.
     """
+    # The name comes from a file or folder, and must be valid when the saved spec is loaded again.
+    name = re.sub(r"[^A-Za-z0-9._-]+", "-", name)[:63].strip("._-") or "incident"
     parts = []
     for machine, others in names.machines.items():
         role = names.roles.get(machine) or ("control-plane" if _leads(machine) else "worker")
