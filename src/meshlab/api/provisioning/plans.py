@@ -387,8 +387,10 @@ class ClusterPlan(Result):
     def _display_frame(self) -> pd.DataFrame:
         frame = self.to_frame()
         frame = frame.assign(steps=1, changes=frame.index.isin([step.id for step in self.plan.changes]))
-        columns = ["steps", "changes", "cost_usd_per_month"]
-        return frame.groupby("phase", sort=False)[columns].agg(lambda values: values.sum(skipna=False))
+        cost, groups = "cost_usd_per_month", frame.groupby("phase", sort=False)
+        totals = groups[["steps", "changes", cost]].sum()
+        totals[cost] = totals[cost].where(groups[cost].count() == totals["steps"])  # unknown is not zero
+        return totals
 
     def _live_target(self) -> Target:
         if self.target is None:

@@ -304,8 +304,11 @@ class Attached:
             return
         self.plan.check_executable()
         runner = self._start_process() if self.target.clients is None else self._start_thread()
-        while (not self.alive or self._failed()) and runner.is_alive() and time.monotonic() < deadline:
+        while not self._working() and runner.is_alive() and time.monotonic() < deadline:
             time.sleep(POLL_S / 5)
+
+    def _working(self) -> bool:
+        return self.alive and not self._failed()
 
     def _failed(self) -> bool:
         outcome = self.outcome
