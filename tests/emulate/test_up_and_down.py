@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import os
 import signal
 import subprocess
@@ -13,17 +14,20 @@ from typing import Any
 
 import psutil
 import pytest
+from typer.testing import CliRunner
 
-from meshlab.emulate import lifecycle
+from meshlab.api import embedded
+from meshlab.commands.emulate import app
+from meshlab.emulate import lifecycle, running
 from meshlab.emulate.aws.instances import Instance
 from meshlab.emulate.control import Control, NotUp
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.world import World
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.errors import TalosError
-from meshlab.live.target import NotRunning, Target
+from meshlab.live.target import NoTarget, NotRunning, Target
 from meshlab.model import LiveError, MeshlabError, Site, Topology
-from meshlab.model.spec import load
+from meshlab.model.spec import load, parse
 from own_addresses import dialled, network
 from own_time import PATIENCE_S
 
@@ -48,7 +52,7 @@ def spec(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="module")
 def world(spec: Path, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """One embedded world that the tests of this file share; healed after each by `control`."""
-    folder = tmp_path_factory.mktemp("world") / "state"
+    folder = tmp_path_factory.mktemp("world") / "embedded"
     lifecycle.up(spec, state=folder)
     yield folder
     lifecycle.down(folder)
@@ -106,6 +110,53 @@ def test_without_a_vpn_an_instance_without_a_public_address_is_reached_by_nobody
 def test_a_second_up_says_that_one_is_up(spec: Path, world: Path) -> None:
     with pytest.raises(MeshlabError, match="up already"):
         lifecycle.up(spec, state=world)
+
+
+def test_start_attaches_after_a_day_two_edit_but_not_to_other_machines(
+    world: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MESHLAB_STATE", str(world.parent))
+    assert embedded.start(parse(SPEC + "versions: {talos: v1.13.8}")) == Target.embedded(world)
+    with pytest.raises(running.EmulatorConflict, match="rack-3"):
+        embedded.start(parse(SPEC.replace("rack-2", "rack-3")))
+    with pytest.raises(running.EmulatorConflict, match="direct mode"):
+        embedded.start(parse(SPEC), mode="omni")
+
+
+def test_the_cluster_in_the_way_is_named_across_state_roots_and_left_running(
+    world: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MESHLAB_STATE", str(tmp_path))
+    other = parse(SPEC.replace("tiny", "other"))
+    with pytest.raises(running.EmulatorConflict, match="tiny") as refused:
+        embedded.start(other)
+    assert f"meshlab emulate down {world}" in str(refused.value)
+    assert running.select(str(world)) == world
+    assert not embedded.stop(other) and not embedded.stop(other, Target.embedded(world))
+    assert (lifecycle.status(world)["spec"], running.directories()) == ("tiny", [])
+
+
+def test_a_second_cluster_runs_beside_the_first_and_is_selected_by_name(
+    world: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MESHLAB_STATE", str(world.parent))
+    other = parse(SPEC.replace("tiny", "other").replace(f"{RACKS}.0.", f"{RACKS}.8."))
+    with pytest.raises(NoTarget, match="tiny"):
+        running.target_for(other)
+    target, cli = embedded.start(other), CliRunner()
+    try:
+        assert (running.target_for(other), running.target_for(parse(SPEC)).directory) == (target, world)
+        assert isinstance(cli.invoke(app, ["down"]).exception, MeshlabError)
+        assert cli.invoke(app, ["--name", "other", "kill", "rack-1"]).exit_code == 0
+        first = json.loads(cli.invoke(app, ["status", "--json"]).stdout)
+        assert [(one["spec"], len(one["faults"])) for one in (first, *first["others"])] == [
+            ("tiny", 0),
+            ("other", 1),
+        ]
+        assert cli.invoke(app, ["down", "other"]).exit_code == 0
+        assert running.directories() == [world]
+    finally:
+        embedded.stop(other, target)
 
 
 def test_faults_change_what_status_says_and_heal_takes_them_back(world: Path, control: Control) -> None:

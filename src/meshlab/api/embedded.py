@@ -25,7 +25,7 @@ def start(
     A new emulator has an empty AWS account, Omni, and the bare-metal machines in maintenance mode; applying a plan
     brings the cluster up. It outlives this process. A running emulator is reused if it has the cluster's name,
     networks and machines. Other edits, such as a new version, do not prevent that; emulated hardware and link
-    latencies stay as they were when it started.
+    latencies stay as they were when it started. If the CNI is not flannel, a placeholder for it is installed.
 
     Parameters
     ----------
@@ -64,7 +64,11 @@ def start(
 
     state = None if state_dir is None else Path(state_dir).expanduser()
     return lifecycle.attach(topology, state=state, mode=mode) or lifecycle.up(
-        topology, state=state, progress=progress, mode=mode or ("omni" if topology.orchestrator else "direct")
+        topology,
+        state=state,
+        progress=progress,
+        mode=mode or ("omni" if topology.orchestrator else "direct"),
+        install_cni=True,
     )
 
 

@@ -61,6 +61,12 @@ def up(
         ),
     ] = None,
     as_json: Json = False,
+    cni: Annotated[
+        bool,
+        typer.Option(
+            help="install a placeholder for a CNI other than flannel; else bring-up waits for yours"
+        ),
+    ] = True,
 ) -> None:
     """Starts an empty cloud, racked machines, Omni and discovery. Example: `meshlab emulate up`"""
     from meshlab.emulate.lifecycle import status
@@ -76,6 +82,7 @@ def up(
         reach="public" if public else "private",
         mode="omni" if omni else "direct",
         weather=weather,
+        install_cni=cni,
     )
     if cluster:
         from meshlab.commands.bringup.plans import bring_up
@@ -338,7 +345,7 @@ def seal(as_json: Json = False) -> None:
     """Seals the active Vault, as an operator does; `meshlab apply` unseals it. Example: `meshlab emulate seal`"""
     from meshlab.commands.bringup.mishaps import seal_vault
 
-    pod = seal_vault()
+    pod = seal_vault(_directory())
     answer({"pod": pod}, as_json, f"{pod} is sealed")
 
 
@@ -347,7 +354,7 @@ def remove_peer(machine: Master, as_json: Json = False) -> None:
     """Takes a Vault that runs out of its raft group. Example: `meshlab emulate remove-peer master-2`"""
     from meshlab.commands.bringup.mishaps import remove_vault_peer
 
-    remove_vault_peer(machine)
+    remove_vault_peer(machine, _directory())
     _fault({"fault": "remove-peer", "component": machine}, as_json)
 
 
@@ -356,7 +363,7 @@ def stop(machine: Master, as_json: Json = False) -> None:
     """Stops an instance by the API of AWS, as a person does. Example: `meshlab emulate stop master-2`"""
     from meshlab.commands.bringup.mishaps import stop_instance
 
-    instance = stop_instance(machine)
+    instance = stop_instance(machine, _directory())
     answer({"instance": instance}, as_json, f"{instance} stops; `meshlab emulate heal {machine}` starts it")
 
 

@@ -66,6 +66,7 @@ def up(
     reach: Literal["private", "public"] = "private",
     mode: Literal["direct", "omni"] = "direct",
     weather: int | None = None,
+    install_cni: bool = False,
 ) -> Target:
     """Starts the embedded world of a spec and waits until everything in it listens.
 
@@ -82,6 +83,8 @@ def up(
         ``omni``: the racked machines boot from Omni's media and join it.
     weather
         Seed of the trouble that strikes a small share of calls; None for none.
+    install_cni
+        Install a placeholder for a CNI that Talos does not ship. Otherwise a bring-up waits until you install one.
 
     Raises
     ------
@@ -92,7 +95,7 @@ def up(
         It did not come up; the message holds the end of its log, and nothing is left behind.
     """
     topology = spec if isinstance(spec, Topology) else load(spec)
-    requirements.check(topology)
+    requirements.check(topology, omni=mode == "omni")
     folder = (state or running.directory_for(topology)).absolute()
     with _starting(folder):
         return _up(
@@ -103,6 +106,7 @@ def up(
             reach,
             mode,
             *([] if weather is None else [str(weather)]),
+            *(["--install-cni"] if install_cni else []),
         )
 
 
@@ -201,17 +205,16 @@ def _register(folder: Path, pid: int) -> None:
 
 
 def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progress, deadline: float) -> None:
-    said = ""
+    shown = 0
     while not (folder / "target.json").exists():
         if process.poll() is not None:
             raise LiveError(f"the supervisor ended with status {process.returncode}")
         if time.monotonic() > deadline:
             raise LiveError("the supervisor took too long")
         with contextlib.suppress(OSError):
-            now = (folder / "progress").read_text().strip()
-            if now and now != said:
-                progress(now)
-                said = now
+            for line in (folder / "progress").read_text().split("\n")[shown:-1]:
+                progress(line)
+                shown += 1
         time.sleep(0.05)
 
 

@@ -2,23 +2,33 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from meshlab.emulate.network.addresses import RANGES, loopback, range_of
-from meshlab.emulate.published import INSTALLER, missing
-from meshlab.live.talos.accepted.minors import minor
+from meshlab.emulate.published import INSTALLER, WORD, discontinued, missing, releases
+from meshlab.live.talos.accepted.minors import MINORS
 from meshlab.model import LiveError, Topology
+from meshlab.model.review.versions.known import numbers
 
 _PRIVATE = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
+_LABEL = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 
 
 class CannotEmulate(LiveError):
     """The emulator does not support something in the spec; the message lists what to change."""
 
 
-def check(topology: Topology) -> None:
-    """Raise `CannotEmulate` with every reason why the machines of a cluster cannot be emulated."""
-    problems = [*_address_problems(topology), *_version_problems(topology)]
+def check(topology: Topology, *, omni: bool = False) -> None:
+    """Raise `CannotEmulate` with every reason why a cluster cannot be emulated."""
+    problems = [
+        *_address_problems(topology),
+        *_version_problems(topology),
+        *_aws_problems(topology),
+        *_kubernetes_problems(topology),
+    ]
+    if omni:
+        problems += _disk_problems(topology)
     if problems:
         raise CannotEmulate("\n  - ".join([f"cluster {topology.name} cannot be emulated:", *problems]))
 
@@ -40,6 +50,50 @@ def _address_problems(topology: Topology) -> Iterator[str]:
 
 
 def _version_problems(topology: Topology) -> Iterator[str]:
-    minor(topology.versions.talos)
-    if why := missing(f"{INSTALLER}:{topology.versions.talos}"):
-        yield f"no machine can be of Talos {topology.versions.talos}: {why}"
+    versions = topology.versions
+    for software, version, repository in (
+        ("talos", versions.talos, INSTALLER),
+        ("kubernetes", versions.kubernetes, "ghcr.io/siderolabs/kubelet"),
+    ):
+        newest = {numbers(release)[:2]: f"v{release}" for release in releases(software)}
+        minor, image = numbers(version)[:2], f"{repository}:{version}"
+        change = (
+            f"{software.title()} {version} is not available in the emulator: set `versions.{software}` to"
+        )
+        if software == "talos" and minor not in MINORS:
+            yield f"{change} {' or '.join(newest[known] for known in MINORS)}"
+        elif missing(image):
+            nearest = newest.get(minor) or newest[max(newest) if minor > max(newest) else min(newest)]
+            yield f"{change} {nearest}, or, if {version} exists, set {WORD}={image}"
+
+
+def _aws_problems(topology: Topology) -> Iterator[str]:
+    region = topology.aws_region
+    cloud = {site.name for site in topology.sites if site.place == "aws-region"}
+    for zone in dict.fromkeys(m.zone for m in topology.machines if m.site in cloud and m.zone):
+        if region and not re.fullmatch(f"{re.escape(region)}[a-z]", zone):
+            yield (
+                f"{zone} is not an availability zone of {region}, the one region that is emulated: "
+                f"use zone names such as {region}a"
+            )
+
+
+def _kubernetes_problems(topology: Topology) -> Iterator[str]:
+    """What the API server or a kubelet would reject only late in a bring-up."""
+    for machine in topology.machines:
+        if not re.fullmatch(rf"{_LABEL}(\.{_LABEL})*", machine.name):
+            yield f"{machine.name} is not a valid node name: use lowercase letters, digits, '-' and '.'"
+    for workload in topology.workloads:
+        if workload.role != "vault" and not re.fullmatch(_LABEL, workload.name):
+            yield f"{workload.name} is not a valid StatefulSet name: use lowercase letters, digits and '-'"
+        if not workload.image:
+            yield f"workload {workload.name} has no container image: set its `image`"
+        elif discontinued(workload.image):
+            yield f"{workload.image} is not published: set the `image` of {workload.name} to one that is"
+
+
+def _disk_problems(topology: Topology) -> Iterator[str]:
+    for machine in topology.machines:
+        installable = any(disk.system or disk.name == "xvda" for disk in machine.disks)
+        if machine.disks and not machine.instance_type and not installable:
+            yield f"{machine.name} has no disk to install Talos on: set `system: true` on one of its `disks`"

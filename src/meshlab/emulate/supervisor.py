@@ -1,6 +1,6 @@
 """The process that is the embedded cluster.
 
-``python -m meshlab.emulate.supervisor STATE SPEC private|public direct|omni [SEED]``
+``python -m meshlab.emulate.supervisor STATE SPEC private|public direct|omni [SEED] [--install-cni]``
 
 It serves a control port on loopback; whoever may read its state directory may command it.
 """
@@ -36,10 +36,19 @@ class Supervisor:
     """A world, its faults, and the control port."""
 
     def __init__(
-        self, state: Path, spec: Path, *, private: bool = True, omni: bool = False, weather: int | None = None
+        self,
+        state: Path,
+        spec: Path,
+        *,
+        private: bool = True,
+        omni: bool = False,
+        weather: int | None = None,
+        install_cni: bool = False,
     ) -> None:
         self.state = state
-        self.world = World(load(spec), state, private=private, weather=weather, omni=omni)
+        self.world = World(
+            load(spec), state, private=private, weather=weather, omni=omni, install_cni=install_cni
+        )
         self.faults = Faults(self.world)
         self._ending = asyncio.Event()
         self._token = secrets.token_urlsafe(24)
@@ -64,7 +73,8 @@ class Supervisor:
 
     def _progress(self, text: str) -> None:
         print(text, flush=True)
-        (self.state / "progress").write_text(text)
+        with (self.state / "progress").open("a") as file:
+            print(text, file=file)
 
     async def _serve(self) -> web.AppRunner:
         from aiohttp import web
@@ -135,13 +145,16 @@ def _say_what_waits() -> None:
 def main() -> None:
     """Runs the supervisor as the command line says: state directory, spec, the way to EC2 machines, who manages."""
     state, spec, reach, mode = Path(sys.argv[1]), Path(sys.argv[2]), sys.argv[3], sys.argv[4]
-    weather = int(sys.argv[5]) if len(sys.argv) > 5 else None
+    install_cni = "--install-cni" in sys.argv[5:]
+    weather = next((int(word) for word in sys.argv[5:] if word != "--install-cni"), None)
     logging.basicConfig(level=logging.WARNING, format="%(asctime)s %(levelname)s %(name)s: %(message)s")
     look_seldom()  # all traffic waits meanwhile: on a busy host longer than etcd waits for its leader
 
     async def supervise() -> None:
         private, omni = reach == "private", mode == "omni"
-        await Supervisor(state, spec, private=private, omni=omni, weather=weather).run()
+        await Supervisor(
+            state, spec, private=private, omni=omni, weather=weather, install_cni=install_cni
+        ).run()
 
     try:
         asyncio.run(supervise())

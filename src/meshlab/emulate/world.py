@@ -5,9 +5,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import math
 import uuid
 from collections.abc import Callable
 from dataclasses import replace
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +17,7 @@ from meshlab.emulate import requirements
 from meshlab.emulate.aws.cloud import AwsCloud
 from meshlab.emulate.aws.instances import Instance, PowerHooks
 from meshlab.emulate.aws.settings import AwsSettings
+from meshlab.emulate.kubernetes.own_objects import cni_placeholder
 from meshlab.emulate.kubespan.discovery import DiscoveryService
 from meshlab.emulate.network.addresses import RANGES, loopback, range_of
 from meshlab.emulate.network.fabric import Fabric, LinkPolicy
@@ -37,6 +40,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import DialRule, Patience, ReachRule, Target
 from meshlab.model import Machine as Planned
 from meshlab.model import Topology
+from meshlab.model.components import Networks
 
 Progress = Callable[[str], None]
 PUBLIC, PUBLIC_HERE = "54.214.0.0/16", "127.214.0.0/16"
@@ -61,6 +65,8 @@ class World:
         Seed of the trouble that strikes some of a user's calls to AWS, Talos, Kubernetes and Vault; None for none.
     omni
         Whether the racked machines boot from Omni's media and join it; EC2 machines do as their user data says.
+    install_cni
+        Whether a placeholder is installed for a CNI other than flannel.
     """
 
     def __init__(
@@ -72,7 +78,10 @@ class World:
         private: bool = True,
         weather: int | None = None,
         omni: bool = False,
+        install_cni: bool = False,
     ) -> None:
+        cni = topology.versions.cni
+        self._cni = cni_placeholder(cni) if install_cni and cni != "flannel" else []
         self._from_media = omni
         self.topology = topology
         self.state = state
@@ -95,7 +104,8 @@ class World:
             self.processes,
             self.pods,
             service_network=topology.networks.services,
-            cores={m.name: m.cores for m in topology.machines},
+            cores={m.name: _size(topology, m)[0] for m in topology.machines},
+            extra_manifests=self._cni,
         )
         self.discovery = DiscoveryService(ttl_s=self.timings.discovery_ttl_s)
         self.site = Site(
@@ -111,11 +121,7 @@ class World:
         self.weather = self.site.weather = Weather(weather)
         self.hooks.site = self.site
         self.cloud = AwsCloud(
-            AwsSettings(
-                region=topology.aws_region or AwsSettings.region,
-                talos_versions=(topology.versions.talos,),
-                zone_ids={zone.name: zone.zone_id for zone in topology.zones if zone.zone_id},
-            ),
+            _account(topology),
             hooks=PowerHooks(
                 on_running=self._instance_running,
                 on_stopped=self._instance_stopped,
@@ -144,11 +150,19 @@ class World:
             etcd = await asyncio.to_thread(binaries.etcd)
             if etcd.concern:
                 progress(f"careful: {etcd}")
+        if self._cni:
+            progress(
+                f"note: the spec has `cni: {self.topology.versions.cni}`, so the emulator installs a placeholder CNI; "
+                "on real machines you install the CNI yourself"
+            )
         progress("starting the AWS emulator")
         await self.cloud.start()
         self.cloud.credentials.save(self.state)
         progress("starting Omni")
         await self.omni_up()
+        if self.topology.orchestrator and self.topology.orchestrator.backup_every:
+            self.omni.configure_backup_store()
+            progress("note: the emulated Omni accepts `backup-every`, but takes no etcd backups")
         private_file.write(self.state / KEY_FILE, self.account.environment_value().reveal())
         regions = {site.name for site in self.topology.sites if site.place == "aws-region"}
         racked = [m for m in self.topology.machines if m.site not in regions]
@@ -342,6 +356,32 @@ class World:
         await self.fabric.close()
 
 
+def _account(topology: Topology) -> AwsSettings:
+    """An AWS account in the cluster's region, whose quotas suffice to replace every instance."""
+    instances = [machine for machine in topology.machines if machine.instance_type]
+    networks = (topology.networks.pods, topology.networks.services)
+    unused_defaults = {
+        IPv4Network(cidr) for cidr in (Networks.pods, Networks.services) if cidr not in networks
+    }
+    return AwsSettings(
+        region=topology.aws_region or AwsSettings.region,
+        talos_versions=(topology.versions.talos,),
+        zone_ids={zone.name: zone.zone_id for zone in topology.zones if zone.zone_id},
+        standard_vcpus=max(AwsSettings.standard_vcpus, 2 * sum(machine.cores for machine in instances)),
+        addresses=max(AwsSettings.addresses, sum(machine.elastic_ip for machine in instances)),
+        refused_networks=tuple(one for one in AwsSettings.refused_networks if one[0] not in unused_defaults),
+    )
+
+
+def _size(topology: Topology, machine: Planned) -> tuple[int, int]:
+    """A machine's cores and bytes of memory; where the spec has none, enough for its workloads."""
+    workloads = [workload for workload in topology.workloads if machine.name in workload.machines]
+    return (
+        machine.cores or 4 + math.ceil(sum(workload.cores for workload in workloads)),
+        int(machine.memory or 8 * 2**30 + sum(workload.memory for workload in workloads)),
+    )
+
+
 def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -> Hardware:
     # Another instance is another machine, wherever it stands.
     itself = f"{topology.name}/{planned.name}" + (f"/{instance.id}" if instance else "")
@@ -367,8 +407,8 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
         instance_id=instance.id if instance else "",
         installed=instance is not None,
         talos=(instance and instance.talos) or topology.versions.talos,
-        disks=disks,
-        memory_bytes=int(planned.memory) or 8 * 2**30,
+        disks=disks or (DiskSpec("xvda", 100 * 10**9),),  # where a plan installs if the spec has no disks
+        memory_bytes=_size(topology, planned)[1],
     )
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from contextlib import closing, suppress
+from pathlib import Path
 
 from meshlab.emulate.lifecycle import status
+from meshlab.emulate.running import select
 from meshlab.live.aws import compute
 from meshlab.live.aws.session import AwsSession
 from meshlab.live.target import Target
@@ -18,32 +20,32 @@ from meshlab.provision.manifests import vault
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 
-def seal_vault() -> str:
+def seal_vault(state: Path | None = None) -> str:
     """Seals the pod that is active, which is the only one that lets itself be sealed; gives its name."""
-    return _by_the_active(lambda client: client.write("sys/seal", {}))
+    return _by_the_active(lambda client: client.write("sys/seal", {}), state)
 
 
-def remove_vault_peer(machine: str) -> None:
+def remove_vault_peer(machine: str, state: Path | None = None) -> None:
     """Takes the Vault of a machine out of its raft group, as autopilot does."""
-    running = next((one["running"] for one in status()["machines"] if one["name"] == machine), ())
-    pod = next((pod for pod in _pods() if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
+    running = next((one["running"] for one in status(state)["machines"] if one["name"] == machine), ())
+    pod = next((pod for pod in _pods(state) if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
     if pod is None:
         raise InputError.single("emulate remove-peer", f"no Vault runs on {machine[:60]}")
-    _by_the_active(lambda client: client.remove_peer(pod))
+    _by_the_active(lambda client: client.remove_peer(pod), state)
 
 
-def _pods() -> list[str]:
-    keys = (key.partition("/") for key in status()["pods"])
+def _pods(state: Path | None) -> list[str]:
+    keys = (key.partition("/") for key in status(state)["pods"])
     return [name for namespace, _, name in keys if namespace == vault.NAMESPACE]
 
 
-def _by_the_active(do: Callable[[VaultClient], None]) -> str:
+def _by_the_active(do: Callable[[VaultClient], None], state: Path | None) -> str:
     """Does something as root in the pod of Vault that is active; gives its name."""
-    spec, target = status()["spec"], Target.embedded()
+    spec, target = status(state)["spec"], Target.embedded(state or select())
     box = Strongbox.of(Workspace.of(target, spec))
     token = InitKeys.parse(box.need(INIT_REPLY)).root_token
     with closing(Connections(target, spec, box)) as live:
-        for pod in _pods():
+        for pod in _pods(state):
             with suppress(VaultError), live.vault(pod, token) as client:
                 if client.health().active:
                     do(client)
@@ -51,12 +53,12 @@ def _by_the_active(do: Callable[[VaultClient], None]) -> str:
     raise MeshlabError("no pod of Vault is active")
 
 
-def stop_instance(machine: str) -> str:
+def stop_instance(machine: str, state: Path | None = None) -> str:
     """Stops the instance of a machine; gives its id."""
-    instances = {one["name"]: str(one["instance"]) for one in status()["machines"] if one["instance"]}
+    instances = {one["name"]: str(one["instance"]) for one in status(state)["machines"] if one["instance"]}
     if machine not in instances:
         hint = f"these have one: {', '.join(instances) or 'none'}"
         raise InputError.single("emulate stop", f"{machine[:60]} has no instance", hint)
-    with closing(AwsSession.to(Target.embedded())) as aws:
+    with closing(AwsSession.to(Target.embedded(state or select()))) as aws:
         compute.stop(aws, instances[machine])
     return instances[machine]

@@ -13,7 +13,7 @@ from meshlab.emulate.etcd.client import EtcdClient
 from meshlab.emulate.etcd.wire import Alarm, EtcdError, EtcdUnavailable
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered, refuse
 from meshlab.emulate.faults.machines import power
-from meshlab.emulate.faults.processes import child_of, end_api_server, start_api_server
+from meshlab.emulate.faults.processes import end_api_server, etcd_of, start_api_server
 from meshlab.emulate.talos.etcd import EtcdService
 from meshlab.emulate.talos.pki import YEAR
 from meshlab.emulate.talos.site import Flaw
@@ -189,7 +189,7 @@ async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
 
 def _runs(world: World, asked: Asked) -> Any:
     name = named(asked, "component")
-    child_of(world, "etcd", name)
+    etcd_of(world, name)
     return powered(world, name)
 
 

@@ -147,7 +147,7 @@ async def has_no_room(world: World, asked: Asked) -> Struck:
 
 async def _trace(world: World, name: str, how: str) -> None:
     """Lets strace do something to every sync of a machine's etcd."""
-    child, strace = child_of(world, "etcd", name), shutil.which("strace")
+    child, strace = etcd_of(world, name), shutil.which("strace")
     if strace is None:
         raise MeshlabError("faults of a disk are made by strace, which is not on PATH: install it")
     if (tracer := world.processes.get(f"disk-{name}")) is not None and tracer.running:
@@ -179,6 +179,12 @@ async def tell(world: World, children: list[Child], signum: int) -> None:
     for child in children:
         if child.running:
             world.processes.send(child.name, signum)
+
+
+def etcd_of(world: World, machine: str) -> Child:
+    """The etcd process of a machine, whatever the spec calls the raft group."""
+    names = (group.name for group in world.topology.raft_groups if group.engine == "etcd")
+    return child_of(world, next(names, "etcd"), machine)
 
 
 def child_of(world: World, component: str, machine: str) -> Child:

@@ -84,6 +84,13 @@ def manifests(config: ConfigView) -> list[Object]:
     return found
 
 
+def cni_placeholder(cni: str) -> list[Object]:
+    """A DaemonSet that makes nodes Ready in place of the user's CNI; for Cilium and Calico it enforces policies too."""
+    image = {"cilium": "cilium/cilium", "calico": "calico/node"}.get(cni, "meshlab/cni")
+    pod = _pod("cni-placeholder", f"{image}:placeholder", **_ON_EVERY_NODE)
+    return _workload("DaemonSet", "cni-placeholder", pod)
+
+
 async def make_missing(client: KubeClient, objects: Sequence[Object]) -> None:
     """Makes objects as soon as the API takes them, and closes the client. What is there is left as it is."""
     try:

@@ -109,6 +109,11 @@ class Omni:
         everything = {field.name: True for field in specs.PermissionsSpec.DESCRIPTOR.fields}
         self.store.put(types.PERMISSIONS, "permissions", specs.PermissionsSpec(**everything))
 
+    def configure_backup_store(self) -> None:
+        """Report a working S3 store, so that a cluster may ask for etcd backups. None is ever taken."""
+        status = specs.EtcdBackupStoreStatusSpec(configuration_name="s3")
+        self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, status)
+
     async def start(self, host: str = "127.0.0.1", port: int = 0) -> str:
         """Serve; gives the URL.
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -65,6 +65,8 @@ class ClusterHooks:
         Service network of the cluster (CIDR).
     cores
         Of each machine, by name.
+    extra_manifests
+        Objects that control-plane nodes create in kube-system in addition to those of Talos.
 
     Attributes
     ----------
@@ -82,7 +84,9 @@ class ClusterHooks:
         *,
         service_network: str = "10.96.0.0/12",
         cores: Mapping[str, int] | None = None,
+        extra_manifests: Sequence[Object] = (),
     ) -> None:
+        self._extra_manifests = extra_manifests
         self._fabric = fabric
         self._processes = processes
         self._pods = pods
@@ -170,7 +174,7 @@ class ClusterHooks:
         await plane.start()
         assert machine.config is not None
         self._static[machine.name] = static_pods(machine.config)
-        making = make_missing(self.admin(machine), manifests(machine.config))
+        making = make_missing(self.admin(machine), [*manifests(machine.config), *self._extra_manifests])
         self._making[machine.name] = asyncio.create_task(making, name=f"manifests of {machine.name}")
 
     def _api_server(self, machine: Host, tls: ServingTls) -> Server:

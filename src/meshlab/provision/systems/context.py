@@ -12,7 +12,7 @@ from meshlab.live.target import Target
 from meshlab.once import Once
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.strongbox import Strongbox
-from meshlab.provision.systems.outcome import Found, NothingToAsk, Probe, Result, StepFailed
+from meshlab.provision.systems.outcome import Absent, Found, NothingToAsk, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.provision.cluster.connections import Connections
@@ -99,8 +99,9 @@ class Context:
                 self.say(probe.reason)
                 said = probe.reason
             if time.monotonic() >= deadline:
+                hint = f". {probe.hint}" if isinstance(probe, Absent) and probe.hint else ""
                 raise StepFailed(
-                    f"{what}: not within {deadline_s:.0f} s; last seen: {probe.reason or 'nothing'}"
+                    f"{what}: not within {deadline_s:.0f} s; last seen: {probe.reason or 'nothing'}{hint}"
                 )
             if self.stop.wait(self.target.patience.poll):
                 raise StepFailed(f"{what}: the run was stopped while waiting", "retry")

@@ -27,9 +27,13 @@ class Found:
 
 @dataclass(frozen=True)
 class Absent:
-    """The thing is not there, as far as this look can say; `reason` is for the person."""
+    """The thing is not there, as far as this look can say; `reason` is for the person.
+
+    `hint` is repair advice. The same state occurs during a healthy start, so a wait shows it only on timeout.
+    """
 
     reason: str = ""
+    hint: str = ""
 
 
 @dataclass(frozen=True)

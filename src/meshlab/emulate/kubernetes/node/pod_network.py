@@ -17,7 +17,14 @@ from meshlab.emulate.network.fabric import Opening
 from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.processes.tasks import again_and_again, end
 
-_PLUGINS = ("siderolabs/flannel", "flannel-io/flannel", "flannel/flannel", "cilium/cilium", "calico/node")
+_PLUGINS = (
+    "siderolabs/flannel",
+    "flannel-io/flannel",
+    "flannel/flannel",
+    "cilium/cilium",
+    "calico/node",
+    "meshlab/cni",
+)
 _KEEPERS = ("networking/kube-network-policies", "cilium/cilium", "calico/node")
 """How the names of images end that give pods a network, and of those that keep policies."""
 LOOK_S = 0.2

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from meshlab.model import EgressRule, Firewall, FirewallRule, Topology
+from meshlab.model.review.interface import stated
 from meshlab.provision.plan.draft import CannotPlan, Draft
 
 _ANYWHERE = ("0.0.0.0/0", "::/0")
@@ -68,14 +69,50 @@ def _going_out(topology: Topology) -> Iterator[tuple[str, int, str]]:
         yield "udp", 123, "the time servers"
 
 
-def _firewall(draft: Draft) -> Firewall:
+def rules_are_assumed(draft: Draft) -> bool:
+    """Whether default rules replace a firewall that an imported design does not specify; never on a real target."""
+    unstated = any(not stated(draft.topology[machine.site], "firewall") for machine in draft.cloud)
+    return unstated and not draft.target.real and _specified(draft) is None
+
+
+def _specified(draft: Draft) -> Firewall | None:
     names = {m.name for m in draft.cloud}
-    firewall = next((f for f in draft.topology.of(Firewall) if names & set(f.machines)), None)
-    if firewall is None:
-        raise CannotPlan(
-            "no firewall in the spec guards the EC2 machines: write one, so that what is open is said"
-        )
-    return firewall
+    return next((f for f in draft.topology.of(Firewall) if names & set(f.machines)), None)
+
+
+def _firewall(draft: Draft) -> Firewall:
+    if (firewall := _specified(draft)) is not None:
+        return firewall
+    default = _default(draft)
+    if rules_are_assumed(draft):
+        return default
+    rules = "".join(
+        f"\n      - {{protocol: {rule.protocol}, ports: {'-'.join(map(str, dict.fromkeys(rule.ports)))},"
+        f" sources: [{', '.join(rule.sources)}]}}"
+        for rule in default.rules
+    )
+    raise CannotPlan(
+        "no firewall in the spec covers the EC2 machines. Add one like this, with your own address range among the"
+        f" sources of ports 6443 and 50000:\nfirewalls:\n  - name: {default.name}\n"
+        f"    machines: [{', '.join(default.machines)}]\n    rules:{rules}"
+    )
+
+
+def _default(draft: Draft) -> Firewall:
+    """The ports that Talos needs, open only to the cluster and its operators; KubeSpan's is open to all."""
+    name = "ec2-firewall"
+    cluster = (name, *(site.network for site in draft.topology.sites if site.network))
+    operators = tuple(dict.fromkeys((*cluster, *draft.topology.networks.operators)))
+    rules = (
+        FirewallRule("udp", (51820, 51820), ("0.0.0.0/0",), "KubeSpan"),
+        FirewallRule("tcp", (6443, 6443), operators, "Kubernetes API"),
+        FirewallRule("tcp", (50000, 50000), operators, "Talos API"),
+        FirewallRule("tcp", (50001, 50001), cluster, "trustd"),
+        FirewallRule("tcp", (2379, 2380), (name,), "etcd"),
+        FirewallRule("tcp", (10250, 10250), (name,), "kubelet"),
+        FirewallRule("udp", (4789, 4789), (name,), "VXLAN"),
+    )
+    return Firewall(name=name, machines=tuple(machine.name for machine in draft.cloud), rules=rules)
 
 
 def _rule(

@@ -20,7 +20,7 @@ from meshlab.provision.systems.aws.access.policy import document, rights, statem
 from meshlab.provision.systems.aws.access.sealing import seal_name, seal_steps
 from meshlab.provision.systems.aws.addresses import ENDPOINT, address_step, endpoint_step, own_name
 from meshlab.provision.systems.aws.calls import CALL, REMOVE
-from meshlab.provision.systems.aws.firewall import egress_rules, security_rules
+from meshlab.provision.systems.aws.firewall import egress_rules, rules_are_assumed, security_rules
 from meshlab.provision.systems.aws.volume import monthly, system_volume, volume_of
 
 OPERATIONS = {
@@ -31,6 +31,10 @@ OPERATIONS = {
 INSTANCES = Takes(25.0, 0.4, 1.0)
 TERMINATE = Takes(45.0, 0.4, 1.0)
 
+_ASSUMED_RULES = (
+    "The imported design has no firewall, so default rules are assumed for the emulator."
+    " A real target needs `firewalls` in the spec."
+)
 _NOT_A_GROUP = (
     "One RunInstances call of its own, not an Auto Scaling group: a group replaces by terminating first, may end a"
     " healthy voter to balance zones, gives no fixed address, and knows nothing of etcd's quorum."
@@ -165,6 +169,7 @@ def _network(draft: Draft, checked: str) -> None:
             "egress": egress_rules(draft),
         },
         natural_key="VPC and name; tag meshlab:part=control-plane",
+        caution=_ASSUMED_RULES if rules_are_assumed(draft) else "",
     )
 
 

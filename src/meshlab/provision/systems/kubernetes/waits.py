@@ -42,7 +42,8 @@ class NodesReady(Waiting):
         missing = [name for name in self.settings["machines"] if name not in nodes]
         if missing:
             return Absent(
-                f"not registered yet: {', '.join(missing)} (one whose Node was deleted needs `--reboot`)"
+                f"not registered yet: {', '.join(missing)}",
+                "If a Node object was deleted, reboot its machine with `meshlab apply --reboot`",
             )
         late = [name for name in self.settings["machines"] if not is_true(nodes[name], "Ready")]
         return Absent(f"not ready yet: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})

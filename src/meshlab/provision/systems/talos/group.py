@@ -21,7 +21,7 @@ from meshlab.provision.systems.talos.calls import (
     unconfigured,
 )
 
-_FOR_GOOD = " (where that stays so: `apply --mend-members`)"
+_REPAIR = "To repair etcd membership, run `meshlab apply --mend-members`"
 
 
 class ReadyToBootstrap(Waiting):
@@ -70,7 +70,7 @@ class Bootstrap(Operation):
             return Found({"members": max(len(members) for members in lists.values())})
         states = {address: etcd_state(context, address) for address in addresses}
         if all(state == "Preparing" for state in states.values()):
-            return Absent("no control plane lists a member, and those with a configuration wait")
+            return Absent("etcd is not bootstrapped yet")
         raise StepFailed("etcd is neither waiting nor running everywhere: " + str(states), "retry")
 
     def unmet(self, context: Context) -> tuple[str, ...]:
@@ -123,9 +123,9 @@ class EtcdVoters(Waiting):
             if any({member.hostname, *peer_hosts(member)}.intersection(gone) for member in members):
                 return Absent(f"{gone[0]} is still a member of etcd")
             if len(members) < wanted:
-                return Absent(f"{address} lists {len(members)} of {wanted} etcd members{_FOR_GOOD}")
+                return Absent(f"{address} lists {len(members)} of {wanted} etcd members", _REPAIR)
             if learners:
-                return Absent(f"{', '.join(learners)} is still a learner{_FOR_GOOD}")
+                return Absent(f"{', '.join(learners)} is still a learner", _REPAIR)
             seen[address] = frozenset(member.id for member in members)
         if len(set(seen.values())) > 1:
             return Absent("the control planes list different members")

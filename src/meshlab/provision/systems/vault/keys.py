@@ -12,6 +12,7 @@ import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from meshlab.live.clients import BOUND_VAULT_TOKEN
 from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError
@@ -39,6 +40,8 @@ def token(target: Target, box: Strongbox) -> Secret[str]:
     StepFailed
         The file that the target names cannot be read.
     """
+    if _has_bound_client(target):
+        return BOUND_VAULT_TOKEN
     root = good(box).root_token  # before there is that one, there is no Vault to ask
     if not target.vault_token_file:
         return root
@@ -53,7 +56,11 @@ def token(target: Target, box: Strongbox) -> Secret[str]:
 
 def has_token(target: Target, box: Strongbox) -> bool:
     """Whether there is a token to ask with, once Vault is initialised."""
-    return bool(target.vault_token_file) or ROOT_REVOKED not in box
+    return _has_bound_client(target) or bool(target.vault_token_file) or ROOT_REVOKED not in box
+
+
+def _has_bound_client(target: Target) -> bool:
+    return target.clients is not None and target.clients.vault is not None
 
 
 def good(box: Strongbox) -> InitKeys:

@@ -43,7 +43,10 @@ _NOT_OURS = (
 
 _STUCK = "a pod that was given a wrong key while it joined answers only after it was started anew"
 _DEAF = "is there one, and is its port 8201 open to this pod?"
-_NOBODY = " (where nobody leads that, it never will: `apply --recover vault`)"
+_NO_LEADER = (
+    "Check that Vault has a leader and that this pod can reach its port 8201;"
+    " if quorum is lost for good, run `meshlab apply --recover vault`"
+)
 
 
 @contextmanager
@@ -289,7 +292,11 @@ class Unseal(OnVault):
             return Unreachable(str(error)) if error.silent else Absent(str(error))
         if now.initialized and not now.sealed:
             return Found({"pod": self.pods[0]})
-        return Absent("sealed" if now.initialized else "it has not joined the raft group yet" + _NOBODY)
+        return (
+            Absent("sealed")
+            if now.initialized
+            else Absent("it has not joined the raft group yet", _NO_LEADER)
+        )
 
     def perform(self, context: Context) -> Result:
         pod = self.pods[0]
@@ -302,7 +309,7 @@ class Unseal(OnVault):
                         offer(client, shamir)
                 except StepFailed as error:
                     # A pod that has not yet heard of the leader's init takes no keys; it is asked again.
-                    return Absent(str(error))
+                    return Absent(str(error), "" if error.silent else _NO_LEADER)
             return self.probe(context)
 
         return context.wait_until(unsealed, context.target.patience.vault_voters, self.step.title)
@@ -325,7 +332,7 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
         return True
     threshold, asked = client.asks_for()
     if not asked:
-        raise VaultError("not-initialised", f"{client.name} has heard of no keys: {_DEAF}")
+        raise VaultError("not-initialised", f"{client.name} has heard of no keys from a leader yet")
     fitting = [shares for shares in sets if len(shares) == asked]
     if not fitting:
         raise VaultError("failed", f"{client.name} asks for keys of {asked} shares; here are none of so many")

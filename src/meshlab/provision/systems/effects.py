@@ -1,0 +1,35 @@
+"""The components of a cluster that a step's effects refer to.
+
+Stored plans name raft groups, services and chain nodes by what they are (``etcd``, ``mesh``, ``solana``), whatever
+the spec calls them.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from meshlab.model import Service, Topology
+from meshlab.provision.plan.step import Effect, Step
+
+_ENGINES = {"etcd": "etcd", "vault": "hashicorp"}
+_SERVICE_ROLES = {"kubernetes-api": "api", "mesh": "mesh"}
+
+
+def components(name: str, topology: Topology) -> list[str]:
+    """The names in a cluster of what an effect calls `name`; empty if the cluster has no such component."""
+    if name in topology:
+        return [name]
+    if name in _ENGINES:
+        return [group.name for group in topology.raft_groups if group.engine == _ENGINES[name]]
+    if name in _SERVICE_ROLES:
+        return [service.name for service in topology.of(Service) if service.role == _SERVICE_ROLES[name]]
+    return [workload.name for workload in topology.workloads if workload.role == name]
+
+
+def effects_on(step: Step, topology: Topology) -> list[Effect]:
+    """A step's effects, each on a component of the cluster under the name that its spec gives it."""
+    return [
+        replace(effect, component=name)
+        for effect in step.effects
+        for name in components(effect.component, topology)
+    ]

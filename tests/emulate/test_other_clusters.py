@@ -1,0 +1,142 @@
+"""Clusters other than the reference: what is refused up front, what is assumed, and how they are brought up."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Literal
+
+import pytest
+
+from meshlab.api import embedded
+from meshlab.emulate import own_loopback, requirements, reservations
+from meshlab.emulate.network.addresses import loopback
+from meshlab.emulate.pods.vault import localise
+from meshlab.emulate.running import EmulatorConflict
+from meshlab.emulate.talos.etcd import cluster_url
+from meshlab.emulate.world import World
+from meshlab.live.target import NoTarget, Target
+from meshlab.model import Firewall, Topology
+from meshlab.model.spec import dump, parse, reference
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.systems.aws.firewall import security_rules
+from meshlab.provision.systems.effects import effects_on
+from meshlab.provision.systems.outcome import Absent, StepFailed
+from meshlab.provision.systems.session import opened
+from own_addresses import network
+from whole_road import start
+
+HOME = """
+meshlab: v1
+name: home
+versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: cilium}
+networks: {pods: 172.28.0.0/16}
+sites: [{name: attic}]
+machines: [{name: nuc, role: control-plane, site: attic, address: 192.168.250.10}]
+orchestrator: {name: manager, backup-every: 1h}
+raft-groups: [{name: kv, engine: etcd, voters: [nuc]}, {name: safe, engine: hashicorp, voters: [nuc]}]
+services: [{name: kapi, role: api, members: [nuc], needs: [kv]}]
+workloads: [{name: bao, role: vault, group: safe, machines: [nuc], storage: 1GiB, image: "openbao/openbao:2.7.2"}]
+"""
+
+
+def home(address: str) -> Topology:
+    return parse(HOME.replace("192.168.250.10", address))
+
+
+@pytest.mark.parametrize("address", ["10.3.4.5", "172.31.4.5", "192.168.4.5", "100.101.4.5"])
+def test_private_addresses_are_dialled_on_loopback_and_reported_unchanged(
+    address: str, tmp_path: Path
+) -> None:
+    world = World(home(address), tmp_path)
+    host = world.target().dial(address)
+    assert host == loopback(address) and host.startswith("127.")
+    assert cluster_url(f"https://{host}:2380", world.site.addresses) == f"https://{address}:2380"
+    assert localise(f"{address} 0.0.0.0", pod_name="v-0", namespace="v", address_of=str) == f"{host} 0.0.0.0"
+    with pytest.raises(NoTarget):
+        world.target().dial("203.0.113.1")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "names"),
+    [
+        ("192.168.250.10", "203.0.113.1", "`address`"),
+        ("192.168.250.10", "10.0.0.1", "localhost"),
+        ("172.28.0.0/16", "203.0.113.0/24", "`networks.pods`"),
+        ("v1.13.9", "v1.11.5", "`versions.talos`"),
+        ("v1.36.3", "v1.36.99", "`versions.kubernetes`"),
+        ("nuc", "NUC_1", "node name"),
+        (', image: "openbao/openbao:2.7.2"', "", "`image`"),
+        ("site: attic", "site: attic, disks: [{name: sda, size: 1TB}]", "`system: true`"),
+    ],
+)
+def test_an_unsupported_spec_is_refused_before_anything_starts(
+    old: str, new: str, names: str, tmp_path: Path
+) -> None:
+    with pytest.raises(requirements.CannotEmulate, match=names):
+        embedded.start(parse(HOME.replace(old, new)), state_dir=tmp_path / "state")
+    assert not list(tmp_path.iterdir())
+
+
+def test_clusters_with_the_same_pod_network_get_different_pod_addresses() -> None:
+    other = parse(dump(reference()).replace("10.20.", "10.21.").replace("10.40.", "10.41."))
+    assert set(own_loopback.needed(reference())).isdisjoint(own_loopback.needed(other))
+
+
+def test_an_address_is_reserved_before_anything_listens_on_it_and_released_afterwards() -> None:
+    cluster = home(f"{network(5)}.7.10")
+    with reservations.reserved(cluster), pytest.raises(EmulatorConflict), reservations.reserved(cluster):
+        pass
+    with reservations.reserved(cluster) as held:
+        assert len(held) == 2
+
+
+def test_effects_refer_to_renamed_components(tmp_path: Path) -> None:
+    cluster = home("10.3.4.5")
+    plan = plan_bringup(cluster, Target.for_loopback(tmp_path), looked=False)
+    assert {e.component for step in plan for e in effects_on(step, cluster)} == {"nuc", "kv", "safe", "kapi"}
+
+
+def test_a_firewall_missing_from_an_import_is_assumed_only_for_the_emulator(tmp_path: Path) -> None:
+    bare = Topology("bare", [one for one in reference() if not isinstance(one, Firewall)])
+    imported = bare.with_component(replace(bare["us-east-1"], gaps=("firewall: not in the design",)))
+    emulator, real = Target.for_loopback(tmp_path), Target("real", tmp_path)
+    step = plan_bringup(imported, emulator, looked=False)["aws/security-group"]
+    assert step.caution
+    assert [rule["first"] for rule in step.settings["rules"] if "0.0.0.0/0" in rule["peers"]] == [51820]
+    for draft in (Draft(bare, emulator), Draft(imported, real)):
+        with pytest.raises(CannotPlan) as refused:
+            security_rules(draft)
+        repaired = parse(dump(bare) + str(refused.value).partition("\n")[2])
+        assert len(security_rules(Draft(repaired, real))) == len(step.settings["rules"])
+
+
+def test_a_repair_hint_appears_only_on_timeout(tmp_path: Path) -> None:
+    progress: list[str] = []
+    with opened(Target.for_loopback(tmp_path), "home") as context, pytest.raises(StepFailed, match="repair"):
+        context.within(say=progress.append).wait_until(lambda: Absent("a learner", "repair"), 0.0, "voters")
+    assert progress == ["a learner"]
+
+
+@pytest.mark.embedded
+@pytest.mark.long
+@pytest.mark.nightly
+def test_two_single_node_clusters_with_one_pod_network_come_up_side_by_side(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("MESHLAB_STATE", str(tmp_path))
+    clusters: dict[Literal["omni", "direct"], Topology] = {
+        "omni": home("192.168.250.10"),
+        "direct": home("172.16.250.10"),
+    }
+    try:
+        for mode, cluster in clusters.items():
+            target = embedded.start(cluster, mode=mode)
+            run = start(plan_bringup(cluster, target), cluster, target)
+            assert run.wait() is Outcome.DONE, run.text
+            assert run.results()["verify/claims"]["holds"]
+    finally:
+        stopped = [embedded.stop(cluster) for cluster in clusters.values()]
+    assert stopped == [True, True]
