@@ -211,34 +211,8 @@ def topology_of(spec: Path) -> Topology:
 
 
 def target_of(name: str, topology: Topology) -> Target:
-    """Gives the target that was named.
+    """The target that ``--target`` names; ``embedded`` is the emulator that has the cluster's machines."""
+    from meshlab.emulate import running
+    from meshlab.live.target_lookup import target_for
 
-    The live one is in the region of the topology's cloud site, whose machines are reached at their public addresses
-    where all have one. Where a real one does not say where Omni is, the spec does.
-    """
-    from dataclasses import replace
-
-    found = _named(name, topology)
-    manager = topology.orchestrator
-    if found.real and manager is not None and not found.omni_endpoint:
-        return replace(found, omni_endpoint=manager.endpoint)
-    return found
-
-
-def _named(name: str, topology: Topology) -> Target:
-    from dataclasses import replace
-
-    from meshlab.live.target import ReachRule, Target
-
-    if name == "embedded":
-        from meshlab.emulate.running import target_for
-
-        return target_for(topology)
-    cloud = [
-        site for site in topology.sites if site.place == "aws-region" and site.region == topology.aws_region
-    ]
-    if name != "live" or not cloud or not topology.aws_region:
-        return Target.named(name)
-    open_to_all = all(m.public_address for m in topology.machines if m.site == cloud[0].name)
-    reach = (ReachRule(cloud[0].network, "public"),) if open_to_all and cloud[0].network else ()
-    return replace(Target.named(name, region=topology.aws_region), reach=reach)
+    return running.target_for(topology) if name == "embedded" else target_for(name, topology)
