@@ -59,7 +59,7 @@ def start(
     """
     if mode not in (None, "omni", "direct"):
         raise MeshlabError(f"mode must be 'omni' or 'direct', got {mode!r}")
-    require("moto", "aiohttp", "psutil")
+    require("moto", "aiohttp")
     from meshlab.emulate import lifecycle
 
     state = None if state_dir is None else Path(state_dir).expanduser()
@@ -99,7 +99,6 @@ def stop(topology: Topology, target: Target | None = None) -> bool:
     """
     if target is not None and target.real:
         raise MeshlabError(f"{topology.name} is bound to the real target {target.name}, not to an emulator")
-    require("psutil")
     from meshlab.emulate import lifecycle, running
 
     if target is None:

@@ -212,7 +212,10 @@ def topology_of(spec: Path) -> Topology:
 
 def target_of(name: str, topology: Topology) -> Target:
     """The target that ``--target`` names; ``embedded`` is the emulator that has the cluster's machines."""
-    from meshlab.emulate import running
     from meshlab.live.target_lookup import target_for
 
-    return running.target_for(topology) if name == "embedded" else target_for(name, topology)
+    if name != "embedded":
+        return target_for(name, topology)
+    from meshlab.emulate import running  # needs the emulate extra, which real targets do not
+
+    return running.target_for(topology)
