@@ -11,108 +11,118 @@
 # ---
 
 # %% [markdown]
-# # From nothing to a running cluster, one explained step at a time
+# # Guided bring-up
 #
-# You have an empty cloud account and three racked machines that wait for their configuration. At the end there is the
-# whole cluster of the design, verified claim by claim.
+# Go from an empty AWS account and unconfigured machines to a verified cluster, one step at a time. Omni configures the
+# machines if the spec has an orchestrator; otherwise meshlab calls the Talos API directly.
 #
-# **Here it happens on this machine**, in the embedded cluster: real etcd, real OpenBao, and stand-ins for AWS, Talos
-# and Kubernetes that answer to the ordinary clients. On the real systems the same plan runs through the same code;
-# only the target differs, and it is never the default.
-#
-# Run the cells from top to bottom, as often as you like: a run that was begun is attached to, and nothing is ever
-# applied twice. The work is done by a process of its own. If this kernel dies, you lose the picture and not the run.
+# By default everything runs **on this computer**, in the embedded cluster: real etcd and OpenBao, with emulated AWS,
+# Omni, Talos and Kubernetes APIs. No step runs until you approve the plan. You can restart the kernel and run all
+# cells again at any time: the notebook reattaches to the run and applies nothing twice.
 
-# %%
-from meshlab import reference
-from meshlab.emulate.lifecycle import state_dir, supervisor_pid, up
-from meshlab.live.target import Target
-from meshlab.model.spec import data_file
-from meshlab.provision.bringup import plan_bringup
-from meshlab.provision.plan.preview import preview
-from meshlab.views import tables
-from meshlab.views.panels.bringup import BringUpPanel
-from meshlab.views.pictures import Picture
-from meshlab.views.plots.steps import plot_steps
-from meshlab.views.plots.timeline import plot_timeline
+# %% tags=["parameters"]
+SPEC = None
+OUT = "../out"
+TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
+MODE = None  # "omni" or "direct" to override the default
 
 # %% [markdown]
-# ## Where: an empty world
+# ## Preview the steps
 #
-# This starts the embedded world if none is up. `meshlab emulate down` takes it away again.
+# This preview is computed from the spec alone. Durations and costs are estimates for real infrastructure.
 
 # %%
-cluster = reference()
-if supervisor_pid(state_dir()) is None:
-    up(data_file("reference.yaml"))
-target = Target.embedded()
-tables.Prose([f"Target: {target.name}. Real systems: {'yes' if target.real else 'no'}."])
+from pathlib import Path
+
+import meshlab
+
+cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
+outline = cluster.plan(mode=MODE)
+outline
+
+# %%
+outline.plot()
 
 # %% [markdown]
-# ## What: the plan
+# Every step has a preview. This is the first step that cannot be undone:
+
+# %%
+outline.preview(outline.to_frame()["irreversible"].idxmax())
+
+# %% [markdown]
+# ## Connect and plan
 #
-# Made once, compared with what is there already, and then only walked. Looking changes nothing.
-
-# %%
-panel = BringUpPanel(plan_bringup(cluster, target), cluster, target)
-plan = panel.plan
-tables.plan_in_short(plan)
-
-# %% [markdown]
-# All the steps stand in the panel below; `tables.plan(plan)` gives them as one table, with their reasons.
-# Here is what waits for what:
-
-# %%
-Picture(plot_steps(plan))
-
-# %% [markdown]
-# Every step says why it is there and what it does to the cluster. A few are done once in the cluster's life and
-# never retried blindly; this is the first of them.
-
-# %%
-first = next(step for step in plan if step.irreversible)
-tables.Prose(preview(plan, first).splitlines())
-
-# %% [markdown]
-# ## Do it
+# `emulate()` starts the embedded cluster, or reuses the one that is running. Planning compares the spec with what
+# already exists and changes nothing.
 #
-# Click a step (or walk the list with the arrow keys) and read what the model says it changes. Then type the words that
-# stand above the field *approval* (they are bound to this very plan) and press **Apply**. **Hold** starts nothing more
-# and lets what is in flight finish; **Abort** ends the runner now; **Resume** goes on after either. The picture
-# below the log lights up as parts come. It takes a minute or two.
+# To use **your own clients**, replace the first line of the next cell with:
+#
+# ```python
+# import os
+# import boto3
+#
+# live = cluster.bind(
+#     aws=boto3.Session(profile_name="prod"),
+#     omni=(os.environ["OMNI_ENDPOINT"], os.environ["OMNI_SERVICE_ACCOUNT_KEY"]),
+# )
+# ```
+#
+# For an existing cluster, also pass `talos="~/.talos/config"`,
+# `kubernetes=kubernetes.config.new_client_from_config()` and `vault=hvac.Client(...)`. With your own clients the run
+# executes inside this kernel, so it stops when the kernel does; continue it from the panel afterwards.
 
 # %% tags=["varies"]
+live = cluster.bind(TARGET) if TARGET else cluster.emulate(mode=MODE)
+plan = live.plan(mode=MODE)
+plan
+
+# %% [markdown]
+# ## Approve and run
+#
+# Check the target, account and mode, and type the approval phrase. Select a step to preview it.
+#
+# - **Next step** runs one step.
+# - **Run to here** runs up to and including the selected step.
+# - **Run all** runs the rest. Like Run to here, it pauses before each irreversible step; press it again to confirm.
+# - **Pause** lets running steps finish. **Abort** stops the runner without waiting for them. Neither rolls anything
+#   back.
+
+# %% tags=["varies"]
+panel = plan.widget()
 panel
 
 # %% [markdown]
-# The cells below wait for that: until the run is done they stop here. When the panel says *done*, run them.
-
-# %%
-run = panel.result()
-claims = run.results()["verify/claims"]
-tables.Prose([claims["said"]])
-
-# %% [markdown]
-# Nothing of that is taken on trust: here is each claim, with what was measured for it.
+# The same controls in Python:
+#
+# ```python
+# run = plan.apply(approve="apply ...", step=True)
+# run.step()
+# run.run_to("kubernetes/nodes")
+# run.resume().wait()
+# ```
+#
+# ## Verify
+#
+# The notebook stops here until the panel shows *Done*. The last step checked the running cluster against the spec:
 
 # %% tags=["varies"]
-tables.claims(claims, measured=True)
+panel.result()
+run = plan.run
+run.checks()
 
 # %% [markdown]
-# ## What was built
-#
-# What the run made, by system, and how it went in time:
-
-# %%
-tables.built(plan, run.steps())
+# How long each phase took, including pauses. The step times are also saved to `OUT`.
 
 # %% tags=["varies"]
-Picture(plot_timeline(run.timeline(), topology=cluster, title="How did the bring-up go?"))
+Path(OUT).mkdir(parents=True, exist_ok=True)
+run.to_frame().to_csv(Path(OUT) / "bring-up.csv")
+run.plot()
 
 # %% [markdown]
-# ## What to do next
+# ## Next
 #
-# - Look around with the ordinary tools: `meshlab emulate status`, `meshlab drift data/reference.yaml`.
-# - Restart this kernel and run all cells again: the panel attaches to the finished run, and nothing is called.
-# - [Break it](03-incident-post-mortem.ipynb), and find out why it broke.
-# - `meshlab destroy data/reference.yaml` takes the cluster away; `meshlab emulate down` the whole world.
+# - Inspect the cluster with `live.status()` and `live.drift()`.
+# - [Reboot, upgrade or back it up](05-day-two.ipynb), or [inject a fault and diagnose
+#   it](03-incident-post-mortem.ipynb).
+# - `live.plan(destroy=True).widget()` deletes the cluster.
+# - The embedded cluster keeps running after you close JupyterLab. `live.stop_emulator()` stops it and deletes its data.

@@ -11,80 +11,126 @@
 # ---
 
 # %% [markdown]
-# # A cluster is brought up once, and lived in for years
+# # Day-two operations
 #
-# The design runs. Now new releases come out, machines are added, others die. Each of these is a plan as well: shown,
-# judged by the guard, approved, carried out step by step, and gone on with after any interruption.
-#
-# **Nothing is changed here**: the plans below are made on paper. The last section says how they are carried out.
+# Reboots, upgrades and snapshots are plans too, with the same approval and controls as the
+# [bring-up](02-guided-bring-up.ipynb). The first half of this notebook needs only the spec. The second half runs one
+# operation on the embedded cluster, or on your target, once you approve it.
+
+# %% tags=["parameters"]
+SPEC = None
+OUT = "../out"
+TARGET = None  # None: the embedded cluster. For real infrastructure, the path of a target file.
+OPERATION = "reboot"  # or "upgrade", "snapshot", "defragment"
+MACHINE = None  # the machine to reboot; None: the last control plane node
+TALOS = None  # the version to upgrade to; None: the next minor release
 
 # %%
-import tempfile
-from dataclasses import replace
 from pathlib import Path
 
-from meshlab import reference
-from meshlab.live.target import Target
-from meshlab.model.review.upgrade import rehearse
-from meshlab.planning.advise import advise
-from meshlab.provision.guard.guard import Guard
-from meshlab.provision.maintenance.upgrade import plan_upgrade
-from meshlab.views import tables
+from IPython.display import display
 
-cluster = reference()
-paper = Target.for_loopback(Path(tempfile.mkdtemp()))
+import meshlab
+
+cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
+control_plane = [machine.name for machine in cluster.control_plane]
+major, minor = cluster.versions.talos.split(".")[:2]
+talos = TALOS or f"{major}.{int(minor) + 1}.0"
 
 # %% [markdown]
 # ## What would an upgrade break?
 #
-# The vendors publish what changes with each release. Which of it concerns *this* design, in which order to go, and what
-# to do before:
+# The changes in the new release that affect this design, and what to do about them first:
 
 # %%
-rehearsal = rehearse(cluster, "talos=1.14,kubernetes=1.37")
-tables.Prose(map(str, rehearsal.steps))
-
-# %%
-tables.findings(rehearsal.findings)
+try:
+    review = cluster.review(upgrade=f"talos={talos}")
+except meshlab.InputError as error:  # for example, the cluster already runs the newest known release
+    review = str(error)
+review
 
 # %% [markdown]
-# ## How does it go?
+# ## What if control plane nodes are down?
 #
-# The spec names the version; the plan brings every machine there. Masters that follow go before the one that leads, and
-# the next machine goes only when all that the one before carried is back.
+# Before each disruptive step, the quorum guard checks the live cluster and refuses the step if etcd or Vault would lose
+# quorum. These are your options with one node down:
 
 # %%
-newer = replace(cluster, versions=replace(cluster.versions, talos="v1.13.10"))
-plan = plan_upgrade(newer, paper, "talos", looked=False)
-tables.Prose(step.title for step in plan if step.id.endswith("master-1"))
+cluster.advise(control_plane[0])
 
 # %% [markdown]
-# ## What if a master is down already?
-#
-# Then no other is even drained. The guard asks the live systems before each step, not only when the plan is made:
+# And with a majority down:
 
 # %%
-verdicts = Guard(newer, down=lambda: ["master-1"]).verdicts(plan)
-tables.Prose(verdict.text for verdict in verdicts if verdict.step == "kubernetes/drain-master-2")
+cluster.advise(*control_plane[: len(control_plane) // 2 + 1])
 
 # %% [markdown]
-# ## And if the quorum is gone?
+# ## Connect
 #
-# Two of three masters are away. First look whether one can be started: then everything comes back by itself.
+# To use your own clients, replace the first line with `live = cluster.bind(talos=..., kubernetes=..., vault=...)`.
+# If none of the embedded cluster's control plane nodes is up yet, its bring-up panel appears here first.
 
-# %%
-etcd, vault = advise(cluster, {"master-1", "master-2"})
-tables.ways_out(etcd)
+# %% tags=["varies"]
+live = cluster.bind(TARGET) if TARGET else cluster.emulate()
+status = live.status()
+if not live.binding.target.real and "up" not in set(status.to_frame().loc[control_plane, "state"]):
+    bring_up = live.plan().widget()
+    display(bring_up)
+    bring_up.result()
+status
 
 # %% [markdown]
-# ## Do it
+# ## Plan the operation
 #
-# On the embedded cluster of [the notebook before](02-guided-bring-up.ipynb), or on a real one, by the same commands:
+# If this operation has an unfinished run, for example after a kernel restart, you get its plan back. Once it has
+# finished, running this cell again makes a new plan that needs a new approval.
 #
-# - `meshlab apply SPEC --upgrade talos` (or `kubernetes`), after the new version stands in the spec
-# - `meshlab apply SPEC` with new machines in the spec; `--retire worker-4` takes one out
-# - `meshlab apply SPEC --recover etcd`, then `--recover vault`, when the disks of a majority are gone for good
+# For an upgrade, set `TALOS` to a version that your Omni or registry offers. The embedded cluster offers only the
+# stable releases that meshlab knows, so to rehearse an upgrade, bring it up with an older version in the spec.
+
+# %% tags=["varies"]
+operations = {
+    "reboot": {"reboot": MACHINE or control_plane[-1]},
+    "upgrade": {"upgrade": "talos"},
+    "snapshot": {"save": "etcd"},
+    "defragment": {"defragment": True},
+}
+desired = live.update("versions", talos=talos) if OPERATION == "upgrade" else live
+plan = desired.plan(**operations[OPERATION])
+plan
+
+# %% [markdown]
+# ## Approve and run
 #
-# Or here, with the panel that brought the cluster up:
-# `BringUpPanel(plan_upgrade(newer, target, "talos"), newer, target)`.
-# [The manual](../docs/how-to.md#upgrade-talos-or-kubernetes) says more of each.
+# Type the approval phrase, then use **Next step**, **Run to here**, **Run all** and **Pause**. While the run is
+# paused, the panel warns about a node that is still cordoned or a Vault pod that may still be sealed.
+
+# %% tags=["varies"]
+panel = plan.widget()
+panel
+
+# %% [markdown]
+# ## Check the result
+#
+# The notebook stops here until the panel shows *Done*. The step times are saved to `OUT`.
+
+# %% tags=["varies"]
+panel.result()
+Path(OUT).mkdir(parents=True, exist_ok=True)
+plan.run.to_frame().to_csv(Path(OUT) / f"{OPERATION}.csv")
+plan.run.checks()
+
+# %% [markdown]
+# ## Other operations
+#
+# After an upgrade, set the new version in your spec too. Each of these plans has the same `.widget()`:
+#
+# | Operation | Plan |
+# |---|---|
+# | Upgrade Kubernetes | `live.update("versions", kubernetes=...).plan(upgrade="kubernetes")` |
+# | Add a machine | `live.add_machine(name, like=...).plan()` |
+# | Remove a machine | `live.plan(retire=name)` |
+# | Rotate a CA | `live.plan(rotate_ca="talos")` |
+# | Recover from permanent quorum loss | `live.plan(recover="etcd")`, then `live.plan(recover="vault")` |
+#
+# `live.stop_emulator()` stops the embedded cluster and deletes its data.

@@ -39,7 +39,9 @@ def axe() -> str | None:
 class Lab:
     """A running JupyterLab: its address, its token, its process. It serves the folder above the notebooks."""
 
-    def __init__(self, root: Path, scratch: Path, env: dict[str, str] | None = None) -> None:
+    def __init__(
+        self, root: Path, scratch: Path, env: dict[str, str] | None = None, python: str = sys.executable
+    ) -> None:
         self.root = root
         with socket.socket() as free:
             free.bind(("127.0.0.1", 0))
@@ -80,7 +82,7 @@ class Lab:
         ]
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
-                [sys.executable, "-m", "jupyterlab", *arguments],
+                [python, "-m", "jupyterlab", *arguments],
                 stdin=subprocess.DEVNULL,
                 stdout=log,
                 stderr=log,
@@ -173,14 +175,22 @@ def opened() -> Iterator[Any]:
 
 
 @contextmanager
-def page(lab: Lab, notebook: str, browser: Any = None, *, height: int = 1000) -> Iterator[Any]:
+def page(
+    lab: Lab,
+    notebook: str,
+    browser: Any = None,
+    *,
+    width: int = 1400,
+    height: int = 1000,
+    file_browser: bool = False,
+) -> Iterator[Any]:
     """Gives a page with a notebook open, in a browser of its own if none is given.
 
     Afterwards nothing may have been asked of anyone else.
     """
     asked: list[str] = []
     with nullcontext(browser) if browser else opened() as running:
-        shown = running.new_page(viewport={"width": 1400, "height": height})
+        shown = running.new_page(viewport={"width": width, "height": height})
         shown.set_default_timeout(PATIENCE_S * 1000)
         shown.on("request", lambda request: asked.append(request.url))
         shown.goto(lab.url(notebook))
@@ -188,7 +198,8 @@ def page(lab: Lab, notebook: str, browser: Any = None, *, height: int = 1000) ->
         shown.wait_for_function(
             "() => window.jupyterapp.shell.currentWidget?.sessionContext?.session?.kernel?.status === 'idle'"
         )
-        shown.evaluate("() => window.jupyterapp.commands.execute('application:toggle-left-area')")
+        if not file_browser:
+            shown.evaluate("() => window.jupyterapp.commands.execute('application:toggle-left-area')")
         yield shown
         shown.close()
     local = ("http://127.0.0.1:", "ws://127.0.0.1:", "data:", "blob:", "about:")

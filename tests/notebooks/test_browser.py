@@ -25,7 +25,6 @@ pytestmark = [
 ]
 PLANNING = "01-capacity-planning.ipynb"
 VALIDATION = "04-model-validation.ipynb"
-DAY_TWO = "05-day-two.ipynb"
 PATIENCE = 2 * PATIENCE_S
 """Seconds for a whole notebook on a machine with much else to do."""
 
@@ -256,12 +255,4 @@ def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
         assert "from the fault until packets come through" in panel.locator("table").inner_text()
         look(shown, ".meshlab-validation-panel", tmp_path / "mesh.png")
         table = shown.locator("table", has_text="every kill was followed by a new leader").first
-        assert table.inner_text().count("yes") == 5
-
-
-@pytest.mark.nightly
-def test_day_two_hinders_nobody_in_either_theme_at_any_width(lab: Lab, running: Any, tmp_path: Path) -> None:
-    with page(lab, DAY_TWO, running) as shown:
-        run_all(shown, PATIENCE)
-        assert errors(shown) == []
-        assert hindrances(shown, tmp_path) == []
+        assert table.inner_text().count("True") == 5

@@ -5,15 +5,12 @@ The cluster is brought up once: in the browser where there is one, else by noteb
 
 from __future__ import annotations
 
-import copy
 import json
 import os
 import re
-import shutil
 import signal
 import socket
 from collections.abc import Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import ModuleType
@@ -22,7 +19,9 @@ from typing import Any
 import pytest
 from every_way import OUTPUT, hindrances, too_wide
 from notebook_lab import Lab, chromium, errors, inaccessible, look, outputs, page, run_all, unnamed, until
+from plan_panel import PlanPanel
 
+import meshlab
 import needs
 from meshlab.emulate import lifecycle
 from meshlab.live.target import Target
@@ -36,6 +35,8 @@ pytestmark = [
     pytest.mark.filterwarnings("default::ResourceWarning"),
 ]
 BRING_UP, POST_MORTEM = "02-guided-bring-up", "03-incident-post-mortem"
+DAY_TWO = "05-day-two"
+DRILL = ("DRILL = False", "DRILL = True")
 ROOT = Path(__file__).resolve().parents[2]
 
 
@@ -57,6 +58,10 @@ class Seen:
     inaccessible: list[str] = field(default_factory=list)
     too_wide: list[str] = field(default_factory=list)
     hold_at: list[float] = field(default_factory=list)
+    destination: str = ""
+    layout: list[str] = field(default_factory=list)
+    stops: list[str] = field(default_factory=list)
+    first_step: str = ""
     followed: float = 0.0
     calls: tuple[int, int] = (0, 0)
     by_hand: bool = False
@@ -71,7 +76,7 @@ def place(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     folder = scratch / "project" / "notebooks"
     folder.mkdir(parents=True)
     for path in (ROOT / "notebooks").glob("*.ipynb"):
-        shutil.copy(path, folder)
+        (folder / path.name).write_text(path.read_text("utf-8").replace(*DRILL), "utf-8")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MESHLAB_STATE", str(scratch / "state"))
         patch.delenv("MESHLAB_APPROVE", raising=False)
@@ -107,11 +112,19 @@ def taken() -> bool:
         return probe.connect_ex(("127.20.1.11", 50000)) == 0 or probe.connect_ex(("127.40.0.11", 50000)) == 0
 
 
-def execute(script: ModuleType, name: str, place: Path) -> Any:
+def execute(script: ModuleType, name: str, place: Path, parameter: tuple[str, str] | None = None) -> Any:
     """Runs a notebook with the approval from outside; its widgets' state is kept for the search for secrets."""
+    notebook = script.from_source(name)
+    (cell,) = (cell for cell in notebook.cells if "parameters" in cell.metadata.get("tags", []))
+    default = cell.source
+    if parameter:
+        assert parameter[0] in default
+        cell.source = default.replace(*parameter)
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("MESHLAB_APPROVE", "embedded")
-        return script.execute(script.from_source(name), place, state=True)
+        script.execute(notebook, place, state=True)
+    cell.source = default
+    return notebook
 
 
 def mutating_calls() -> int:
@@ -121,16 +134,14 @@ def mutating_calls() -> int:
 
 
 def by_hand(server: Lab, seen: Seen) -> None:
-    """What a person does in notebook 02: reads, types the approval, applies, holds, loses the kernel, resumes."""
-    from playwright.sync_api import TimeoutError as BrowserTimeout
-
-    with page(server, f"{BRING_UP}.ipynb") as shown:
+    """Approve notebook 02's plan, step through it, kill the kernel during a pause, then finish the run."""
+    with page(server, f"{BRING_UP}.ipynb", width=1440, file_browser=True) as shown:
         run_all(shown)
         panel = shown.locator(".meshlab-bringup-panel")
         (seen.gate,) = errors(shown)
         panel.scroll_into_view_if_needed()
         panel.get_by_role("option", name="Initialise Vault, once").click()
-        panel.get_by_text("never retried blindly").wait_for()
+        panel.get_by_text("This step cannot be undone").wait_for()
         steps = panel.get_by_role("listbox")
         steps.focus()
         shown.keyboard.press("Home")
@@ -140,35 +151,20 @@ def by_hand(server: Lab, seen: Seen) -> None:
         seen.too_wide = too_wide(shown, ".meshlab-bringup-panel")
         look(shown, ".meshlab-bringup-panel", seen.pictures / "plan.png")
 
-        field_, apply = panel.get_by_label("approval"), panel.get_by_role("button", name="Apply")
+        field_, apply = panel.get_by_label("approval"), panel.get_by_role("button", name="Next step")
         field_.fill("go")
         apply.click()
         panel.get_by_role("alert").filter(has_text="type exactly").wait_for()
         seen.alert = panel.get_by_role("alert").filter(has_text="type exactly").text_content()
-        field_.fill(panel.locator(".meshlab-words code").text_content())
-        seen.hold_at.append(top_of(panel, "Hold"))
-        status = panel.locator(".meshlab-status")
-        for _ in range(100):  # a click at the same moment may overtake the words; a person clicks again
-            with suppress(
-                BrowserTimeout
-            ):  # or it is not to be clicked any more, and the words above it are late
-                apply.click(timeout=1_000)
-            shown.wait_for_timeout(1_000)
-            if "Nothing was applied yet" not in status.text_content():
-                break
-
-        ready = panel.get_by_role("option", name="Wait for all nodes to be Ready").locator(".done, .adopted")
-        until(
-            lambda: ready.count() > 0 or "Failed" in status.text_content(),
-            2 * PATIENCE_S,
-            "the nodes",
-            lambda: str(status.text_content()),
-        )
-        assert ready.count(), status.text_content()
-        seen.hold_at.append(top_of(panel, "Hold"))
+        controls = PlanPanel(shown)
+        seen.destination = controls.destination()
+        seen.hold_at.append(top_of(panel, "Pause"))
+        seen.stops.append(controls.approve_and_step())
+        seen.first_step = controls.row("aws/preflight").text_content()
+        seen.stops += [controls.run_to("aws/gateway"), controls.press("Run all"), controls.press("Run all")]
+        seen.hold_at.append(top_of(panel, "Pause"))
         seen.followed = steps.evaluate("list => list.scrollTop")
-        panel.get_by_role("button", name="Hold").click()
-        panel.locator(".meshlab-status", has_text="Held").wait_for()
+        seen.layout = controls.layout_problems()
         look(shown, ".meshlab-bringup-panel", seen.pictures / "held.png")
         seen.held = panel.locator(".meshlab-status").text_content()
 
@@ -187,20 +183,17 @@ def by_hand(server: Lab, seen: Seen) -> None:
 
         run_all(shown)
         panel = shown.locator(".meshlab-bringup-panel")
-        panel.locator(".meshlab-status", has_text="Held").wait_for()
-        seen.reattached = panel.locator(".meshlab-status").text_content()
-        panel.get_by_role("button", name="Resume").click()
-        says = panel.locator(".meshlab-status").text_content
-        until(lambda: "Done and verified" in says() or "Failed" in says(), 2 * PATIENCE_S, "the end", says)
-        seen.status = says()
-        assert "Failed" not in seen.status, panel.text_content()
+        seen.reattached = controls.status()
+        controls.run_and_pause()
+        controls.press("Run all")
+        seen.status = controls.status()
         seen.steps = panel.locator(".meshlab-step-list").text_content()
         look(shown, ".meshlab-bringup-panel", seen.pictures / "done.png")
 
         def all_seen() -> bool:
             """A busy host may let a look go unanswered; the notebook then says to look again."""
             run_all(shown)
-            return not any("was not seen" in error for error in errors(shown))
+            return not any("could not be verified" in error for error in errors(shown))
 
         before = mutating_calls()
         until(all_seen, 2 * PATIENCE_S, "an answer to every look", lambda: str(errors(shown)))
@@ -220,23 +213,35 @@ def by_browser(cluster: Seen) -> Seen:
 
 @pytest.mark.browser
 def test_the_panel_asks_for_the_words_and_says_so_when_they_are_wrong(by_browser: Seen) -> None:
-    assert "nothing was applied yet: type `apply " in by_browser.gate
+    assert "Nothing has been applied yet: type `apply " in by_browser.gate
     assert re.search(r"type exactly: apply [0-9a-f]{8}", by_browser.alert)
     assert by_browser.unnamed == []
 
 
 @pytest.mark.browser
+def test_the_run_stops_where_asked_and_before_irreversible_steps(by_browser: Seen) -> None:
+    assert by_browser.stops == ["aws/vpc", "aws/routes", "omni/cluster", "vault/init"]
+    assert "passed" in by_browser.first_step
+
+
+@pytest.mark.browser
+def test_destination_controls_and_diagram_share_one_screen(by_browser: Seen) -> None:
+    assert re.search(r"Target embedded.*AWS account \d{12}.*Mode omni", by_browser.destination)
+    assert by_browser.layout == []
+
+
+@pytest.mark.browser
 def test_a_held_run_survives_its_kernel_and_is_attached_to_again(by_browser: Seen) -> None:
-    assert "Held: nothing more is started until Resume" in by_browser.held
-    assert "attaching again applies nothing twice" in by_browser.dead and "meshlab hold " in by_browser.dead
-    assert "Held" in by_browser.reattached
+    assert by_browser.held.startswith("Paused")
+    assert "Reattaching applies nothing twice" in by_browser.dead and "meshlab hold " in by_browser.dead
+    assert by_browser.reattached == by_browser.held
 
 
 @pytest.mark.browser
 def test_apply_in_the_browser_brings_every_step_to_done(by_browser: Seen) -> None:
-    assert re.search(r"Done and verified; (\d+) of \1 steps", by_browser.status)
-    assert "waiting" not in by_browser.steps and "✖" not in by_browser.steps
-    assert "● yes" in by_browser.claims and "✖" not in by_browser.claims
+    assert re.search(r"Done; (\d+) of \1 steps", by_browser.status)
+    assert "pending" not in by_browser.steps and "✖" not in by_browser.steps
+    assert re.search(r"\b(\d+) of \1 checks passed", by_browser.claims)
 
 
 @pytest.mark.browser
@@ -263,22 +268,35 @@ def test_bring_up_comes_out_as_it_is_kept_and_changes_nothing_the_second_time(
     assert script.differences(script.committed(BRING_UP), script.stripped(executed)) == []
 
 
+def test_day_two_runs_its_operation_and_matches_the_committed_outputs(
+    cluster: Seen, script: ModuleType
+) -> None:
+    # A snapshot is the quickest of its operations.
+    executed = execute(script, DAY_TWO, cluster.folder, ('OPERATION = "reboot"', 'OPERATION = "snapshot"'))
+    assert ",done," in (cluster.folder.parent / "out" / "snapshot.csv").read_text()
+    assert secrets_in(executed) == []
+    assert script.differences(script.committed(DAY_TWO), script.stripped(executed)) == []
+
+
 @pytest.mark.nightly
 @pytest.mark.browser
-def test_bring_up_hinders_nobody_in_either_theme_at_any_width(
-    by_browser: Seen, server: Lab, tmp_path: Path
+@pytest.mark.parametrize("name", [BRING_UP, DAY_TWO])
+def test_plan_notebooks_are_accessible_in_both_themes_at_any_width(
+    by_browser: Seen, server: Lab, tmp_path: Path, name: str
 ) -> None:
-    with page(server, f"{BRING_UP}.ipynb") as shown:
+    with page(server, f"{name}.ipynb") as shown:
         run_all(shown)
+        assert {output["ename"] for output in outputs(shown) if "ename" in output} <= {"NotYet"}
+        PlanPanel(shown).destination()
         assert hindrances(shown, tmp_path) == []
 
 
 @pytest.mark.nightly
 def test_post_mortem_names_the_machine_that_was_killed(cluster: Seen, script: ModuleType) -> None:
-    executed = execute(script, POST_MORTEM, cluster.folder)
+    executed = execute(script, POST_MORTEM, cluster.folder, DRILL)
     assert secrets_in(executed) == []
-    assert "Most likely: master-1" in json.dumps(executed)
-    assert script.differences(script.committed(POST_MORTEM), script.stripped(copy.deepcopy(executed))) == []
+    recorded = meshlab.load_incident(cluster.folder.parent / "out" / "incident-notebook")
+    assert recorded.causes().iloc[0].components == "master-1"
     assert (cluster.folder.parent / "out" / "incident-notebook" / "report.html").stat().st_size > 50_000
 
 

@@ -16,8 +16,11 @@ if TYPE_CHECKING:
 IRREVERSIBLE = "This step cannot be undone."
 
 
-def preview(plan: Plan, step: Step | str) -> str:
-    """Gives what one step will do, why, what must hold before, what it does to the cluster, how long, what it costs."""
+def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
+    """Describe one step: its purpose, action, preconditions, effects, duration and cost.
+
+    `irreversible` adds the warning to a step that is not flagged itself, such as a deletion.
+    """
     found = plan[step] if isinstance(step, str) else step
     lines = [f"{found.title}  [{found.id}]", found.why]
     action = plan.actions.get(found.id)
@@ -25,7 +28,7 @@ def preview(plan: Plan, step: Step | str) -> str:
         reason = plan.reasons.get(found.id, "")
         lines.append(f"Action: {action}" + (f" ({reason})" if reason else ""))
     lines += diff(plan, found)
-    if found.irreversible:
+    if irreversible or found.irreversible:
         lines.append(f"Irreversible: {IRREVERSIBLE}")
     if found.natural_key:
         lines.append(f"Identified by: {found.natural_key}")

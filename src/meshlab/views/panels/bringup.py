@@ -370,7 +370,7 @@ class BringUpPanel(Panel):
                 widgets.VBox([self._preview, self._own_log]).add_class("meshlab-preview-box"),
             ]
         ).add_class("meshlab-controls")
-        self._steps.chosen = next((step.id for step in (*self.plan.changes, *self.plan)), "")
+        self._steps.chosen = next((step.id for step in self.plan), "")
         split = widgets.Box([self._controls, self._picture.add_class("meshlab-diagram")])
         return [split.add_class("meshlab-split"), widgets.VBox([self._log]).add_class("meshlab-log-box")]
 

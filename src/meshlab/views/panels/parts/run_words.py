@@ -100,8 +100,8 @@ def _log_line(plan: Plan, record: Record, with_title: bool) -> str:
     if step is None:
         return f"{'·':9}  {record.text or record.kind.value}"
     state = status_label(step, STANDS.get(record.kind, ""))
-    # A check that passes at once is journaled as an adoption, with a text about existing resources.
-    text = titled(step.title, "" if (state, record.kind) == ("passed", Kind.ADOPTED) else record.text)
+    redundant = record.kind is Kind.ADOPTED and record.attempt == 0  # its text only restates the label
+    text = titled(step.title, "" if redundant else record.text)
     if not with_title:
         text = text.removeprefix(step.title).lstrip(": ")
     return f"{label(state) if state else '·':9}  {text}"

@@ -1,0 +1,99 @@
+"""Operate the plan panel of an open notebook through the browser."""
+
+from __future__ import annotations
+
+import re
+from typing import Any
+
+from notebook_lab import until
+
+from own_time import PATIENCE_S
+
+SMALLEST_TEXT_PT = 6.5
+
+
+class PlanPanel:
+    """The last plan panel on a page. Methods that run steps return the next step's id, or "" when done."""
+
+    def __init__(self, page: Any) -> None:
+        self.page = page
+        self.node = page.locator(".meshlab-bringup-panel").last
+
+    def status(self) -> str:
+        return str(self.node.locator(".meshlab-status").text_content())
+
+    def destination(self) -> str:
+        return str(self.node.locator(".meshlab-target", has_not_text="checking").text_content())
+
+    def row(self, step: str) -> Any:
+        return self.node.locator(f'[data-step="{step}"]')
+
+    def button(self, name: str) -> Any:
+        return self.node.get_by_role("button", name=name, exact=True)
+
+    def select(self, step: str) -> None:
+        self.row(step).click()
+        self.node.locator(".meshlab-preview code").get_by_text(step, exact=True).wait_for()
+
+    def approve_and_step(self) -> str:
+        self.node.get_by_label("Approval").fill(self.node.locator(".meshlab-words code").text_content())
+        self.node.get_by_text("Ready to run").wait_for()
+        return self.press("Next step")
+
+    def run_to(self, step: str) -> str:
+        self.select(step)
+        return self.press("Run to here")
+
+    def press(self, name: str) -> str:
+        before = self.completed()
+        self.button(name).click()
+        return self._stop_after(before)
+
+    def run_and_pause(self) -> str:
+        before = self.completed()
+        self.button("Run all").click()
+        until(lambda: self.completed() > before, PATIENCE_S, "a step", self.status)
+        self.button("Pause").click()
+        return self._stop_after(before)
+
+    def completed(self) -> int:
+        found = re.search(r"(\d+) of \d+ steps", self.status())
+        return int(found[1]) if found else 0
+
+    def _stop_after(self, before: int) -> str:
+        def stopped() -> bool:
+            advanced, status = self.completed() > before, self.status()
+            assert not status.startswith(("Failed", "Blocked", "Refused", "Verification")), status
+            return advanced and status.startswith(("Paused", "Done"))
+
+        until(stopped, 2 * PATIENCE_S, "the next stop", self.status)
+        if self.status().startswith("Done"):
+            return ""
+        return str(self.node.locator('[aria-selected="true"]:has(.waiting)').get_attribute("data-step"))
+
+    def layout_problems(self) -> list[str]:
+        """Scroll to the panel and report what keeps its controls and diagram from being read together."""
+        image = self.node.locator(".meshlab-diagram img")
+        image.wait_for()
+        self.node.evaluate("node => node.scrollIntoView({block: 'start'})")
+        # One evaluation, because the image is replaced whenever a state changes.
+        checks: dict[str, bool] = self.node.evaluate(
+            """async (node, points) => {
+                await node.querySelector(".meshlab-diagram img").decode();
+                const image = node.querySelector(".meshlab-diagram img");
+                const [diagram, controls, view] = [
+                    image, node.querySelector(".meshlab-controls"), node.closest(".jp-WindowedPanel-outer")
+                ].map(part => part.getBoundingClientRect());
+                const inside = box => box.top >= view.top && box.bottom <= view.bottom && box.right <= view.right;
+                const scale = Math.min(diagram.width / image.naturalWidth, diagram.height / image.naturalHeight);
+                const pixels = points * scale * 96 / 72;
+                return {
+                    "the diagram is cut off": inside(diagram),
+                    "the controls are cut off": inside(controls),
+                    "the diagram is not beside the controls": diagram.left >= controls.right,
+                    [`the smallest text is ${pixels} px`]: pixels >= 8.5,
+                };
+            }""",
+            SMALLEST_TEXT_PT,
+        )
+        return [problem for problem, fine in checks.items() if not fine]
