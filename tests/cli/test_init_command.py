@@ -61,7 +61,8 @@ def test_notebooks_load_the_project_spec_and_have_no_outputs(meshlab: Run) -> No
         cells = json.loads(file.read_text(encoding="utf-8"))["cells"]
         assert not any(cell.get("outputs") or cell.get("execution_count") for cell in cells)
         lines = [line for cell in cells for line in cell["source"] if line.startswith("SPEC = ")]
-        assert [line.split()[2] for line in lines] == ['"../cluster.yaml"'], file
+        expected = [] if file.stem == "04-model-validation" else ['"../cluster.yaml"']  # 04 loads no cluster
+        assert [line.split()[2] for line in lines] == expected, file
 
 
 def test_an_import_is_short_and_keeps_its_values_and_assumptions(meshlab: Run) -> None:
