@@ -34,7 +34,7 @@ _LOOK_EVERY_S = 0.1
 _WIDE = 20
 """Arguments of a gate in one clause: a row of 500 pairs takes Ganak 16 s with this, more than a minute without."""
 WORKER = "meshlab.availability.exact.counter_process"
-INSTALL = "pip install 'meshlab[counting]' adds a model counter, which may answer exactly, given time"
+INSTALL = "the meshlab[counting] extra adds a model counter, which may answer exactly, given time"
 
 
 class CounterFailed(MeshlabError):

@@ -19,6 +19,7 @@ from meshlab.availability.exact.importance import Importance, importances
 from meshlab.availability.trees.circuit import Circuit
 from meshlab.availability.trees.fault_tree import FaultTree
 from meshlab.model.errors import MeshlabError
+from meshlab.model.extras import install_command
 
 TIMEOUT = 60.0
 _FOR_EXACT = 0.5
@@ -122,7 +123,7 @@ def _too_large(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> M
             enough.set()
 
     if not installed():
-        return _bounded(bounds(circuit, down, limits), INSTALL)
+        return _bounded(bounds(circuit, down, limits), f"{INSTALL}: {install_command('counting')}")
     with ThreadPoolExecutor(1, "counter") as pool:
         exact = pool.submit(counted, circuit, down, replace(limits, stop=over))
         exact.add_done_callback(done)
