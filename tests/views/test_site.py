@@ -84,7 +84,7 @@ def test_the_browser_says_what_the_model_says(cluster: Topology, page: str, tmp_
             told = {row.locator("th").inner_text(): "works" in row.inner_text() for row in rows}
             assert told == {name: standing(cluster, lost)[name].serving for name in told}, lost
             shown.get_by_role("button", name="Bring everything back").click()
-        assert set(told) == set(cluster.service_names) - {"mesh"}
+        assert set(told) == set(cluster.service_names)
         assert shown.evaluate("document.documentElement.scrollWidth") <= 390
         before = shown.locator("#cost").inner_text()
         shown.get_by_role("slider", name="more workers").press("ArrowRight")

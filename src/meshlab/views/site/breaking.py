@@ -13,12 +13,10 @@ from meshlab.model.units import size
 def breaking(topology: Topology) -> dict[str, Any]:
     """Gives the parts that can be taken away and the formulas of the services over them, as JSON data.
 
-    A formula is the name of a part that works, or ``[k, formula, …]``: at least k of them hold. The mesh is not among
-    the services: it is whole, split or gone, and two machines that reach each other are not what a reader means by it.
+    A formula is the name of a part that works, or ``[k, formula, …]``: at least k of them hold.
     """
     formulas = structure(topology)
-    mesh = {service.name for service in topology.services if service.role == "mesh"}
-    services = {name: formulas[name] for name in topology.service_names if name in formulas.keys() - mesh}
+    services = {name: formulas[name] for name in topology.service_names}
     used = dict.fromkeys(event for formula in services.values() for event in events(formula))
     places = {site.name for site in topology.sites} | {zone.name for zone in topology.zones}
     machines = {machine.name for machine in topology.machines}
