@@ -444,6 +444,17 @@ def test_the_steps_of_a_plan_say_what_they_would_do(account: Account, cluster: T
     assert 400 < plan.monthly_cost < 500
 
 
+def test_zone_id_mismatch_does_not_block_a_zone_already_in_use(account: Account, cluster: Topology) -> None:
+    plan = account.plan(cluster)
+    subnet = "aws/subnet-us-east-1a"
+    needed = tuple(step for step in plan if step.id in {subnet, *plan.ancestors(subnet)})
+    assert account.carry(replace(plan, steps=needed)) is Outcome.DONE
+    in_use, unused = (cluster.with_component(replace(zone, zone_id="use1-az6")) for zone in cluster.zones[:2])
+    assert account.compared(account.plan(in_use)).actions["aws/preflight"] is Action.UNCHANGED
+    assert account.carry(account.plan(unused)) is Outcome.FAILED
+    assert "us-east-1b is use1-az2" in account.said
+
+
 def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_is_said(
     account: Account, cluster: Topology
 ) -> None:

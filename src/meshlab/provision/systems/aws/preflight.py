@@ -43,10 +43,10 @@ class Preflight(AwsLook):
         with aws_errors(self.step.title):
             identity = aws.identity()
             launches = self._launches(context)
-            wrong = [*self._zones(aws, kind, launches), *self._addresses(aws, context)]
+            wrong = [*self._zones(aws, kind, launches, context), *self._addresses(aws, context)]
             if launches:
                 wrong += self._cores(aws, context)
-            if not _begun(context):
+            if not _completed(context, "aws/vpc"):  # creating the VPC proved the permissions
                 wrong += self._rights(aws, identity, context)
             if wrong:
                 raise StepFailed(f"account {identity.account}: {'; '.join(wrong)}")
@@ -60,8 +60,11 @@ class Preflight(AwsLook):
         alike = [one for one in there if one.type == self.settings["instance_type"]]
         return len(alike) != self.settings.get("machines")
 
-    def _zones(self, aws: AwsSession, kind: str, launches: bool) -> Iterator[str]:
-        """Zones go by their id: a name means another place in another account."""
+    def _zones(self, aws: AwsSession, kind: str, launches: bool, context: Context) -> Iterator[str]:
+        """Zones go by their id: a name means another place in another account.
+
+        A zone that already holds our subnet is accepted: the first release created subnets without this check.
+        """
         from meshlab.live.aws import compute, network
 
         here = {zone.name: zone.id for zone in network.zones(aws)}
@@ -69,7 +72,7 @@ class Preflight(AwsLook):
         for name, wanted in dict(self.settings["zones"]).items():
             if name not in here:
                 yield f"it has no zone {name} in {aws.region}"
-            elif wanted and here[name] != wanted:
+            elif wanted and here[name] != wanted and not _completed(context, f"aws/subnet-{name}"):
                 called = next((one for one, place in here.items() if place == wanted), "no zone")
                 yield (
                     f"{name} is {here[name]} here, the spec says {wanted}, which is {called}: zones are called"
@@ -138,13 +141,13 @@ class Preflight(AwsLook):
         return lacking
 
 
-def _begun(context: Context) -> bool:
-    """Whether something was made on AWS in this life of the cluster: then we have the rights."""
+def _completed(context: Context, step: str) -> bool:
+    """Whether a step has completed since the cluster was last destroyed."""
     journal = context.journal
     if journal is None:
         return False
     life = journal.life()
-    return any(r.life == life and r.kind in SETTLED and r.step == "aws/vpc" for r in journal.records())
+    return any(r.life == life and r.kind in SETTLED and r.step == step for r in journal.records())
 
 
 OPERATIONS = (Preflight,)
