@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import math
 import re
+from collections.abc import Mapping
+from decimal import Decimal
 from typing import Literal
 
 Dimension = Literal["duration", "rate", "size", "share", "frequency"]
@@ -55,7 +57,12 @@ EXAMPLES = {
     "frequency": "0.1/y, 2/d",
 }
 _NUMBER = re.compile(r"\s*([+-]?(?:\d+(?:[_,]\d{3})*(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d+)?)\s*([^\d\s].*)?\s*")
-_COMPOUND = re.compile(r"(?:\d+(?:\.\d+)?(?:h|min|m|ms|s|d)){2,}")
+_COMPOUND = re.compile(r"(?:\d+(?:\.\d+)?(?:h|min|m|ms|s|d)){2,}", re.ASCII)
+GO_UNITS = {unit: _DURATION[unit] for unit in ("ns", "us", "µs", "ms", "s", "m", "h")} | {"μs": 1e-6}
+DURATION_TERM = re.compile(r"(\d+(?:\.\d*)?|\.\d+)([a-zµμ]+)", re.ASCII)
+_SUFFIXES = {suffix: Decimal(1000) ** power for power, suffix in enumerate((*"num", "", *"kMGTPE"), -3)}
+_SUFFIXES |= {f"{letter}i": Decimal(1024) ** power for power, letter in enumerate("KMGTPE", 1)}
+_QUANTITY = re.compile(r"([+-]?(?:\d{1,99}(?:\.\d*)?|\.\d+)(?:[eE][+-]?\d{1,2}$)?)([a-zA-Z]*)", re.ASCII)
 
 
 class UnitError(ValueError):
@@ -94,8 +101,7 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
             return _finite(float(text), text)
         raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
     if dimension == "duration" and _COMPOUND.fullmatch(text.strip()):
-        parts = re.findall(r"(\d+(?:\.\d+)?)(h|min|ms|m|s|d)", text)
-        return sum(float(number) * _DURATION[unit] for number, unit in parts)
+        return sum_duration(text.strip(), _DURATION) or 0.0
     match = _NUMBER.fullmatch(text)
     if not match:
         raise UnitError(f"{text!r} is not a {dimension}; write for example {EXAMPLES[dimension]}")
@@ -126,13 +132,32 @@ def _finite(value: float, text: object) -> float:
     return value
 
 
+def quantity(value: object) -> float | None:
+    """Parse a Kubernetes quantity (``500m``, ``16Gi``, ``1e3``); return None if it is invalid."""
+    found = _QUANTITY.fullmatch(str(value))
+    # Decimal arithmetic makes equal quantities (700m, 0.7) equal floats.
+    return float(Decimal(found[1]) * _SUFFIXES[found[2]]) if found and found[2] in _SUFFIXES else None
+
+
 def go_duration(text: str) -> float | None:
-    """Gives the seconds of a duration as Go writes it (``1h30m0s``): 0 for no text, None for another one."""
-    found = re.fullmatch(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})s)?", text)
-    if found is None:
+    """Parse a duration to seconds as Go's ``time.ParseDuration`` does; return None if it is invalid."""
+    unsigned = text[1:] if text.startswith(("+", "-")) else text
+    seconds = 0.0 if unsigned == "0" else sum_duration(unsigned, GO_UNITS)
+    if seconds is None or seconds > 2**63 / 1e9:
         return None
-    hours, minutes, seconds = (int(part or 0) for part in found.groups())
-    return hours * 3600.0 + minutes * 60 + seconds
+    return -seconds if text.startswith("-") else seconds
+
+
+def sum_duration(text: str, units: Mapping[str, float]) -> float | None:
+    """Add up the terms of an unsigned duration (``1m8.5s``); return None if it is invalid."""
+    total, at = 0.0, 0
+    while at < len(text):
+        term = DURATION_TERM.match(text, at)
+        if term is None or term[2] not in units:
+            return None
+        total += float(term[1]) * units[term[2]]
+        at = term.end()
+    return total if at else None
 
 
 def duration(seconds: float) -> str:

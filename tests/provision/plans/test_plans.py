@@ -24,7 +24,7 @@ from meshlab.provision.plan.preview import preview, rows, summary
 from meshlab.provision.run.histories import planned
 from meshlab.provision.run.tokens import client_token
 from meshlab.provision.systems.aws.planned import policy
-from meshlab.provision.systems.kubernetes.objects import differences, quantity
+from meshlab.provision.systems.kubernetes.objects import differences
 from meshlab.provision.systems.operations import operation_for
 
 
@@ -157,13 +157,6 @@ def test_what_the_server_adds_is_no_difference() -> None:
     assert list(differences(wanted, there)) == []
     there["spec"]["replicas"] = 2
     assert list(map(str, differences(wanted, there))) == ["spec.replicas is 2, not 1"]
-
-
-@pytest.mark.parametrize(
-    ("text", "value"), [("500m", 0.5), ("10Gi", 10 * 2**30), ("1Ki", 1024.0), ("3", 3.0), ("x", None)]
-)
-def test_quantities(text: str, value: float | None) -> None:
-    assert quantity(text) == value
 
 
 def test_no_target_is_chosen_by_itself(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,8 @@ from datetime import UTC, date, datetime
 from functools import lru_cache
 from typing import NamedTuple
 
+from meshlab.model.units import DURATION_TERM, GO_UNITS, sum_duration
+
 LEAP_YEAR = 2000
 """Stamps without a year are reckoned in this one, which has a 29 February, until the year is known."""
 
@@ -188,36 +190,15 @@ def _place(fraction: str | None) -> float:
     return _PLACES[min(len(fraction), 19)] if fraction else 1.0
 
 
-_SPAN = re.compile(r"(\d+(?:\.\d+)?)(ns|µs|μs|us|ms|mo|s|m|h|d|w|y)", re.ASCII)
-_UNITS = {
-    "ns": 1e-9,
-    "µs": 1e-6,
-    "μs": 1e-6,
-    "us": 1e-6,
-    "ms": 1e-3,
-    "s": 1.0,
-    "m": 60.0,
-    "h": 3600.0,
-    "d": DAY_S,
-    "w": 7 * DAY_S,
-    "mo": 30 * DAY_S,
-    "y": 365 * DAY_S,
-}
+_UNITS = GO_UNITS | {"d": DAY_S, "w": 7 * DAY_S, "mo": 30 * DAY_S, "y": 365 * DAY_S}
 
 
 def span(text: str) -> float | None:
     """Gives the seconds of a length of time as Go and kubectl write it: ``2.903117442s``, ``1m8.5s``, ``4d4h41m``."""
-    total, at = 0.0, 0
-    while at < len(text):
-        match = _SPAN.match(text, at)
-        if match is None:
-            return None
-        total += float(match[1]) * _UNITS[match[2]]
-        at = match.end()
-    return total if at else None
+    return sum_duration(text, _UNITS)
 
 
 def unit(text: str) -> tuple[int, float] | None:
     """Gives of a length of time that has one part (``271.5ms``) how long its number is, and the seconds of its unit."""
-    match = _SPAN.fullmatch(text)
-    return None if match is None else (match.end(1), _UNITS[match[2]])
+    match = DURATION_TERM.fullmatch(text)
+    return (match.end(1), _UNITS[match[2]]) if match and match[2] in _UNITS else None

@@ -166,12 +166,12 @@ def _cluster(pb: Any, document: Mapping[str, Any]) -> Any:
 
 def _seconds(duration: object) -> int:
     """Read a duration as Go writes it (``1h30m``); 0 where there is none."""
-    found = go_duration(str(duration or ""))
-    if found is None:
+    found = go_duration(str(duration or "0"))
+    if found is None or (found and found < 1):
         raise TemplateError(
             [f"Cluster: the backup's interval {str(duration)[:40]!r} is no duration as 1h or 90m"]
         )
-    return int(found)
+    return round(found)
 
 
 def _machine_set(pb: Any, document: Mapping[str, Any]) -> Any:

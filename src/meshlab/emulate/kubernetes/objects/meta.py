@@ -3,32 +3,14 @@
 from __future__ import annotations
 
 import datetime
-import re
 import secrets
 import uuid
 from typing import Any
 
 from meshlab.emulate.kubernetes.objects.status import Object
+from meshlab.model import units
 
 _SAFE = "bcdfghjklmnpqrstvwxz2456789"
-_SCALE = {
-    "": 1.0,
-    "n": 1e-9,
-    "u": 1e-6,
-    "m": 1e-3,
-    "k": 1e3,
-    "M": 1e6,
-    "G": 1e9,
-    "T": 1e12,
-    "P": 1e15,
-    "E": 1e18,
-    "Ki": 2.0**10,
-    "Mi": 2.0**20,
-    "Gi": 2.0**30,
-    "Ti": 2.0**40,
-    "Pi": 2.0**50,
-    "Ei": 2.0**60,
-}
 
 
 def now() -> str:
@@ -63,17 +45,10 @@ def suffix(length: int = 5) -> str:
 
 
 def quantity(value: Any) -> float:
-    """A resource quantity as a number (cores, bytes, pieces).
-
-    Raises
-    ------
-    ValueError
-        The text is not a quantity.
-    """
-    match = re.fullmatch(r"([+-]?[0-9.]+(?:[eE][+-]?\d+)?)([numkKMGTPE]?i?)", str(value))
-    if match is None or match[2] not in _SCALE:
+    """Return a resource quantity as a number; raise `ValueError` if it is invalid."""
+    if (number := units.quantity(value)) is None:
         raise ValueError(f"{value!r} is not a resource quantity")
-    return float(match[1]) * _SCALE[match[2]]
+    return number
 
 
 def name_of(item: Object) -> str:

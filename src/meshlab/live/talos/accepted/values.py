@@ -16,7 +16,6 @@ Check = Callable[[Any], str]
 
 _DOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"
 _NAME = r"([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]"
-_DURATION = re.compile(r"[-+]?(\d+(\.\d+)?(ns|us|µs|ms|s|m|h))+|0")
 TAINTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
 OF_TALOS = frozenset(
     (
@@ -93,7 +92,7 @@ def subnets(value: Any) -> str:
 
 def duration(value: Any) -> str:
     """A duration as Go writes it: ``2m30s``."""
-    return "" if _DURATION.fullmatch(str(value)) else f"{value!r} is no duration such as 2m30s"
+    return "" if units.go_duration(str(value)) is not None else f"{value!r} is no duration such as 2m30s"
 
 
 def encoded(value: Any) -> str:

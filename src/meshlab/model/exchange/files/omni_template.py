@@ -85,8 +85,9 @@ class _Template:
                 config.place(document, key, **{key: version})
         encrypted = bool(document.flag("features", "diskEncryption"))
         where = document.at("features") if document.has("features") else document.at("name")
+        interval = go_duration(document.text("features", "backupConfiguration", "interval"))
         wishes = {
-            "backup_every": go_duration(document.text("features", "backupConfiguration", "interval")),
+            "backup_every": max(interval or 0.0, 0.0),
             "extensions": document.texts("systemExtensions"),
             "workers_at_once": self._workers_at_once(),
         }

@@ -7,14 +7,12 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
+from meshlab.model import units
 from meshlab.model.components import Application, Workload
 from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.stated import Part
 
-_UNITS = {"n": 1e-9, "u": 1e-6, "m": 1e-3, "": 1.0, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "P": 1e15}
-_UNITS |= {f"{letter}i": 1024.0**i for i, letter in enumerate("KMGTP", 1)}
-_QUANTITY = re.compile(r"(\d+(?:\.\d*)?(?:[eE][+-]?\d{1,2})?)([a-zA-Z]{0,2})")
 _ROLES = (
     ("vault", re.compile(r"(?:^|/)(?:vault|vault-enterprise|openbao)$")),
     ("solana", re.compile(r"solana|(?:^|/)agave|jito-solana|firedancer")),
@@ -187,6 +185,5 @@ def ranges_of(pods: list[dict[str, Any]]) -> dict[str, str]:
 
 
 def quantity(value: Any) -> float:
-    """Gives a quantity of Kubernetes as a number: ``500m`` is 0.5, ``16Gi`` is 17179869184; 0 where it is none."""
-    found = _QUANTITY.fullmatch(str(value))
-    return float(found[1]) * _UNITS[found[2]] if found and found[2] in _UNITS else 0.0
+    """Return a resource amount; 0 if it is missing, negative or invalid."""
+    return max(units.quantity(value) or 0.0, 0.0)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any
 
 from meshlab.live.secret import Secret
+from meshlab.model.units import quantity
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation
@@ -175,18 +176,6 @@ def _new(wanted: str, there: str) -> str | None:
 
 def _hidden(value: Any) -> Secret[str]:
     return Secret(str(value), name="a part of a Kubernetes object")
-
-
-def quantity(value: object) -> float | None:
-    """Gives a Kubernetes quantity as a number (``500m``, ``10Gi``); None where it is none."""
-    units = {"": 1.0, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12}
-    units |= {f"{prefix}i": 1024.0**power for power, prefix in enumerate("KMGTP", start=1)}
-    text = str(value)
-    number = text.rstrip("mkKMGTPi")
-    try:
-        return float(number) * units[text[len(number) :]]
-    except (ValueError, KeyError):
-        return None
 
 
 class Writes(Operation):
