@@ -253,6 +253,17 @@ def test_a_folder_that_up_did_not_make_is_left_as_it_is(spec: Path, tmp_path: Pa
     assert own.read_text() == "int main() {}"
 
 
+def test_state_without_a_marker_is_removed_only_if_it_holds_nothing_else(tmp_path: Path) -> None:
+    state = tmp_path / "embedded"
+    (state / "processes").mkdir(parents=True)
+    for name in ("supervisor.json", "supervisor.log", "moto.log", "notes.txt"):
+        (state / name).touch()
+    with pytest.raises(MeshlabError, match="was not made by"):
+        lifecycle.down(running.select(str(state)))
+    (state / "notes.txt").unlink()
+    assert lifecycle.down(running.select(str(state))) and not state.exists()
+
+
 def test_a_link_in_place_of_the_folder_is_not_followed(tmp_path: Path) -> None:
     (tmp_path / "mine").mkdir()
     (tmp_path / "mine" / lifecycle.MADE_HERE).write_text("")

@@ -194,7 +194,15 @@ def _insist_it_is_ours(folder: Path) -> None:
 
 def _is_ours(folder: Path) -> bool:
     mark = folder / MADE_HERE
-    return mark.is_file() and not mark.is_symlink()
+    return (mark.is_file() and not mark.is_symlink()) or _from_first_release(folder)
+
+
+def _from_first_release(folder: Path) -> bool:
+    """Whether a directory holds the first release's emulator state, which had no marker file, and nothing else."""
+    required = {SUPERVISOR, "supervisor.log", "moto.log", "processes"}
+    files = {CONTROL, "target.json", "images.json", "aws-requests.jsonl", "omni-service-account"}
+    runtime = {"clusters", "machines", "pods", "port", "progress"}
+    return required <= {path.name for path in folder.iterdir()} <= required | files | runtime
 
 
 def _register(folder: Path, pid: int) -> None:
@@ -287,7 +295,7 @@ def _end_runners(folder: Path) -> None:
 
     for process in psutil.process_iter(["cmdline"]):
         argv = process.info["cmdline"] or []
-        if "meshlab.provision.run.runner" in argv and any(
+        if {"meshlab.provision.run.runner", "meshlab.provision.runner"} & set(argv) and any(
             f"{folder}{os.sep}" in part + os.sep for part in argv
         ):
             with contextlib.suppress(psutil.Error):

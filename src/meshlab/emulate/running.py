@@ -128,7 +128,12 @@ def supervisor_pid(folder: Path) -> int | None:
 def directories() -> list[Path]:
     """The emulators' state directories in the state root, including those left by a crash."""
     found = [default_directory(), *sorted(state_root().glob("embedded-[0-9]*"))]
-    return [directory for directory in found if (directory / MADE_HERE).is_file()]
+    return [directory for directory in found if _has_state(directory)]
+
+
+def _has_state(directory: Path) -> bool:
+    # The first release wrote no marker file.
+    return (directory / MADE_HERE).is_file() or (directory / SUPERVISOR).is_file()
 
 
 def emulators() -> list[Emulator]:
@@ -191,7 +196,7 @@ def select(which: str | None = None) -> Path:
         return matching[0].directory
     if which is None:
         return found[0]
-    if (Path(which) / MADE_HERE).is_file():
+    if _has_state(Path(which)):
         return Path(which).absolute()
     names = [one.name for one in running]
     hint = "".join(f"; did you mean {name}?" for name in near_names(which, names))
