@@ -257,7 +257,7 @@ class Design(Topology):
 
         from meshlab.model.spec import dump
 
-        text, path = dump(edits.validated(self.to_dict(), self.name)), Path(file).expanduser()
+        text, path = dump(edits.validated(self.to_dict(), self.name), compact=True), Path(file).expanduser()
         real = path.resolve()
         if real.exists() and not real.is_file():
             raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")
