@@ -39,6 +39,14 @@ import pandas as pd
 import meshlab
 
 pd.set_option("display.max_colwidth", 200)
+
+
+def table(frame):
+    """Show a DataFrame with a single header row."""
+    return frame.rename_axis(index=None, columns=frame.index.name or "row")
+
+
+# %%
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
 incident = meshlab.load_incident(LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None)
 incident
@@ -47,7 +55,7 @@ incident
 # Unparsed lines play no part in the diagnosis. These files have the most of them:
 
 # %%
-incident.files().nlargest(8, "unparsed_lines")
+table(incident.files().nlargest(8, "unparsed_lines"))
 
 # %% [markdown]
 # ## What happened?
@@ -59,7 +67,7 @@ incident.files().nlargest(8, "unparsed_lines")
 incident.plot()
 
 # %%
-incident.to_frame()[["start", "duration_s", "component", "description"]].head(15)
+table(incident.to_frame()[["start", "duration_s", "component", "description"]].head(15))
 
 # %% [markdown]
 # ## Why?
@@ -68,13 +76,13 @@ incident.to_frame()[["start", "duration_s", "component", "description"]].head(15
 # are no guarantee that the first one is right.
 
 # %%
-incident.causes()[["cause", "probability", "components"]].head().round(3)
+table(incident.causes()[["cause", "probability", "components"]].head().round(3))
 
 # %% [markdown]
 # Check the first cause against the log records that it cites. The `text` column has each record as it was written.
 
 # %%
-incident.logs(cause=1)[["time", "message", "file", "line"]]
+table(incident.logs(cause=1)[["time", "message", "file", "line"]])
 
 # %% [markdown]
 # ## Explore the logs
@@ -85,7 +93,7 @@ incident.logs(cause=1)[["time", "message", "file", "line"]]
 # %%
 problems = incident.logs(level="warning")
 counts = problems.groupby(["component", "program", "level"], observed=True, dropna=False).size()
-counts.nlargest(10).reset_index(name="records")
+table(counts.nlargest(10).reset_index(name="records"))
 
 # %% [markdown]
 # Drag across the timeline to zoom in, point at a bar to read its records, or search for text.
