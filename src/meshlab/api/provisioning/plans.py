@@ -306,7 +306,8 @@ class ClusterPlan(Result):
         >>> "[aws/vpc]" in meshlab.reference().plan().preview("aws/vpc").text
         True
         """
-        return StepPreview(preview(self.plan, find_step(self.plan, step)))
+        found = find_step(self.plan, step)
+        return StepPreview(preview(self.plan, found, irreversible=is_irreversible(self.plan, found)))
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per step, in plan order, indexed by step id.

@@ -15,6 +15,8 @@ from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.verify import HOLDS
 
+_CHECK_AND_REPAIR = ("vault.certificate", "vault.audit")
+"""Operations that act only if their check fails."""
 _LOUD = {Kind.FAILED: "failed", Kind.REFUSED: "refused", Kind.NEEDS_YOU: "needs you"}
 
 
@@ -72,7 +74,7 @@ class Telling:
         found, self._found = self._found, []
         if not found:
             return
-        checks = sum(map(is_check, found))
+        checks = sum(status_label(step, "adopted") == "passed" for step in found)
         others = len(found) - checks
         there = "gone" if any(step.intent == "remove" for step in found) else "there"
         if len(found) == 1:
@@ -108,6 +110,8 @@ def titled(title: str, text: str) -> str:
 
 def status_label(step: Step, status: str) -> str:
     """Return a step's status for display: a finished check or wait has "passed"."""
+    if status == "adopted" and step.operation in _CHECK_AND_REPAIR:
+        return "passed"
     return "passed" if status in SETTLED_WORDS and is_check(step) else status
 
 
