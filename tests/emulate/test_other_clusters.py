@@ -93,6 +93,12 @@ def test_an_address_is_reserved_before_anything_listens_on_it_and_released_after
         assert len(held) == 2
 
 
+def test_a_cluster_name_that_omni_rejects_is_refused_when_planning(tmp_path: Path) -> None:
+    cluster = replace(home("10.3.4.5"), name="home.lab")
+    with pytest.raises(CannotPlan, match="`name`"):
+        plan_bringup(cluster, Target.for_loopback(tmp_path), "omni", looked=False)
+
+
 def test_effects_refer_to_renamed_components(tmp_path: Path) -> None:
     cluster = home("10.3.4.5")
     plan = plan_bringup(cluster, Target.for_loopback(tmp_path), looked=False)

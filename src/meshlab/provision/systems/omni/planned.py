@@ -6,7 +6,7 @@ from typing import Any
 
 from meshlab.model import Machine, Orchestrator, State, Topology
 from meshlab.model.components import MachineGroup
-from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.talos.planned import BOOT, INSTALL, MESH, RESET, VOTERS
@@ -24,6 +24,10 @@ def omni_steps(draft: Draft) -> None:
     if draft.mode != "omni":
         return
     topology = draft.topology
+    if not all(letter.isalnum() or letter in "-_" for letter in topology.name):
+        raise CannotPlan(
+            f"Omni does not accept the cluster name {topology.name!r}: use letters, digits, '-' and '_' in `name`"
+        )
     account = draft.add(
         "omni/account",
         "omni.account",
