@@ -7,6 +7,7 @@ import socket
 import tempfile
 import threading
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
@@ -14,11 +15,12 @@ from pathlib import Path
 import pytest
 
 import manifests
-from api_servers import QUICK, Servers
+from api_servers import PATIENT, QUICK, Servers
 from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.weather import Trouble
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect, event_time
+from meshlab.live.no_way import NoWay
 from meshlab.live.secret import Secret
 from own_addresses import dialled, network
 from own_time import PATIENCE_S
@@ -334,3 +336,24 @@ def test_event_time_takes_the_first_timestamp_that_is_set() -> None:
         "metadata": {},
     }
     assert event_time(event) == "2026-01-02T00:00:00.000000Z"
+
+
+def test_concurrent_calls_fail_over_to_the_same_server(servers: Servers) -> None:
+    together = threading.Barrier(2, timeout=PATIENCE_S)
+
+    def dial(host: str) -> str:
+        if host == ELSEWHERE:
+            together.wait()
+            raise NoWay("this server is down")
+        return host
+
+    kubeconfig, endpoints = (
+        Secret(json.dumps(servers.kubeconfig())),
+        (f"https://{ELSEWHERE}", servers.urls()[0]),
+    )
+    with (
+        connect(kubeconfig, dial=dial, timeouts=PATIENT, endpoints=endpoints) as api,
+        ThreadPoolExecutor(2) as pool,
+    ):
+        assert list(pool.map(api.ready, ["", ""])) == [True, True]
+        assert api.host == "127.0.0.1"

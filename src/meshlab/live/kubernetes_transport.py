@@ -159,8 +159,9 @@ class Transport:
         import urllib3
 
         failures = []
-        for _ in range(len(self._servers)):
-            url, pool = self._hosts[self._current], self._servers[self._current][1]
+        first = self._current
+        for number in (*range(first, len(self._servers)), *range(first)):
+            url, pool = self._hosts[number], self._servers[number][1]
             headers = dict(self._headers)
             if body is not None:
                 headers["Content-Type"] = content_type
@@ -169,7 +170,7 @@ class Transport:
             )
             permission.insist()
             try:
-                url = self._url(self._current)
+                url = self._url(number)
                 response = pool.request(
                     method,
                     url + path,
@@ -183,7 +184,8 @@ class Transport:
                 return int(response.status), response
             except (urllib3.exceptions.HTTPError, LiveError) as error:
                 failures.append(f"{url}: {_plain(error)}")
-                self.turn()
+                if self._current == number:  # concurrent failures must not rotate back to this server
+                    self.turn()
         raise KubernetesError("no Kubernetes API server answers: " + "; ".join(failures))
 
     def request(
