@@ -1,0 +1,101 @@
+"""A bound embedded cluster in both modes: read through its target, then read and operated through user clients."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import hvac
+import pytest
+from kubernetes import config
+
+import meshlab
+import user_clients
+from meshlab.commands.bringup.credentials import credentials
+from meshlab.emulate import lifecycle
+from meshlab.emulate.control import Control
+from meshlab.live.aws.credentials import Credentials
+from meshlab.live.omni.reach import account_for
+from meshlab.live.talos.talosconfig import Talosconfig
+from meshlab.live.target import Target
+from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.systems.vault import keys
+from own_time import until
+from whole_road import moved_reference
+
+state = user_clients.state
+pytestmark = [pytest.mark.embedded, pytest.mark.long, pytest.mark.nightly]
+
+
+@pytest.fixture(params=["direct", "omni"])
+def live(request: pytest.FixtureRequest, tmp_path: Path, state: Path) -> Iterator[Any]:
+    spec = Path(moved_reference(tmp_path).origin)
+    lifecycle.up(spec, state=state / "embedded", mode=request.param)
+    try:
+        yield meshlab.load(spec).bind("embedded")
+    finally:
+        lifecycle.down(state / "embedded")
+
+
+def applied(plan: Any) -> None:
+    run = plan.apply(approve=plan.approval).wait()
+    assert run.state == "done", run
+
+
+def wait_until_up(live: Any) -> None:
+    def up() -> bool:
+        return set(live.status().to_frame().state) == {"up"}
+
+    until(up, "every component to be up", pause_s=2)
+
+
+def clients_of(live: Any, target: Target, folder: Path) -> dict[str, Any]:
+    credentials(Path(live.origin), str(target.directory / "target.json"), folder)
+    return {
+        "aws": user_clients.aws_session(folder, target.aws_endpoint, Credentials.of(target))[0],
+        "talos": folder / "talosconfig",
+        "kubernetes": config.new_client_from_config(str(folder / "kubeconfig")),
+        "omni": (target.omni_endpoint, account_for(target).environment_value().reveal()),
+    }
+
+
+def test_status_drift_and_plans_follow_the_cluster(live: Any, tmp_path: Path) -> None:
+    target = live.binding.target
+    assert live.status()["etcd"].state == "unknown"
+    assert live.drift(timeout=60).to_frame().actual["master-1"] == "missing"
+    assert live.binding.observe(live).down == ()
+    assert not target.cluster_directory(live.name).exists()
+
+    applied(live.plan())
+    wait_until_up(live)
+    assert set(live.binding.observe(live).leaders) == {"etcd", "vault"}
+    assert not live.drift(timeout=60)
+
+    clients = clients_of(live, target, tmp_path)
+    elsewhere = replace(target, directory=tmp_path / "elsewhere")
+    with Connections.read_only(target, live.name) as connections, connections.vault("vault-0") as pod:
+        token, paths = keys.good(connections.strongbox).root_token.reveal(), []
+        clients["vault"] = hvac.Client(pod.url, token=token, session=pod._session)
+        pod._session.hooks["response"].append(lambda response, **_: paths.append(response.request.path_url))
+        reader = dict(clients)
+        if not connections.through_omni:
+            endpoints = [f"{live.control_plane[0].address}:50000"]
+            reader["talos"] = Talosconfig.issue(
+                connections.talos_secrets, "x", endpoints=endpoints, roles=["os:reader"]
+            )
+        foreign = live.bind(elsewhere, **reader)
+        wait_until_up(foreign)
+        assert not foreign.drift(timeout=60)
+        assert not elsewhere.directory.exists()
+
+        paths.clear()
+        assert live.bind(target, **clients).plan().empty
+        assert "/v1/sys/audit" in paths
+        applied(live.bind(elsewhere, **clients).plan(reboot="worker-3"))
+
+    Control.of(target.directory).call("/fault", {"fault": "fail", "component": "master-3"})
+    until(lambda: "master-3" in live.binding.observe(live).down, "master-3 to be down", pause_s=2)
+    until(lambda: live.status()["etcd"].state == "degraded", "etcd to have a leader", pause_s=2)
+    assert live.fail("master-2").to_frame().state["etcd"] == "no-quorum"
