@@ -28,12 +28,18 @@ class Part(BaseModel):
 class Named(Part):
     """A part with a name, how it fails and where that is known from."""
 
-    name: Name
-    fails: Frequency | None = Field(None, description="failures per time of operation, for example 0.1/y")
-    fails_between: tuple[Frequency, Frequency] | None = Field(None, description="90 % interval of `fails`")
-    repair: Spread | None = Field(None, description="how long a failure lasts")
-    source: str = Field("", description="where the numbers come from")
-    gaps: tuple[str, ...] = Field((), description="what is not known of this part yet, in words")
+    name: Name = Field(description="Unique name.")
+    fails: Frequency | None = Field(
+        None, description="Failure rate, for example 0.1/y. If omitted, the component never fails at random."
+    )
+    fails_between: tuple[Frequency, Frequency] | None = Field(
+        None, description="90 % interval of `fails`, as [low, high]."
+    )
+    repair: Spread | None = Field(None, description="Time to recover from a failure; 1h if omitted.")
+    source: str = Field("", description="Where the numbers come from.")
+    gaps: tuple[str, ...] = Field(
+        (), description="Values that were assumed, each as `field` or `field: reason`."
+    )
 
     def reliability(self) -> Reliability | None:
         if self.fails is None:
@@ -43,244 +49,253 @@ class Named(Part):
 
 
 class ZoneSpec(Named):
-    zone_id: str = ""
-    subnet: Prefix | Literal[""] = ""
+    zone_id: str = Field("", description="AWS zone ID, such as use1-az1.")
+    subnet: Prefix | Literal[""] = Field("", description="Subnet (CIDR).")
 
 
 class SiteSpec(Named):
-    place: Literal["aws-region", "cloud", "datacentre"] = "datacentre"
-    provider: str = Field("", description="whose cloud it is, where that is not AWS")
-    region: str = ""
-    network: Prefix | Literal[""] = ""
-    zones: tuple[ZoneSpec, ...] = ()
+    place: Literal["aws-region", "cloud", "datacentre"] = Field("datacentre", description="Type of site.")
+    provider: str = Field("", description="Cloud provider, if not AWS.")
+    region: str = Field("", description="Cloud region, such as us-east-1.")
+    network: Prefix | Literal[""] = Field("", description="Private network (CIDR).")
+    zones: tuple[ZoneSpec, ...] = Field((), description="Availability zones.")
 
 
 class DiskSpec(Part):
-    name: Name
-    size: Size
-    medium: Literal["nvme", "ssd", "gp3", "io2"] = "nvme"
-    system: bool = False
-    endurance: Size = Field(0.0, description="total bytes that may be written in its life")
-    iops: int = Field(0, ge=0, description="provisioned; 0 where the medium's own are meant")
-    throughput: Size = Field(0.0, description="provisioned, a second; 0 where the medium's own is meant")
-    fsync: Spread = Distribution.lognormal(0.0007, 0.33)
+    name: Name = Field(description="Device name, such as nvme0n1.")
+    size: Size = Field(description="Capacity, such as 100GiB.")
+    medium: Literal["nvme", "ssd", "gp3", "io2"] = Field("nvme", description="Disk or EBS volume type.")
+    system: bool = Field(False, description="Talos is installed on this disk.")
+    endurance: Size = Field(0.0, description="Rated lifetime writes (TBW), such as 14PB; 0: unknown.")
+    iops: int = Field(0, ge=0, description="Provisioned IOPS; 0: the medium's default.")
+    throughput: Size = Field(0.0, description="Provisioned bytes per second, such as 125MiB; 0: default.")
+    fsync: Spread = Field(Distribution.lognormal(0.0007, 0.33), description="Duration of one fsync.")
 
 
 class MachineSpec(Named):
-    role: Literal["control-plane", "worker"]
-    site: Name | None = None
-    zone: Name | None = None
-    address: Address | Literal[""] = ""
-    other_addresses: tuple[Address, ...] = ()
-    nat: bool = Field(False, description="peers cannot reach UDP 51820 from outside its site")
-    public_address: bool = False
-    elastic_ip: bool = Field(default=False, description="on EC2: the public address is a fixed one")
-    instance_type: str = ""
-    cores: int = Field(0, ge=0)
-    memory: Size = 0.0
-    network_rate: Rate = 0.0
-    disks: tuple[DiskSpec, ...] = ()
+    role: Literal["control-plane", "worker"] = Field(description="Node role.")
+    site: Name | None = Field(None, description="Site; may be omitted if `zone` is set.")
+    zone: Name | None = Field(None, description="Zone; required if the site has zones.")
+    address: Address | Literal[""] = Field("", description="Private IP address.")
+    other_addresses: tuple[Address, ...] = Field((), description="IP addresses of other interfaces.")
+    nat: bool = Field(False, description="Behind NAT: other sites cannot reach its UDP port 51820.")
+    public_address: bool = Field(False, description="Has a public IP address.")
+    elastic_ip: bool = Field(default=False, description="The public address is an EC2 Elastic IP.")
+    instance_type: str = Field("", description="Cloud instance type, such as m6i.xlarge.")
+    cores: int = Field(0, ge=0, description="CPU cores.")
+    memory: Size = Field(0.0, description="RAM, such as 16GiB.")
+    network_rate: Rate = Field(0.0, description="Network bandwidth, such as 10Gbps.")
+    disks: tuple[DiskSpec, ...] = Field((), description="Attached disks.")
     sysctls: tuple[Annotated[str, StringConstraints(pattern=r"^[\w./-]+=.+$")], ...] = Field(
-        (), description="settings of the kernel, for example vm.max_map_count=1000000"
+        (), description="Kernel parameters, such as vm.max_map_count=1000000."
     )
-    boot: Spread = Distribution.lognormal(90.0, 0.35)
+    boot: Spread = Field(Distribution.lognormal(90.0, 0.35), description="Boot duration.")
 
 
 class LinkSpec(Named):
-    name: Name | None = None  # type: ignore[assignment]
-    between: tuple[Name, Name]
-    latency: Spread = Field(description="one way")
-    loss: Share = 0.0
-    bandwidth: Rate = 0.0
-    mtu: int = Field(1500, ge=576, le=9216)
-    routed: bool = Field(False, description="private addresses meet over it: a VPN, a peering, an own line")
+    name: Name | None = Field(None, description="Unique name; derived from `between` if omitted.")  # type: ignore[assignment]
+    between: tuple[Name, Name] = Field(description="Two sites or zones; repeat one for its internal network.")
+    latency: Spread = Field(description="One-way latency, such as 4ms.")
+    loss: Share = Field(0.0, description="Normal packet loss, such as 0.05%.")
+    bandwidth: Rate = Field(0.0, description="Bandwidth, such as 1Gbps.")
+    mtu: int = Field(1500, ge=576, le=9216, description="MTU in bytes.")
+    routed: bool = Field(False, description="Routes private addresses (VPN, peering or leased line).")
 
 
 class OverlaySpec(Named):
-    name: Name = "kubespan"
-    technology: Literal["kubespan"] = "kubespan"
-    mtu: int = Field(1420, ge=1280, le=9216)
-    port: int = Field(51820, gt=0, lt=65536)
-    discovery: Name | None = None
-    claimed_prefix: int = Field(0, ge=0, le=128, description="the prefix length that a design claims for it")
-    advertise_kubernetes_networks: bool = False
-    allow_down_peer_bypass: bool = False
+    name: Name = Field("kubespan", description="Unique name.")
+    technology: Literal["kubespan"] = Field("kubespan", description="Overlay type.")
+    mtu: int = Field(1420, ge=1280, le=9216, description="Tunnel MTU in bytes.")
+    port: int = Field(51820, gt=0, lt=65536, description="WireGuard UDP port.")
+    discovery: Name | None = Field(None, description="Name of the discovery service.")
+    claimed_prefix: int = Field(
+        0, ge=0, le=128, description="Prefix length that the design expects; 0: none."
+    )
+    advertise_kubernetes_networks: bool = Field(False, description="Route pod CIDRs over KubeSpan.")
+    allow_down_peer_bypass: bool = Field(False, description="Send unencrypted when a tunnel is down.")
     endpoint_filters: tuple[str, ...] = Field(
-        (), description="as Talos' filters.endpoints: the last match decides"
+        (), description="Talos `filters.endpoints` (CIDR; `!` excludes). The last match wins."
     )
 
 
 class DiscoverySpec(Named):
-    name: Name = "discovery"
-    endpoint: str = "https://discovery.talos.dev/"
-    within: Name | None = Field(None, description="the orchestrator that embeds it")
+    name: Name = Field("discovery", description="Unique name.")
+    endpoint: str = Field("https://discovery.talos.dev/", description="Service URL.")
+    within: Name | None = Field(None, description="Name of the orchestrator, if embedded in it.")
 
 
 class OrchestratorSpec(Named):
-    name: Name = "omni"
-    endpoint: str = ""
-    hosted: Literal["saas", "self"] = "saas"
-    disk_encryption: bool = False
-    backup_every: Duration = Field(0.0, description="between Omni's backups of etcd; 0: none")
+    name: Name = Field("omni", description="Unique name.")
+    endpoint: str = Field("", description="Omni URL.")
+    hosted: Literal["saas", "self"] = Field("saas", description="SaaS or self-hosted.")
+    disk_encryption: bool = Field(False, description="Omni holds the disk encryption keys.")
+    backup_every: Duration = Field(0.0, description="etcd backup interval, 1h to 24h; 0: no backups.")
     extensions: tuple[str, ...] = Field(
-        (), description="Talos' system extensions on all machines: siderolabs/iscsi-tools"
+        (), description="Talos system extensions for all machines, such as siderolabs/iscsi-tools."
     )
-    workers_at_once: int = Field(1, ge=1, description="how many Omni upgrades or configures side by side")
-    monthly_cost: float = Field(0.0, ge=0)
+    workers_at_once: int = Field(1, ge=1, description="Workers that Omni upgrades or configures in parallel.")
+    monthly_cost: float = Field(0.0, ge=0, description="Subscription in USD per month.")
 
 
 class RaftGroupSpec(Named):
-    engine: Literal["etcd", "hashicorp"]
-    voters: tuple[Name, ...] = Field(min_length=1)
-    heartbeat: Duration | None = None
-    election: Duration | None = None
-    lease: Duration | None = None
-    prevote: bool = True
-    check_quorum: bool = True
-    quota: Size = Field(0.0, description="how large etcd's database may become; 0: its default, 2 GiB")
+    engine: Literal["etcd", "hashicorp"] = Field(description="Raft library; Vault uses `hashicorp`.")
+    voters: tuple[Name, ...] = Field(min_length=1, description="Machines that run a voting member.")
+    heartbeat: Duration | None = Field(None, description="Heartbeat, such as 100ms; default: the engine's.")
+    election: Duration | None = Field(
+        None, description="Election timeout, such as 1s; default: the engine's."
+    )
+    lease: Duration | None = Field(None, description="Leader lease duration (`hashicorp` only).")
+    prevote: bool = Field(True, description="Raft pre-vote is enabled.")
+    check_quorum: bool = Field(True, description="The leader steps down when it loses quorum.")
+    quota: Size = Field(0.0, description="etcd database size limit; 0: the default, 2GiB.")
     dead_server_after: Duration = Field(
-        0.0, description="silence after which Vault's autopilot removes a voter; 0: never"
+        0.0, description="Time until Vault autopilot removes an unreachable voter; 0: never."
     )
 
 
 class ServiceSpec(Named):
-    role: Literal["api", "controller", "mesh", "management"] = "api"
-    members: tuple[Name, ...] = ()
-    needs: tuple[Name, ...] = ()
+    role: Literal["api", "controller", "mesh", "management"] = Field("api", description="Type of service.")
+    members: tuple[Name, ...] = Field((), description="Components that provide the service.")
+    needs: tuple[Name, ...] = Field((), description="Components that the service depends on.")
 
 
 class WorkloadSpec(Named):
-    role: Literal["vault", "solana", "ethereum", "tron"]
-    machines: tuple[Name, ...] = Field(min_length=1)
-    replicas: int = Field(1, ge=1)
-    storage: Size = 0.0
-    volume: Literal["local", "network"] = "local"
-    seal: Literal["shamir", "awskms", ""] = ""
-    audit_devices: tuple[Literal["file", "syslog", "socket"], ...] = Field((), description="Vault's")
-    audit_storage: Size = Field(
-        0.0, description="Vault's: a volume of each pod for its audit log, which is rotated"
+    role: Literal["vault", "solana", "ethereum", "tron"] = Field(description="Type of workload.")
+    machines: tuple[Name, ...] = Field(min_length=1, description="One machine per replica, in order.")
+    replicas: int = Field(1, ge=1, description="Number of pods.")
+    storage: Size = Field(0.0, description="Data volume size per pod, such as 2TiB.")
+    volume: Literal["local", "network"] = Field("local", description="Type of data volume.")
+    seal: Literal["shamir", "awskms", ""] = Field("", description="Vault seal type.")
+    audit_devices: tuple[Literal["file", "syslog", "socket"], ...] = Field(
+        (), description="Vault audit devices."
     )
-    snapshot_storage: Size = Field(0.0, description="Vault's: a volume of each pod for snapshots of raft")
-    snapshot_every: Duration = Field(0.0, description="Vault's: how often each pod saves a snapshot there")
-    grace_period: Duration = Field(0.0, description="how long a pod gets to stop; 0: not said")
-    group: Name | None = None
-    image: str = ""
+    audit_storage: Size = Field(0.0, description="Size of each Vault pod's volume for rotated audit logs.")
+    snapshot_storage: Size = Field(0.0, description="Size of each Vault pod's volume for Raft snapshots.")
+    snapshot_every: Duration = Field(0.0, description="Vault snapshot interval, 1m or more.")
+    grace_period: Duration = Field(0.0, description="Termination grace period, such as 5m; 0: unspecified.")
+    group: Name | None = Field(None, description="Raft group that the pods form.")
+    image: str = Field("", description="Container image.")
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = Field(
-        "", description="how a chain's client runs: what it needs hangs on it"
+        "", description="Blockchain node mode; determines its resource needs."
     )
-    cores: float = Field(0.0, ge=0)
-    memory: Size = 0.0
+    cores: float = Field(0.0, ge=0, description="CPU cores per pod.")
+    memory: Size = Field(0.0, description="Memory per pod, such as 1GiB.")
 
 
 class ApplicationSpec(Named):
-    machines: tuple[Name, ...] = ()
-    replicas: int = Field(1, ge=1)
-    storage: Size = 0.0
-    image: str = ""
-    cores: float = Field(0.0, ge=0)
-    memory: Size = 0.0
+    machines: tuple[Name, ...] = Field((), description="Machines that run the pods.")
+    replicas: int = Field(1, ge=1, description="Number of pods.")
+    storage: Size = Field(0.0, description="Storage per pod, such as 10GiB.")
+    image: str = Field("", description="Container image.")
+    cores: float = Field(0.0, ge=0, description="CPU cores per pod.")
+    memory: Size = Field(0.0, description="Memory per pod, such as 1GiB.")
 
 
 class LoadBalancerSpec(Named):
-    technology: Literal["aws-nlb", "vip", "dns", "haproxy", "other"] = "other"
-    address: Address | Literal[""] = ""
-    ports: tuple[Annotated[int, Field(gt=0, lt=65536)], ...] = (6443,)
-    targets: tuple[Name, ...] = ()
-    keeps_client_address: bool | None = None
+    technology: Literal["aws-nlb", "vip", "dns", "haproxy", "other"] = Field(
+        "other", description="Type of load balancer; `vip` is a layer-2 virtual IP."
+    )
+    address: Address | Literal[""] = Field("", description="IP address.")
+    ports: tuple[Annotated[int, Field(gt=0, lt=65536)], ...] = Field((6443,), description="Listener ports.")
+    targets: tuple[Name, ...] = Field((), description="Backend machines.")
+    keeps_client_address: bool | None = Field(None, description="Preserves the client IP address.")
 
 
 class GroupSpec(Named):
-    technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = "pool"
-    machines: tuple[Name, ...] = Field(min_length=1)
+    technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = Field(
+        "pool", description="Type of group."
+    )
+    machines: tuple[Name, ...] = Field(min_length=1, description="Member machines.")
 
 
 class FirewallRuleSpec(Part):
-    protocol: Literal["tcp", "udp"]
-    ports: Ports
-    sources: tuple[Prefix | Name, ...] = Field(min_length=1)
-    reason: str = ""
+    protocol: Literal["tcp", "udp"] = Field(description="Protocol.")
+    ports: Ports = Field(description="Port or range, such as 2379-2380.")
+    sources: tuple[Prefix | Name, ...] = Field(min_length=1, description="CIDR ranges or component names.")
+    reason: str = Field("", description="Purpose of the rule.")
 
 
 class EgressRuleSpec(Part):
-    protocol: Literal["tcp", "udp"]
-    ports: Ports
-    destinations: tuple[Prefix | Name, ...] = Field(min_length=1)
-    reason: str = ""
+    protocol: Literal["tcp", "udp"] = Field(description="Protocol.")
+    ports: Ports = Field(description="Port or range, such as 2379-2380.")
+    destinations: tuple[Prefix | Name, ...] = Field(
+        min_length=1, description="CIDR ranges or component names."
+    )
+    reason: str = Field("", description="Purpose of the rule.")
 
 
 class FirewallSpec(Named):
-    machines: tuple[Name, ...] = ()
-    rules: tuple[FirewallRuleSpec, ...] = ()
-    egress: tuple[EgressRuleSpec, ...] = Field(default=(), description="none: everything may go out")
+    machines: tuple[Name, ...] = Field((), description="Machines that the rules apply to.")
+    rules: tuple[FirewallRuleSpec, ...] = Field((), description="Allowed inbound traffic.")
+    egress: tuple[EgressRuleSpec, ...] = Field(
+        default=(), description="Allowed outbound traffic; empty: all."
+    )
 
 
 class DrawnEdgeSpec(Part):
-    source: Name
-    target: Name
-    label: str = ""
-    both: bool = False
+    source: Name = Field(description="Component where the arrow starts.")
+    target: Name = Field(description="Component where the arrow ends.")
+    label: str = Field("", description="Arrow label.")
+    both: bool = Field(False, description="The arrow is bidirectional.")
 
 
 class VersionsSpec(Part):
-    talos: str = "v1.13.9"
-    kubernetes: str = "v1.36.3"
-    cni: Literal["flannel", "cilium", "calico", "other", "none"] = "flannel"
-    vault: Literal["openbao", "vault"] = "openbao"
-    etcd: str = Field(default="", description="where it is another than Talos' own")
-    omni: str = Field(
-        default="", description="where one runs one's own: what `review --to omni=…` begins from"
+    talos: str = Field(default="v1.13.9", description="Talos version.")
+    kubernetes: str = Field(default="v1.36.3", description="Kubernetes version.")
+    cni: Literal["flannel", "cilium", "calico", "other", "none"] = Field(
+        default="flannel", description="CNI plugin."
     )
+    vault: Literal["openbao", "vault"] = Field(default="openbao", description="Vault implementation.")
+    etcd: str = Field(default="", description="etcd version, if not the one bundled with Talos.")
+    omni: str = Field(default="", description="Version of a self-hosted Omni, for upgrade reviews.")
     flannel_policies: bool = Field(
-        default=False, description="kube-network-policies runs beside flannel; since Talos 1.13"
+        default=False,
+        description="Enforce network policies with flannel (kube-network-policies; Talos 1.13+).",
     )
 
 
 class NetworksSpec(Part):
-    pods: Prefix = "10.244.0.0/16"
-    services: Prefix = "10.96.0.0/12"
-    operators: tuple[Prefix, ...] = ()
-    endpoint: str = ""
-    pod_mtu: int = Field(default=0, ge=0, le=9216, description="0: what the CNI chooses by itself")
-    time_servers: tuple[str, ...] = Field(default=(), description="none: Talos' own, time.cloudflare.com")
+    pods: Prefix = Field(default="10.244.0.0/16", description="Pod CIDR.")
+    services: Prefix = Field(default="10.96.0.0/12", description="Service CIDR.")
+    operators: tuple[Prefix, ...] = Field(default=(), description="CIDRs that administrators connect from.")
+    endpoint: str = Field(default="", description="Kubernetes API URL.")
+    pod_mtu: int = Field(default=0, ge=0, le=9216, description="Pod MTU in bytes; 0: the CNI's default.")
+    time_servers: tuple[str, ...] = Field(default=(), description="NTP servers; empty: time.cloudflare.com.")
 
 
 class ControlPlaneSpec(Part):
-    allow_scheduling: bool = Field(default=False, description="ordinary pods run on the control plane too")
-    cert_sans: tuple[str, ...] = Field(
-        default=(), description="further names in the API server's certificate"
-    )
-    advertised_subnets: tuple[Prefix, ...] = Field(
-        default=(), description="where etcd's members meet each other"
-    )
+    allow_scheduling: bool = Field(default=False, description="Schedule workloads on control-plane nodes.")
+    cert_sans: tuple[str, ...] = Field(default=(), description="Extra SANs for the API server certificate.")
+    advertised_subnets: tuple[Prefix, ...] = Field(default=(), description="CIDRs for etcd peer addresses.")
 
 
 class Spec(Part):
     """One hybrid cluster."""
 
-    meshlab: Literal["v1"] = Field(description="the version of this format")
-    name: Name
-    versions: VersionsSpec = VersionsSpec()
-    networks: NetworksSpec = NetworksSpec()
-    control_plane: ControlPlaneSpec = ControlPlaneSpec()
-    sites: tuple[SiteSpec, ...] = Field(min_length=1)
-    machines: tuple[MachineSpec, ...] = Field(min_length=1)
-    links: tuple[LinkSpec, ...] = ()
-    overlay: OverlaySpec | None = None
-    discovery: DiscoverySpec | None = None
-    orchestrator: OrchestratorSpec | None = None
-    raft_groups: tuple[RaftGroupSpec, ...] = ()
-    services: tuple[ServiceSpec, ...] = ()
-    workloads: tuple[WorkloadSpec, ...] = ()
-    applications: tuple[ApplicationSpec, ...] = ()
-    load_balancers: tuple[LoadBalancerSpec, ...] = ()
-    groups: tuple[GroupSpec, ...] = ()
-    firewalls: tuple[FirewallSpec, ...] = ()
+    meshlab: Literal["v1"] = Field(description="Spec format version.")
+    name: Name = Field(description="Cluster name.")
+    versions: VersionsSpec = Field(VersionsSpec(), description="Software versions.")
+    networks: NetworksSpec = Field(NetworksSpec(), description="Address ranges and API endpoint.")
+    control_plane: ControlPlaneSpec = Field(ControlPlaneSpec(), description="Control-plane settings.")
+    sites: tuple[SiteSpec, ...] = Field(min_length=1, description="Cloud regions and data centres.")
+    machines: tuple[MachineSpec, ...] = Field(min_length=1, description="Talos nodes.")
+    links: tuple[LinkSpec, ...] = Field((), description="Network links between or within sites and zones.")
+    overlay: OverlaySpec | None = Field(None, description="KubeSpan mesh.")
+    discovery: DiscoverySpec | None = Field(None, description="Talos discovery service.")
+    orchestrator: OrchestratorSpec | None = Field(None, description="Omni instance.")
+    raft_groups: tuple[RaftGroupSpec, ...] = Field((), description="etcd and Vault Raft clusters.")
+    services: tuple[ServiceSpec, ...] = Field((), description="Services whose availability is reported.")
+    workloads: tuple[WorkloadSpec, ...] = Field((), description="Vault and blockchain pods.")
+    applications: tuple[ApplicationSpec, ...] = Field(
+        (), description="Other pods; only resource use is modelled."
+    )
+    load_balancers: tuple[LoadBalancerSpec, ...] = Field((), description="Load balancers and virtual IPs.")
+    groups: tuple[GroupSpec, ...] = Field((), description="Machine groups, such as Auto Scaling groups.")
+    firewalls: tuple[FirewallSpec, ...] = Field((), description="Firewalls; on EC2, security groups.")
     drawn: tuple[DrawnEdgeSpec, ...] = Field(
-        (), description="arrows of a drawing, kept for the design review"
+        (), description="Imported diagram arrows, for the design review."
     )
-    left_out: tuple[str, ...] = Field(
-        (), description="what an import found and could not take, with its place"
-    )
+    left_out: tuple[str, ...] = Field((), description="Items that an import skipped, with their locations.")
 
 
 def json_schema() -> dict[str, Any]:
