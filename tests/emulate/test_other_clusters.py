@@ -35,7 +35,7 @@ versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: cilium}
 networks: {pods: 172.28.0.0/16}
 sites: [{name: attic}]
 machines: [{name: nuc, role: control-plane, site: attic, address: 192.168.250.10}]
-orchestrator: {name: manager, backup-every: 1h}
+orchestrator: {name: manager, backup-every: 1h, extensions: [siderolabs/i915]}
 raft-groups: [{name: kv, engine: etcd, voters: [nuc]}, {name: safe, engine: hashicorp, voters: [nuc]}]
 services: [{name: kapi, role: api, members: [nuc], needs: [kv]}]
 workloads: [{name: bao, role: vault, group: safe, machines: [nuc], storage: 1GiB, image: "openbao/openbao:2.7.2"}]
@@ -67,6 +67,7 @@ def test_private_addresses_are_dialled_on_loopback_and_reported_unchanged(
         ("172.28.0.0/16", "203.0.113.0/24", "`networks.pods`"),
         ("v1.13.9", "v1.11.5", "`versions.talos`"),
         ("v1.36.3", "v1.36.99", "`versions.kubernetes`"),
+        ("i915", "i916", "did you mean siderolabs/i915"),
         ("nuc", "NUC_1", "node name"),
         (', image: "openbao/openbao:2.7.2"', "", "`image`"),
         ("site: attic", "site: attic, disks: [{name: sda, size: 1TB}]", "`system: true`"),

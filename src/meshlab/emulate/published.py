@@ -22,6 +22,21 @@ _OF = {
     ),
 }
 """The vendors' repositories of each software; a release is in all of them."""
+_EXTENSIONS = """
+    amazon-ena amd-ucode amdgpu binfmt-misc bird2 bnx2-bnx2x btrfs chelsio-drivers chelsio-firmware
+    cloudflared crun ctr drbd dvb-cx23885 dvb-m88ds3103 ecr-credential-provider fuse3 gasket-driver glibc
+    gvisor gvisor-debug hailort hello-world-service i915 intel-ice-firmware intel-ucode iscsi-tools
+    kata-containers lldpd mdadm mei mellanox-mstflint metal-agent multipath-tools nebula netbird newt
+    nfs-utils nfsd nfsrahead nonfree-kmod-nvidia-lts nonfree-kmod-nvidia-production nut-client
+    nvidia-container-toolkit-lts nvidia-container-toolkit-production nvidia-fabricmanager-lts
+    nvidia-fabricmanager-production nvidia-gdrdrv-device nvidia-open-gpu-kernel-modules-lts
+    nvidia-open-gpu-kernel-modules-production nvme-cli panfrost qemu-guest-agent qlogic-firmware
+    realtek-firmware revpi-firmware soci-snapshotter spin stargz-snapshotter tailscale tenstorrent
+    thunderbolt trident-iscsi-tools uinput usb-audio-drivers usb-modem-drivers util-linux-tools
+    v4l-uvc-drivers vc4 vmtoolsd-guest-agent wasmedge xdma-driver xe xen-guest-agent youki zerotier zfs
+"""
+EXTENSIONS = tuple(_EXTENSIONS.split())
+"""The official system extensions that every release of Talos 1.12 and 1.13 has, according to talhelper's index."""
 
 
 def releases(software: str) -> list[str]:

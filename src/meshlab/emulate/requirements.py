@@ -6,9 +6,10 @@ import re
 from collections.abc import Iterator
 
 from meshlab.emulate.network.addresses import RANGES, loopback, range_of
-from meshlab.emulate.published import INSTALLER, WORD, discontinued, missing, releases
+from meshlab.emulate.published import EXTENSIONS, INSTALLER, WORD, discontinued, missing, releases
 from meshlab.live.talos.accepted.minors import MINORS
 from meshlab.model import LiveError, Topology
+from meshlab.model.near import near_names
 from meshlab.model.review.versions.known import numbers
 
 _PRIVATE = f"{', '.join(RANGES[:-1])} or {RANGES[-1]}"
@@ -28,7 +29,7 @@ def check(topology: Topology, *, omni: bool = False) -> None:
         *_kubernetes_problems(topology),
     ]
     if omni:
-        problems += _disk_problems(topology)
+        problems += _omni_problems(topology)
     if problems:
         raise CannotEmulate("\n  - ".join([f"cluster {topology.name} cannot be emulated:", *problems]))
 
@@ -92,7 +93,11 @@ def _kubernetes_problems(topology: Topology) -> Iterator[str]:
             yield f"{workload.image} is not published: set the `image` of {workload.name} to one that is"
 
 
-def _disk_problems(topology: Topology) -> Iterator[str]:
+def _omni_problems(topology: Topology) -> Iterator[str]:
+    for extension in topology.orchestrator.extensions if topology.orchestrator else ():
+        if (name := extension.removeprefix("siderolabs/")) not in EXTENSIONS:
+            near = "".join(f" (did you mean siderolabs/{one}?)" for one in near_names(name, EXTENSIONS))
+            yield f"the emulated Omni does not offer {extension}{near}: change `orchestrator.extensions`"
     for machine in topology.machines:
         installable = any(disk.system or disk.name == "xvda" for disk in machine.disks)
         if machine.disks and not machine.instance_type and not installable:

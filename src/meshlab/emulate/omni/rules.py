@@ -8,6 +8,7 @@ from typing import Any
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.classes import understood
 from meshlab.emulate.omni.offered import may_follow
+from meshlab.emulate.published import EXTENSIONS
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.live import yaml_text
 from meshlab.live.omni import resources as types
@@ -31,8 +32,6 @@ FORBIDDEN = (
     "machine.acceptedCAs",
 )
 """What Omni alone sets in a machine's configuration."""
-EXTENSIONS = ("amd-ucode", "intel-ucode", "iscsi-tools", "nvme-cli", "util-linux-tools")
-"""Those of the catalog that are offered here."""
 
 
 def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
