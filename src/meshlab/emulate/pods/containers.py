@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-import meshlab
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.pods import commands, confinement, vault_limits
 from meshlab.emulate.pods.commands import Ran, keeper_of
@@ -38,7 +37,7 @@ from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.published import discontinued
 from meshlab.live import private_file
 
-_SOURCES = Path(meshlab.__file__).parents[1]
+_SOURCES = Path(__file__).parents[3]
 _NOWHERE = Path("/")
 """Where a process runs that needs no folder: nothing of a pod's is there."""
 _CHAINS = {Kind.SOLANA: "solana", Kind.ETHEREUM: "ethereum", Kind.BEACON: "ethereum", Kind.TRON: "tron"}

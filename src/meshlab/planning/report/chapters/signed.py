@@ -25,6 +25,6 @@ def unsigned() -> str:
 
 
 def _made() -> str:
-    from meshlab import __version__
+    from meshlab.version import __version__
 
     return f"with meshlab {__version__}"
