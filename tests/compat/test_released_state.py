@@ -35,7 +35,7 @@ from meshlab.provision.cluster.seal import verify
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import BadPlan, Plan
-from meshlab.provision.run.attach import attach, begun
+from meshlab.provision.run.attach import attach, begun, open_runs
 from meshlab.simulate import load_scenario
 
 DATA = Path(__file__).parent / "data"
@@ -100,19 +100,17 @@ def test_released_spec_and_scenarios_load(state: Path) -> None:
 
 
 @every_release
-def test_finished_run_can_be_inspected(state: Path, plan_file: Path) -> None:
+def test_run_can_be_inspected(release: str, state: Path, plan_file: Path) -> None:
     run = attach(Target.embedded(state), "hybrid", plan_file.parent.name)
-    assert run.outcome is Outcome.DONE
-    assert run.results().keys() == {step.id for step in run.plan}
+    assert run.outcome is (Outcome.RUNNING if release == FIRST else Outcome.DONE)
+    assert run.steps()["talos/bootstrap"] == "done"
     assert run.timeline().events
 
 
 @first_release
-def test_interrupted_format_1_run_is_planned_again(
-    state: Path, workspace: Workspace, plan_file: Path
-) -> None:
-    sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
+def test_interrupted_format_1_run_is_planned_again(state: Path, plan_file: Path) -> None:
     target = Target.embedded(state)
+    assert open_runs(target, "hybrid") == [plan_file.parent.name]
     assert begun(target, "hybrid", lambda plan: True) is None
     with pytest.raises(BadPlan, match="format 1"):
         attach(target, "hybrid", plan_file.parent.name, runner=["false"]).resume()
@@ -190,6 +188,7 @@ def test_real_is_inferred_when_omitted_and_survives_saving(tmp_path: Path) -> No
 
 @every_release
 def test_journal_is_upgraded_and_then_detects_edits(release: str, workspace: Workspace) -> None:
+    assert bool(sql(workspace.journal, "PRAGMA table_info(chain)")) is (release != FIRST)
     store = Strongbox.of(workspace)
     with Journal(workspace.journal) as journal:
         assert verify(journal, store) is (release != FIRST)  # format 1 was not sealed
