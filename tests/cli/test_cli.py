@@ -259,7 +259,7 @@ def test_a_design_is_held_beside_another(meshlab: Callable[..., Done], tmp_path:
 
 
 def test_a_plan_that_cannot_be_written_is_bad_input(meshlab: Callable[..., Done], tmp_path: Path) -> None:
-    for output, what in (("plan.pdf", "written as .html or .md"), ("none/plan.md", "there is no folder")):
+    for output, what in (("plan.pdf", ".html or .md"), ("none/plan.md", "does not exist")):
         done = meshlab("report", REFERENCE, "-o", str(tmp_path / output))
         assert done.returncode == 2 and what in done.stderr
     done = meshlab("report", REFERENCE, "-o", str(tmp_path / "plan.md"), "--horizon", "soon")

@@ -16,10 +16,10 @@ from meshlab.incident.explain.window import without_stalls
 from meshlab.incident.observe.margin import margins
 from meshlab.incident.observe.observed import observed
 from meshlab.incident.report import sections
-from meshlab.incident.report.blocks import Table
 from meshlab.incident.report.words import UNKNOWN_CAUSE, answer_line
 from meshlab.model import Interval, State, Timeline
 from meshlab.parameters import Parameters
+from meshlab.reporting.blocks import Table
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views import tables
 from watching import SILENT, asked, master_1_dies, member, written

@@ -54,7 +54,7 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     first, years = _first_to_run_out(answer.inner_text())
     look(shown, ".meshlab-whatif-panel", tmp_path / "whatif.png")
 
-    panel.get_by_role("slider", name="growth, times").focus()
+    panel.get_by_role("slider", name="data growth multiplier").focus()
     for _ in range(10):
         shown.keyboard.press("ArrowRight")
     until(
@@ -64,7 +64,7 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     )
     assert first in room.inner_text().replace(", ", "'s ")
 
-    panel.get_by_role("slider", name="more workers").focus()
+    panel.get_by_role("slider", name="extra workers").focus()
     shown.keyboard.press("ArrowRight")
     room.get_by_text("worker-4, ").first.wait_for()
     assert re.search(r"total.*\+\d{3}", panel.locator("table.meshlab-cost").text_content())
@@ -90,7 +90,7 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
 
 
 def _first_to_run_out(answer: str) -> tuple[str, float]:
-    found = re.search(r"(\S+'s [^.]*) is used up first, in ([\d.]+) y", answer)
+    found = re.search(r"(\S+'s [^.]*) runs out first, in ([\d.]+) y", answer)
     assert found, answer
     return found.group(1), float(found.group(2))
 
@@ -106,7 +106,7 @@ def _follow_a_number(browser: Any, written: Path, picture: Path) -> None:
     basis = plan.locator(f"[id='{plan.url.split('#')[1]}']")
     assert "Exact availability" in basis.inner_text()
     basis.get_by_role("link", name=re.compile(r"^S\d+$")).first.click()
-    assert "failures" in plan.locator(f"[id='{plan.url.split('#')[1]}']").inner_text()
+    assert "failures" in plan.locator("tr:has(:target)").inner_text()
     assert all(url.startswith(("file:", "data:")) for url in asked)
     plan.close()
 
@@ -122,8 +122,8 @@ def test_another_scenario_is_played_when_it_is_chosen(planning: Any, tmp_path: P
     panel = shown.locator(".meshlab-scenario-panel")
     assert unnamed(shown, ".meshlab-scenario-panel") == []
     panel.get_by_label("scenario").select_option("lose-two-masters")
-    panel.get_by_label("histories").select_option("5")
-    panel.get_by_text("lose-two-masters: 5 histories of 3 h each").wait_for()
+    panel.get_by_label("replicates").select_option("5")
+    panel.get_by_text("lose-two-masters: 5 replicates of 3 h each").wait_for()
     assert re.search(r"etcd\s*3\d min", panel.locator("table").text_content())
     look(shown, ".meshlab-scenario-panel", tmp_path / "scenario.png")
     _choose_twice_and_reload(shown)
@@ -137,7 +137,7 @@ def _choose_twice_and_reload(shown: Any) -> None:
     """
     for reloaded in (False, True):
         panel = shown.locator(".meshlab-scenario-panel")
-        panel.get_by_label("histories").select_option("200")
+        panel.get_by_label("replicates").select_option("200")
         panel.get_by_label("scenario").select_option("lose-two-masters")
         panel.get_by_text("simulating lose-two-masters").wait_for()
         if not reloaded:
@@ -148,7 +148,7 @@ def _choose_twice_and_reload(shown: Any) -> None:
             panel.get_by_label("scenario").wait_for(timeout=2_000 * PATIENCE_S)
         panel.get_by_label("scenario").select_option("lose-zone")
         panel.get_by_text("lose-zone simulated").wait_for(timeout=2_000 * PATIENCE_S)
-        assert "lose-zone: 200 histories" in panel.locator("table").inner_text()
+        assert "lose-zone: 200 replicates" in panel.locator("table").inner_text()
         assert "lose-zone" in panel.locator("img").get_attribute("alt")
     assert shown.get_by_text("model not found").count() == 0
 
@@ -171,19 +171,19 @@ def test_toggles_change_the_verdicts_and_a_dead_kernel_is_told(
 
     panel.get_by_label("master-1", exact=True).focus()
     shown.keyboard.press("Space")
-    verdicts.get_by_text("one more loss ends it").first.wait_for()
+    verdicts.get_by_text("loses quorum").first.wait_for()
 
     (kernel,) = lab.kernel_pids()
     os.kill(kernel, signal.SIGSTOP)
     try:
-        panel.get_by_text("The kernel does not answer").wait_for()
-        button = panel.get_by_role("button", name="Bring everything back", include_hidden=True)
+        panel.get_by_text("kernel is not responding").wait_for()
+        button = panel.get_by_role("button", name="Clear all failures", include_hidden=True)
         assert button.is_disabled()
         assert "Reload the page" in panel.inner_text() and "Run All Above" in panel.inner_text()
         look(shown, ".meshlab-failure-panel", tmp_path / "away.png")
     finally:
         os.kill(kernel, signal.SIGCONT)
-    panel.get_by_text("The kernel does not answer").wait_for(state="detached")
+    panel.get_by_text("kernel is not responding").wait_for(state="detached")
     until(button.is_enabled, PATIENCE_S, "the button to come back")
     panel.get_by_label("discovery", exact=True).focus()
     shown.keyboard.press("Tab")
@@ -193,9 +193,9 @@ def test_toggles_change_the_verdicts_and_a_dead_kernel_is_told(
     verdicts.get_by_text("With nothing down").wait_for()
 
     os.kill(kernel, signal.SIGKILL)
-    panel.get_by_text("The kernel does not answer").wait_for()
+    panel.get_by_text("kernel is not responding").wait_for()
     whatif = shown.locator(".meshlab-whatif-panel")
-    whatif.get_by_text("The kernel does not answer").wait_for()
+    whatif.get_by_text("kernel is not responding").wait_for()
     assert whatif.get_by_role("button", name="Export the plan", include_hidden=True).is_disabled()
 
 
@@ -243,13 +243,13 @@ def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
         assert "until there is a new leader" in status.inner_text()
         before = panel.locator("img").get_attribute("src")
 
-        panel.get_by_label("quantity").select_option("until a pod answers as active")
+        panel.get_by_label("metric").select_option("until a pod answers as active")
         panel.get_by_text("kill, 3 members: until a pod answers as active").wait_for()
         other = panel.locator("img").get_attribute("src")
         assert other != before
         look(shown, ".meshlab-validation-panel", tmp_path / "vault.png")
 
-        panel.get_by_label("cell").select_option("WireGuard: partition for 200 to 210 s")
+        panel.get_by_label("experiment").select_option("WireGuard: partition for 200 to 210 s")
         panel.get_by_text("partition for 200 to 210 s: from the heal until packets come through").wait_for()
         assert panel.locator("img").get_attribute("src") not in (before, other)
         assert "from the fault until packets come through" in panel.locator("table").inner_text()

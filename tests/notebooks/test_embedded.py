@@ -170,7 +170,7 @@ def by_hand(server: Lab, seen: Seen) -> None:
 
         (kernel,) = server.kernel_pids()
         os.kill(kernel, signal.SIGKILL)
-        panel.get_by_text("The kernel does not answer").wait_for()
+        panel.get_by_text("kernel is not responding").wait_for()
         seen.dead = panel.locator(".meshlab-notice").text_content()
         look(shown, ".meshlab-bringup-panel", seen.pictures / "dead.png")
         until(lambda: server.kernel_pids() not in ([], [kernel]), PATIENCE_S, "the kernel's restart")

@@ -28,4 +28,4 @@ def test_every_design_is_drawn_at_its_bill_and_its_downtime() -> None:
     named = [text.get_text() for text in ax.texts]
     assert named[:2] == ["today", "spare-workers=1 (recommended)"] and len(named) <= 4
     assert "recommended" in [text.get_text() for text in ax.get_legend().get_texts()]
-    assert ax.get_title(loc="left") == "What to build: spare-workers=1"
+    assert ax.get_title(loc="left") == "Recommended design: spare-workers=1"

@@ -90,14 +90,14 @@ def test_the_numbers_of_a_scenario_never_stand_under_another_ones_name(
     two.start()
     two.join(PATIENCE_S)
     assert not two.is_alive(), "the second choice waits for the first one's answer"
-    assert STALE in panel._table._dom_classes and "simulating lose-zone, 5 histories" in panel._status.value
+    assert STALE in panel._table._dom_classes and "simulating lose-zone, 5 replicates" in panel._status.value
     gate.set()
     one.join(PATIENCE_S)
     assert panel.settle()
     assert panel.answer.question == panel.asked == Question("lose-zone", 5)
     assert panel._table.value == alone
     assert "lose-zone simulated" in panel._status.value
-    assert "Typical history of lose-zone" in panel._lanes.value
+    assert "typical run of lose-zone" in panel._lanes.value
 
 
 def test_an_overtaken_answer_is_never_shown() -> None:

@@ -51,6 +51,7 @@ def test_the_page_needs_nothing_and_asks_nobody(page: str) -> None:
     assert "default-src 'none'" in page
 
 
+@pytest.mark.browser
 def test_the_slider_shows_another_moment_without_a_kernel(
     panel: IncidentPanel, page: str, tmp_path: Path
 ) -> None:
@@ -67,7 +68,7 @@ def test_the_slider_shows_another_moment_without_a_kernel(
         problems: list[str] = []
         shown.on("pageerror", lambda error: problems.append(str(error)))
         shown.goto((tmp_path / "incident.html").as_uri())
-        shown.get_by_role("slider", name="moment").focus()
+        shown.get_by_role("slider", name="time").focus()
         shown.keyboard.press("Home")
         assert shown.locator("#words").inner_text() == panel.words(0.0)
         for time in frames(page)["times"][1:4]:

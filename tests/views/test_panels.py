@@ -551,7 +551,7 @@ def test_a_chosen_scenario_is_simulated_and_the_same_choice_gives_the_same_table
     assert panel.table() != first
     panel.choose("lose-master")
     assert panel.table() == first
-    assert "lose-master: 2 histories" in first
+    assert "lose-master: 2 replicates" in first
 
 
 def test_a_machine_of_a_real_target_is_never_broken(cluster: Topology, tmp_path: Path) -> None:
@@ -563,7 +563,7 @@ def test_without_a_recorded_incident_the_cells_below_say_what_to_press(
     cluster: Topology, target: Target, tmp_path: Path
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident")
-    with pytest.raises(NotYet, match="press `Watch, and kill master-1`"):
+    with pytest.raises(NotYet, match="press `Record and power off master-1`"):
         panel.result()
 
 
@@ -591,7 +591,7 @@ def test_a_new_incident_gets_a_folder_of_its_own_and_the_recorded_one_stays(
     panel = BreakPanel(cluster, target, first)
     assert panel.recorded and panel.result() == first
     panel.widget()
-    assert "gets the folder incident-2" in panel._status.value
+    assert "another in incident-2" in panel._status.value
     for count in (2, 3):
         panel._button.click()
         if panel._worker is not None:
@@ -624,10 +624,8 @@ def test_more_can_be_broken_than_a_machine(
 ) -> None:
     panel = BreakPanel(cluster, target, tmp_path / "incident", calm=1.0)
     panel.widget()
-    panel._choice.value = next(
-        blow for blow in panel.blows if blow.title == "the way us-east-1 - dc-1 is cut"
-    )
-    assert panel._button.description == "Watch, and cut us-east-1 - dc-1"
+    panel._choice.value = next(blow for blow in panel.blows if blow.words == "cut us-east-1 - dc-1")
+    assert panel._button.description == "Record and cut us-east-1 - dc-1"
     dealt: list[dict[str, object]] = []
     monkeypatch.setattr(panel, "_fault", lambda body: dealt.append(body) or "cut")
 
@@ -667,7 +665,7 @@ def test_a_saved_notebook_tells_the_story_without_a_kernel(
     recorded(tmp_path / "incident")
     seen = Timeline.from_dict(json.loads((tmp_path / "incident" / "timeline.json").read_text()))
     broken = BreakPanel(cluster, target, tmp_path / "incident")._repr_mimebundle_()["text/html"]
-    assert 'alt="Swim lanes of what was observed" src="data:image/png;base64,' in broken
+    assert 'alt="Timeline of observed states" src="data:image/png;base64,' in broken
     told = IncidentPanel(cluster, seen)._repr_mimebundle_()["text/html"]
     assert "<img" in told and "◇ no-leader" in told and "master-1 is silent" in told
 

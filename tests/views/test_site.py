@@ -58,6 +58,7 @@ def test_the_page_needs_nothing_and_asks_nobody(page: str) -> None:
     assert "default-src 'none'" in page
 
 
+@pytest.mark.browser
 def test_the_browser_says_what_the_model_says(cluster: Topology, page: str, tmp_path: Path) -> None:
     play = needs.package("playwright.sync_api", "playwright")
     browser = next(filter(None, map(shutil.which, ("chromium", "chromium-browser", "google-chrome"))), None)
@@ -81,13 +82,13 @@ def test_the_browser_says_what_the_model_says(cluster: Topology, page: str, tmp_
             for part in lost:
                 shown.locator(f"[data-part='{part}']").click()
             rows = shown.locator("#services tbody tr").all()
-            told = {row.locator("th").inner_text(): "works" in row.inner_text() for row in rows}
+            told = {row.locator("th").inner_text(): " available" in row.inner_text() for row in rows}
             assert told == {name: standing(cluster, lost)[name].serving for name in told}, lost
-            shown.get_by_role("button", name="Bring everything back").click()
+            shown.get_by_role("button", name="Clear all failures").click()
         assert set(told) == set(cluster.service_names)
         assert shown.evaluate("document.documentElement.scrollWidth") <= 390
         before = shown.locator("#cost").inner_text()
-        shown.get_by_role("slider", name="more workers").press("ArrowRight")
+        shown.get_by_role("slider", name="extra workers").press("ArrowRight")
         assert shown.locator("#cost").inner_text() != before
         opened.close()
     assert problems == []

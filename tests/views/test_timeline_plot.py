@@ -136,7 +136,7 @@ def test_a_zoomed_picture_shows_the_seconds_that_matter_and_says_what_it_leaves_
     (axes,) = plot_timeline(timeline, zoom=True).axes
     start, end = axes.get_xlim()
     assert 280 < start < 300 and 412 < end < 440
-    assert "of 30 min, nothing changes outside" in axes.get_xlabel()
+    assert "of 30 min, no changes outside" in axes.get_xlabel()
 
 
 def test_a_history_in_which_things_happen_all_the_time_is_shown_whole():

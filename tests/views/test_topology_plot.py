@@ -182,7 +182,7 @@ def test_the_compact_diagram_fits_a_panel_and_names_every_machine_and_service() 
 def test_link_and_quorums_are_told_in_numbers() -> None:
     words = {text for text, _ in texts(drawn("reference"))}
 
-    assert {"4 ms one way", "0.05% lost", "3 × 3 = 9 tunnels"} <= words
+    assert {"4 ms one way", "0.05% loss", "3 × 3 = 9 tunnels"} <= words
     assert {"etcd: quorum 2 of 3", "vault: quorum 2 of 3"} <= words
 
 

@@ -63,16 +63,16 @@ def test_a_moved_slider_changes_every_answer_that_it_touches(cluster: Topology) 
     assert f"+{money(panel.answer.total.monthly.mid - panel.base.total.monthly.mid)}" in panel._shown.value
     panel.reset()
     assert panel.answer == panel.base
-    assert panel.said() == "the design as it is"
+    assert panel.said() == "current design"
 
 
 def test_the_sign_is_that_of_the_first_words(cluster: Topology) -> None:
     panel = WhatIfPanel(cluster)
     for turned, sign, first in (
-        ({"months": 12}, "▲", "A month costs at least"),
-        ({}, "▲", "worker-1's memory is used up first"),
-        ({"growth": 4.0}, "✖", "worker-1's memory is used up first"),
-        ({"load": 600.0}, "✖", "Too slow: chain-rpc saturates"),
+        ({"months": 12}, "▲", "Monthly cost: at least"),
+        ({}, "▲", "worker-1's memory runs out first"),
+        ({"growth": 4.0}, "✖", "worker-1's memory runs out first"),
+        ({"load": 600.0}, "✖", "Overloaded: chain-rpc saturates"),
     ):
         panel.reset()
         panel.turn(**turned)
@@ -110,7 +110,7 @@ def test_a_toggle_does_not_wait_for_its_picture(cluster: Topology) -> None:
 
     panel._pictures = Later(held, panel._show)
     panel._boxes["master-1"].value = True
-    assert "one more loss ends it" in panel._verdicts.value
+    assert "loses quorum" in panel._verdicts.value
     assert drawing.wait(PATIENCE_S)
     assert STALE in panel._image._dom_classes
     panel._boxes["master-2"].value = True
@@ -150,21 +150,6 @@ def test_a_picture_that_fails_is_told_and_the_next_one_is_drawn() -> None:
     assert shown == [0.5]
 
 
-def test_the_panel_exports_the_plan_of_what_it_shows(cluster: Topology, tmp_path: Path) -> None:
-    panel = WhatIfPanel(cluster, tmp_path / "out", design="reference.yaml")
-    panel.widget()
-    panel.turn(growth=2.0, workers=1)
-    page, text = panel.export(samples=200)
-    assert page.files[0].read_text(encoding="utf-8").startswith("<!DOCTYPE html>")
-    assert page.report == text.report
-    shown = page.files[0].read_text(encoding="utf-8")
-    assert plain(page.report.subtitle).startswith("reference.yaml, changed: growth x 2, 1 more worker, for ")
-    assert "worker-4" in shown
-    assert shown.count("data:image/png;base64,") == 5
-    assert [path.suffix for path in text.files] == [".md", *[".png"] * 5]
-    assert all(path.name in text.files[0].read_text(encoding="utf-8") for path in text.files[1:])
-
-
 def test_what_cannot_be_written_is_told_in_the_panel(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -174,22 +159,24 @@ def test_what_cannot_be_written_is_told_in_the_panel(
     panel._export()
     panel._writer.join(60)
     assert not panel._save.disabled
-    assert 'role="alert"' in panel._status.value and "not written" in panel._status.value
+    assert 'role="alert"' in panel._status.value and "export failed" in panel._status.value
 
 
-def test_an_export_leaves_the_sliders_alone_and_ends_in_links(
+def test_export_runs_in_the_background_and_writes_the_current_design(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     panel = WhatIfPanel(cluster, tmp_path / "out", design="reference.yaml")
     panel.widget()
     gate, begun = threading.Event(), threading.Event()
-    export = panel.export
+    panel.turn(workers=1)
+    export, written = panel.export, []
 
     def held(progress: Progress) -> object:
         progress(3, 20, "availability")
         begun.set()
         assert gate.wait(60)
-        return export(200, progress)
+        written.extend(export(200, progress))
+        return written
 
     monkeypatch.setattr(panel, "export", held)
     panel._export()
@@ -202,12 +189,21 @@ def test_an_export_leaves_the_sliders_alone_and_ends_in_links(
     for name in ("capacity-plan.html", "capacity-plan.md"):
         assert re.search(f'<a href="[^"]*{re.escape(name)}"', panel._status.value)
     assert not panel._save.disabled
+    page, text = written
+    assert page.files[0].read_text(encoding="utf-8").startswith("<!DOCTYPE html>")
+    assert page.report == text.report
+    shown = page.files[0].read_text(encoding="utf-8")
+    assert plain(page.report.subtitle).startswith("reference.yaml, changed: growth x 2, 1 more worker, for ")
+    assert "worker-4" in shown
+    assert shown.count("data:image/png;base64,") == 5
+    assert [path.suffix for path in text.files] == [".md", *[".png"] * 5]
+    assert all(path.name in text.files[0].read_text(encoding="utf-8") for path in text.files[1:])
 
 
 def test_a_plan_goes_to_html_or_markdown_only(found: Answers, tmp_path: Path) -> None:
     with pytest.raises(InputError, match=r"for example plan\.html"):
         write_plan(found, tmp_path / "plan.pdf")
-    with pytest.raises(InputError, match="there is no folder"):
+    with pytest.raises(InputError, match="does not exist"):
         write_plan(found, tmp_path / "none" / "plan.md")
 
 
@@ -241,10 +237,8 @@ def test_a_bar_beyond_its_edge_says_so() -> None:
 
 def test_the_panel_says_it_without_a_browser(cluster: Topology) -> None:
     told = repr(WhatIfPanel(cluster))
-    assert told.startswith("WhatIfPanel of hybrid, for 24 months: the design as it is. worker-1's memory ")
-    assert told.startswith(
-        "WhatIfPanel of hybrid, for 24 months: the design as it is. worker-1's memory is used up"
-    )
-    assert "Everything fits today" in told
+    assert told.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory ")
+    assert told.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory runs out")
+    assert "All workloads fit" in told
     bundle = WhatIfPanel(cluster)._repr_mimebundle_()
     assert "meshlab-downtime" in bundle["text/html"]

@@ -3,21 +3,16 @@
 from __future__ import annotations
 
 import base64
-import json
-from html import escape
 from pathlib import Path
 
 from meshlab.model import State
-from meshlab.model.units import duration
+from meshlab.reporting.html import render
 from meshlab.views.marks import svg
 from meshlab.views.panels.incident import LANES, IncidentPanel
 from meshlab.views.panels.parts.lanes import Lanes
 
-STEP_S = 0.1
 MOST = 120
 """Moments at which something changes that are told apart; a longer incident keeps its first ones."""
-_HERE = Path(__file__).parent
-_POLICY = "default-src 'none'; img-src data:; style-src 'unsafe-inline'; script-src 'unsafe-inline'"
 
 
 def incident_page(panel: IncidentPanel, title: str, said: str = "") -> str:
@@ -41,31 +36,8 @@ def incident_page(panel: IncidentPanel, title: str, said: str = "") -> str:
         "map": which,
         "lanes": {"start": lanes.start, "end": lanes.end, "left": lanes.left, "width": lanes.width},
     }
-    first = panel.worst()
-    script = (_HERE / "incident_page.js").read_text(encoding="utf-8")
-    style = (_HERE / "incident_page.css").read_text(encoding="utf-8")
-    data = json.dumps(frames).replace("<", "\\u003c")
-    return f"""<!DOCTYPE html>
-<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width, initial-scale=1">
-<meta http-equiv="Content-Security-Policy" content="{_POLICY}">
-<title>{escape(title)}</title><style>{style}</style></head>
-<body><main>
-<h1>{escape(title)}</h1>
-<p>{escape(said)}</p>
-<div class="bar"><button id="before" type="button">&#9664; change before</button>
-<label for="time">moment</label>
-<input id="time" type="range" min="0" max="{panel.observed.horizon:g}" step="{STEP_S}" value="{first:.1f}">
-<output id="now" for="time">{escape(duration(first))}</output>
-<button id="after" type="button">next change &#9654;</button></div>
-{lanes.html(first)}
-<p id="words" aria-live="polite"></p>
-<div class="moment"><div id="table" tabindex="0" role="region" aria-label="states of this moment"></div>
-<img id="map" alt="" src="data:,"></div>
-</main>
-<script type="application/json" id="frames">{data}</script>
-<script>{script}</script>
-</body></html>
-"""
+    slider = {"first": panel.worst(), "horizon": panel.observed.horizon}
+    return render("views/incident_page.html", title=title, summary=said, frames=frames, lanes=lanes, **slider)
 
 
 def write_page(panel: IncidentPanel, path: Path, title: str, said: str = "") -> Path:

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import base64
 import threading
-from collections.abc import Iterable, Sequence
 from html import escape
 from io import BytesIO
 from typing import TYPE_CHECKING
 
 from meshlab.model import State
+from meshlab.reporting.html import Cell
 from meshlab.views.style import look
 
 if TYPE_CHECKING:
@@ -33,35 +33,18 @@ _DRAWING = threading.Lock()
 """matplotlib draws for one thread at a time; panels draw behind each other's back."""
 
 
-def cell(state: State | None) -> str:
-    """Gives a table cell for a state: its shape, its word, and its colour beside them."""
+def cell(state: State | None) -> Cell:
+    """Return a table cell with a state's symbol, name and colour."""
     if state is None:
-        return '<td style="padding:2px 8px;white-space:nowrap">– not seen</td>'
-    style = f"padding:2px 8px;white-space:nowrap;background:{look(state).colour};color:{look(state).text}"
-    return f'<td style="{style}">{MARKS[state]} {escape(state.value)}</td>'
+        return Cell("– no data", style="white-space:nowrap")
+    style = f"white-space:nowrap;background:{look(state).colour};color:{look(state).text}"
+    return Cell(f"{MARKS[state]} {state.value}", style=style)
 
 
-def text_cell(text: str) -> str:
-    """Gives a plain cell, escaped."""
-    return f'<td style="padding:2px 8px">{escape(text)}</td>'
-
-
-def html_table(
-    name: str, caption: str, head: Sequence[str], rows: Iterable[tuple[str, Sequence[str]]]
-) -> str:
-    """Gives a table whose rows are (name, cells); screen readers hear of a change when they are idle."""
-    header = "".join(
-        f'<th scope="col" style="text-align:left;padding:2px 8px">{escape(h)}</th>' for h in head
-    )
-    body = "".join(
-        f'<tr><th scope="row" style="text-align:left;padding:2px 12px 2px 4px">{escape(row)}</th>{"".join(cells)}</tr>'
-        for row, cells in rows
-    )
-    return (
-        f'<table class="{escape(name)}" aria-live="polite">'
-        f'<caption style="text-align:left;padding:4px">{escape(caption)}</caption>'
-        f"<thead><tr>{header}</tr></thead><tbody>{body}</tbody></table>"
-    )
+def status_html(markup: str, *, bad: bool = False) -> str:
+    """Wrap trusted HTML in a status line that screen readers announce."""
+    role, kind = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
+    return f'<div role="{role}" class="{kind}">{markup}</div>'
 
 
 def picture_html(picture: bytes, said: str, *, width: int = 0) -> str:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 import pandas as pd
 
 from meshlab.model.units import duration, size
+from meshlab.reporting.html import html_table
 
 if TYPE_CHECKING:
     from meshlab.incident.explain.explain import Explanation
@@ -33,22 +34,9 @@ class Sheet(pd.DataFrame):
         return Sheet
 
     def _repr_html_(self) -> str:
-        heads = "".join(_head(str(heading)) for heading in (self.index.name, *self.columns))
-        rows = "".join(
-            f'<tr><th scope="row" {_LEFT}>{escape(str(name))}</th>'
-            + "".join(f"<td {_LEFT}>{escape(str(value))}</td>" for value in values)
-            + "</tr>"
-            for name, values in zip(self.index, self.itertuples(index=False, name=None), strict=True)
-        )
-        return f'<table class="dataframe"><thead><tr>{heads}</tr></thead><tbody>\n{rows}\n</tbody></table>'
-
-
-_LEFT = 'style="text-align:left;vertical-align:top"'
-
-
-def _head(text: str) -> str:
-    """A column's heading; one without words is no heading to a screen reader."""
-    return f'<th scope="col" {_LEFT}>{escape(text)}</th>' if text.strip() else "<td></td>"
+        headings = [str(heading) for heading in (self.index.name or "", *self.columns)]
+        rows = ([str(value) for value in row] for row in self.itertuples(name=None))
+        return html_table("dataframe", "", headings, rows, live=False)
 
 
 def _frame(rows: Iterable[Mapping[str, object]], index: str) -> Sheet:
@@ -82,8 +70,8 @@ def _points(lines: list[str]) -> str:
 
 def plan_table(plan: CapacityPlan, caption: str) -> Sheet:
     """Gives the table of a capacity plan whose caption begins so; its numbers' sources are in the plan."""
-    from meshlab.planning.report.document import Table as PlanTable
-    from meshlab.planning.report.document import plain
+    from meshlab.reporting.blocks import Table as PlanTable
+    from meshlab.reporting.blocks import plain
 
     tables = [b for section in plan.sections for b in section.blocks if isinstance(b, PlanTable)]
     table = next(one for one in tables if plain(one.caption).startswith(caption))
@@ -95,7 +83,7 @@ def findings(found: Iterable[Finding]) -> Sheet:
     """Gives what a review found, worst first: severity, what is wrong, the way out."""
     order = {"error": 0, "warning": 1, "info": 2}
     rows = [
-        {"rule": f.rule, "severity": f.severity, "what": f.message, "way out": f.fix}
+        {"rule": f.rule, "severity": f.severity, "finding": f.message, "fix": f.fix}
         for f in sorted(found, key=lambda f: order[f.severity])
     ]
     return _frame(rows, "rule")
@@ -108,7 +96,7 @@ def room(found: Iterable[Fit]) -> Sheet:
             "machine": fit.machine,
             "resource": fit.resource,
             "needed": _amount(fit.resource, fit.used),
-            "there is": _amount(fit.resource, fit.available),
+            "available": _amount(fit.resource, fit.available),
             "fits": "● yes" if fit.fits else f"✖ no: {fit.reason}",
         }
         for fit in found
@@ -124,8 +112,8 @@ def requests(found: Iterable[Latency]) -> Sheet:
             "median": _milliseconds(one.p50.value),
             "p95": _milliseconds(one.p95.value),
             "p99": _milliseconds(one.p99.value),
-            "mostly": one.dominant,
-            "saturates at": f"{one.most:,.0f} a second",
+            "largest contributor": one.dominant,
+            "saturates at": f"{one.most:,.0f} requests/s",
         }
         for one in found
     ]
@@ -137,21 +125,21 @@ def _between(estimate: Estimate) -> str:
 
 
 def _meanwhile(exposure: Exposure | None) -> str:
-    return f"{exposure.risk.mid:.1g}" if exposure else "not known"
+    return f"{exposure.risk.mid:.1g}" if exposure else "unknown"
 
 
 def ways_out(advice: Advice) -> Sheet:
     """Gives the ways out for one raft group, the safest first."""
     rows = [
         {
-            "do": action.what,
-            "takes (90 %)": _between(action.exposure.seconds) if action.exposure else "not known",
-            "quorum lost meanwhile": _meanwhile(action.exposure) if advice.now.serving else "is lost",
-            "data kept": "● yes" if action.keeps_data else "▲ not all",
+            "action": action.what,
+            "duration (90 % interval)": _between(action.exposure.seconds) if action.exposure else "unknown",
+            "risk of quorum loss": _meanwhile(action.exposure) if advice.now.serving else "already lost",
+            "preserves data": "● yes" if action.keeps_data else "▲ not all",
         }
         for action in advice.actions
     ]
-    return _frame(rows, "do")
+    return _frame(rows, "action")
 
 
 def outlooks(prediction: Prediction) -> Sheet:
@@ -159,8 +147,8 @@ def outlooks(prediction: Prediction) -> Sheet:
     rows = [
         {
             "service": name,
-            "down (median)": _short(one.p50),
-            "90 % between": f"{_short(one.p05)} and {_short(one.p95)}",
+            "downtime (median)": _short(one.p50),
+            "90 % interval": f"{_short(one.p05)} to {_short(one.p95)}",
         }
         for name, one in prediction.services.items()
     ]
@@ -172,10 +160,10 @@ def outages(found: Iterable[Outage]) -> Sheet:
     rows = []
     for one in found:
         low, mid, high = map(_short, (one.expected.low, one.expected.mid, one.expected.high))
-        seen = "not seen"
+        seen = "not observed"
         if one.measured is not None and one.measured_range is not None:
             seen = f"{_short(one.measured)} ({' to '.join(map(_short, one.measured_range))})"
-        inside = {True: "● inside", False: "▲ outside", None: "– not judged"}[one.inside]
+        inside = {True: "● inside", False: "▲ outside", None: "– not compared"}[one.inside]
         rows.append(
             {
                 "service": one.service,
@@ -188,7 +176,7 @@ def outages(found: Iterable[Outage]) -> Sheet:
 
 
 def _milliseconds(seconds: float) -> str:
-    return "never" if math.isinf(seconds) else f"{1000 * seconds:.3g} ms"
+    return "unbounded" if math.isinf(seconds) else f"{1000 * seconds:.3g} ms"
 
 
 def _amount(resource: str, value: float) -> str:
@@ -206,10 +194,10 @@ def plan(made: Plan) -> Sheet:
     rows = [
         {
             "step": step.id,
-            "what": step.title,
-            "why": step.why,
-            "takes": how_long(step),
-            "once": "▲ irreversible" if step.irreversible else "",
+            "action": step.title,
+            "reason": step.why,
+            "duration": how_long(step),
+            "warning": "▲ irreversible" if step.irreversible else "",
         }
         for step in made
     ]
@@ -227,9 +215,9 @@ def plan_in_short(made: Plan) -> Sheet:
             {
                 "system": system,
                 "steps": len(mine),
-                "take together": _short(sum(step.duration.quantile(0.5) for step in mine)),
-                "done once, never retried blindly": "; ".join(s.title for s in mine if s.irreversible) or "-",
-                "USD a month": f"{least}{cost:,.0f}" if cost or least else "-",
+                "total duration": _short(sum(step.duration.quantile(0.5) for step in mine)),
+                "irreversible steps": "; ".join(s.title for s in mine if s.irreversible) or "-",
+                "USD per month": f"{least}{cost:,.0f}" if cost or least else "-",
             }
         )
     return _frame(rows, "system")
@@ -239,9 +227,9 @@ def claims(result: Mapping[str, object], *, measured: bool = False) -> Sheet:
     """Gives the claims of a verification and whether each holds; with what was measured if asked for."""
     rows = []
     for one in cast("list[dict[str, object]]", result["claims"]):
-        row = {"claim": one["claim"], "holds": "● yes" if one["holds"] else "✖ no"}
+        row = {"check": one["claim"], "passed": "● yes" if one["holds"] else "✖ no"}
         rows.append(row | {"measured": one["measured"]} if measured else row)
-    return _frame(rows, "claim")
+    return _frame(rows, "check")
 
 
 def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
@@ -250,7 +238,7 @@ def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
     for system in dict.fromkeys(step.system for step in made):
         mine = [step for step in made if step.system == system]
         over = sum(steps[step.id] in ("done", "adopted") for step in mine)
-        rows.append({"system": system, "steps": len(mine), "done": over, "the last of them": mine[-1].title})
+        rows.append({"system": system, "steps": len(mine), "done": over, "last step": mine[-1].title})
     return _frame(rows, "system")
 
 
@@ -262,24 +250,24 @@ def causes(explanation: Explanation, most: int = 6) -> Sheet:
         {
             "cause": cause.name + (f", because {cause.behind.name}" if cause.behind else ""),
             "probability": percent(cause.probability),
-            "looks the same": ", ".join(cause.alike),
-            "why": str(cause.why),
+            "same symptoms": ", ".join(cause.alike),
+            "reason": str(cause.why),
         }
         for cause in explanation.causes[:most]
     ]
     named = [
-        {"cause": one.name, "probability": percent(one.probability), "looks the same": "", "why": one.text}
+        {"cause": one.name, "probability": percent(one.probability), "same symptoms": "", "reason": one.text}
         for one in explanation.named[:most]
     ]
     rows = [*named, *rows] if explanation.first_named else [*rows, *named]
     if none := unknown_share(explanation):
-        rows.append({"cause": UNKNOWN_CAUSE, "probability": none, "looks the same": "", "why": ""})
+        rows.append({"cause": UNKNOWN_CAUSE, "probability": none, "same symptoms": "", "reason": ""})
     return _frame(rows, "cause")
 
 
 def proposals(report: Report) -> Sheet:
     """Gives what a report proposes to do, most urgent first, each with its reason."""
-    rows = [{"kind": one.kind, "action": one.text, "because": one.why} for one in report.actions]
+    rows = [{"kind": one.kind, "action": one.text, "reason": one.why} for one in report.actions]
     return _frame(rows, "kind")
 
 
@@ -290,10 +278,10 @@ def targets(results: Iterable[tuple[str, list[tuple[str, float, bool]]]]) -> She
     rows = []
     for title, found in results:
         what, cells, reached, worst = target(title, found)
-        rows.append({"target": what, "cells": int(cells), "reached in": reached, "worst": worst})
+        rows.append({"target": what, "experiments": int(cells), "met in": reached, "worst": worst})
     return _frame(rows, "target")
 
 
 def held(checks: Iterable[tuple[str, bool]]) -> Sheet:
     """Gives checks and whether they hold, in words."""
-    return _frame(({"check": what, "holds": "yes" if well else "NO"} for what, well in checks), "check")
+    return _frame(({"check": what, "passed": "yes" if well else "NO"} for what, well in checks), "check")

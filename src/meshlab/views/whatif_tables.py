@@ -22,15 +22,15 @@ from meshlab.planning.report.words import (
 )
 from meshlab.planning.whatif import QuickAnswer
 from meshlab.planning.whatif.quick import FEW
+from meshlab.reporting.html import Cell, html_table
 from meshlab.views.interval_bar import interval_bar
-from meshlab.views.marks import html_table
 
 _ROWS = 5
 _WORLDS = (
-    "The design as it is: the plan's own numbers. Changed: the same worlds; only what a change does to a latency is "
-    f"seen in {FEW:,} of them, and the exported plan computes it in all."
+    "Results use the same Monte Carlo samples as the capacity plan. "
+    f"Latency changes are estimated from {FEW:,} of them; the exported plan uses all."
 )
-_LEGEND = "Bars: 90 %; line: middle; circle: before the change; dashed: horizon. "
+_LEGEND = "Bar: 90 % interval; line: estimate; circle: before the change; dashed: planning horizon. "
 
 
 GOOD, LOOK, BAD = "●", "▲", "✖"
@@ -51,33 +51,33 @@ def mark(now: QuickAnswer) -> str:
 def statements(now: QuickAnswer) -> list[tuple[str, str]]:
     """Gives each answer as a sentence with the sign of how it stands."""
     said = room(now.fits, now.resources)
-    told = [(GOOD, "Everything fits today")]
+    told = [(GOOD, "All workloads fit today")]
     if said.short:
-        told = [(BAD, "Does not fit: " + "; ".join(said.short))]
+        told = [(BAD, "Insufficient capacity: " + "; ".join(said.short))]
     elif said.unknown:
-        told = [(LOOK, "What is known fits. Not known: " + "; ".join(said.unknown))]
+        told = [(LOOK, "Workloads with known requirements fit. Unknown: " + "; ".join(said.unknown))]
     if now.first is not None:
         told.append(_used_up(now, now.first))
     stuck = [f"{one.request} saturates ({one.saturated})" for one in now.requests if one.saturated]
     if stuck:
-        told.append((BAD, "Too slow: " + "; ".join(stuck)))
+        told.append((BAD, "Overloaded: " + "; ".join(stuck)))
     elif now.requests:
         slow = max(
             (one for one in now.requests if one.request != "kubectl-omni"),
             key=lambda one: one.p99.value,
             default=now.requests[0],
         )
-        told.append((GOOD, f"{slow.request} takes longest, p99 {milliseconds(slow.p99.value)}"))
-    price = f"A month costs {least(now.total)} USD"
+        told.append((GOOD, f"Slowest request: {slow.request}, p99 {milliseconds(slow.p99.value)}"))
+    price = f"Monthly cost: {least(now.total)} USD"
     if now.total.missing:
-        return [*told, (LOOK, f"{price}. Not in it: {'; '.join(now.total.missing)}")]
+        return [*told, (LOOK, f"{price}. Excludes: {'; '.join(now.total.missing)}")]
     return [*told, (GOOD, price)]
 
 
 def _used_up(now: QuickAnswer, first: Resource) -> tuple[str, str]:
     text = (
-        f"{first.subject}'s {first.resource} is used up first, in {years(first.days_left.mid)}, "
-        f"within {span(now.horizon)} with probability {share(first.within_horizon)}"
+        f"{first.subject}'s {first.resource} runs out first, in {years(first.days_left.mid)}; "
+        f"probability of running out within {span(now.horizon)}: {share(first.within_horizon)}"
     )
     likely = max(now.resources, key=lambda other: other.within_horizon)
     if likely.within_horizon > max(first.within_horizon, LIKELY):
@@ -120,7 +120,7 @@ def _room(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
     before = {(one.subject, one.resource): one for one in base.resources}
     ends = (0.0, MOST_YEARS)
     horizon = now.horizon / 86_400 / DAYS
-    rows = []
+    rows: list[tuple[str | Cell, ...]] = []
     for one in now.resources[:_ROWS]:
         was = before.get((one.subject, one.resource))
         bar = interval_bar(
@@ -128,48 +128,30 @@ def _room(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
             ends=ends,
             mark=horizon,
             before=was.days_left.mid / DAYS if was else None,
-            said=f"used up in {years(one.days_left.mid)}",
+            said=f"runs out in {years(one.days_left.mid)}",
         )
-        rows.append(
-            (
-                f"{one.subject}, {one.resource}",
-                [_text(_lasting(one)), *_drawn(bar, bars), _text(share(one.within_horizon))],
-            )
-        )
+        left = years(one.days_left.mid) if one.fits else "does not fit"
+        rows.append((f"{one.subject}, {one.resource}", left, *_drawn(bar, bars), share(one.within_horizon)))
     heads = [
-        "what",
-        "used up in",
+        "resource",
+        "runs out in",
         *([f"0 to {MOST_YEARS:.0f} years"] if bars else []),
-        f"within {span(now.horizon)}",
+        f"risk within {span(now.horizon)}",
     ]
-    return html_table("meshlab-room", "What is used up first?", heads, rows)
-
-
-def _lasting(one: Resource) -> str:
-    if not one.fits:
-        return "does not fit"
-    return years(one.days_left.mid)
+    return html_table("meshlab-room", "Time until resources run out", heads, rows)
 
 
 def _latency(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
     if not now.requests:
         return ""
     before = {one.request: one for one in base.requests}
-    rows = []
+    rows: list[tuple[str | Cell, ...]] = []
     for one in now.requests:
-        rows.append(
-            (
-                one.request,
-                [
-                    _text(milliseconds(one.p50.value)),
-                    _text(milliseconds(one.p99.value)),
-                    *_drawn(_request_bar(one, before.get(one.request)), bars),
-                    _text(f"✖ {one.saturated} saturated" if one.saturated else one.dominant),
-                ],
-            )
-        )
-    heads = ["request", "p50", "p99", *(["p50 to p99: 1 to 1,000 ms"] if bars else []), "mostly"]
-    return html_table("meshlab-requests", "How long does a request take?", heads, rows)
+        bar = _drawn(_request_bar(one, before.get(one.request)), bars)
+        cause = f"✖ {one.saturated} saturated" if one.saturated else one.dominant
+        rows.append((one.request, milliseconds(one.p50.value), milliseconds(one.p99.value), *bar, cause))
+    heads = ["request", "p50", "p99", *(["p50 to p99: 1 to 1,000 ms"] if bars else []), "largest contributor"]
+    return html_table("meshlab-requests", "Request latency", heads, rows)
 
 
 def _request_bar(one: Latency, was: Latency | None) -> str:
@@ -186,7 +168,7 @@ def _request_bar(one: Latency, was: Latency | None) -> str:
 
 
 def _availability(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
-    rows = []
+    rows: list[tuple[str | Cell, ...]] = []
     for name, one in now.services.items():
         was = base.services.get(name)
         low, high = (bound * MINUTES_PER_YEAR for bound in one.interval)
@@ -197,25 +179,21 @@ def _availability(now: QuickAnswer, base: QuickAnswer, bars: bool) -> str:
             ends=(0.1, 1000.0),
             logarithmic=True,
             before=was.downtime_minutes_per_year if was else None,
-            said=f"down {minutes(one.downtime_minutes_per_year)} minutes a year",
+            said=f"down {minutes(one.downtime_minutes_per_year)} minutes per year",
         )
         by = " and ".join(one.cut_sets[0].events) if one.cut_sets else ""
         told = minutes_between(low, one.downtime_minutes_per_year, high)
-        rows.append((name, [_text(told), *_drawn(bar, bars), _text(by)]))
-    heads = ["service", "down a year", *(["0.1 to 1,000 min"] if bars else []), "mostly by"]
-    return html_table("meshlab-downtime", "How long is it down?", heads, rows) if rows else ""
+        rows.append((name, told, *_drawn(bar, bars), by))
+    heads = ["service", "downtime per year", *(["0.1 to 1,000 min"] if bars else []), "main cause"]
+    return html_table("meshlab-downtime", "Expected downtime", heads, rows) if rows else ""
 
 
 def _money(now: QuickAnswer, base: QuickAnswer) -> str:
     more = now.total.monthly.mid - base.total.monthly.mid
-    change = f"{'+' if more > 0 else '−'}{money(abs(more))}" if abs(more) >= 0.5 else "as before"
-    rows = [("total", [_text(least(now.total)), _text(change)])]
-    return html_table("meshlab-cost", "What does a month cost?", ["what", "USD", "change"], rows)
+    change = f"{'+' if more > 0 else '−'}{money(abs(more))}" if abs(more) >= 0.5 else "unchanged"
+    rows = [("total", least(now.total), change)]
+    return html_table("meshlab-cost", "Monthly cost", ["item", "USD", "change"], rows)
 
 
-def _drawn(bar: str, bars: bool) -> list[str]:
-    return [f'<td style="padding:2px 8px;vertical-align:middle">{bar}</td>'] if bars else []
-
-
-def _text(text: str) -> str:
-    return f'<td style="padding:2px 8px;text-align:left">{escape(text)}</td>'
+def _drawn(bar: str, bars: bool) -> list[Cell]:
+    return [Cell(markup=bar, style="vertical-align:middle")] if bars else []

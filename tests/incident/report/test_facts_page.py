@@ -60,7 +60,7 @@ def test_the_report_names_no_person_and_the_line_that_it_cites_does(tmp_path: Pa
 def test_a_fact_stands_beside_the_line_that_proves_it(page: str) -> None:
     slow = next(part for part in page.split("<article")[1:] if "the disk of cp-2 is slow" in part)
     assert "10:00:02 for 2.1 s · cp-2" in slow
-    assert "&quot;msg&quot;:&quot;slow fdatasync&quot;" in slow.partition("</article>")[0]
+    assert "&#34;msg&#34;:&#34;slow fdatasync&#34;" in slow.partition("</article>")[0]
 
 
 def test_every_mark_and_every_link_leads_somewhere_in_the_page(page: str) -> None:
@@ -74,7 +74,7 @@ def test_of_a_machine_that_no_line_tells_of_nothing_is_drawn(facts: Facts, page:
     (silent,) = [lane for lane in facts.lanes if lane.name == "cp-1"]
     assert (silent.heard, silent.marks) == (None, ())
     lane = page.partition(">cp-1</text>")[2].partition('class="edge"')[0]
-    assert "nothing is known" in lane
+    assert 'class="none"' in lane
     assert "No line that has a time tells of cp-1." in page
 
 

@@ -17,7 +17,7 @@ from meshlab.incident.evidence.findings.interface import Finding
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.gathered import Gathered, gather
 from meshlab.incident.record import Incident
-from meshlab.incident.report.blocks import OTHERWISE, REPLAY, Statement
+from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.files.costs import shorter
 from meshlab.incident.report.files.facts import facts_page
 from meshlab.incident.report.files.impact import Impact, impacts
@@ -26,6 +26,7 @@ from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
+from meshlab.reporting.blocks import Statement
 from meshlab.simulate import load_scenario
 
 Read = Callable[..., Gathered]

@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.browser, pytest.mark.long]
 
 WIDTHS = {"A4": 687, "Letter": 710}
 """Pixels between the margins."""
-BROKEN_WORDS = """() => [...document.querySelectorAll('td:not(.long), th')].flatMap(cell =>
+BROKEN_WORDS = """() => [...document.querySelectorAll(':is(td, th):not(.long)')].flatMap(cell =>
   [...cell.childNodes].filter(node => node.nodeType === Node.TEXT_NODE).flatMap(node =>
     [...node.data.matchAll(/\\w+/g)].filter(word => {
       const range = new Range();

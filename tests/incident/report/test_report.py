@@ -21,7 +21,7 @@ from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import from_samples
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import actions
-from meshlab.incident.report.blocks import REPLAY, Page, Section, Statement, Table
+from meshlab.incident.report.blocks import REPLAY, Page
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.otherwise import CHANGES, IN_THE_SPEC, Otherwise
@@ -29,6 +29,7 @@ from meshlab.incident.report.sections import _at_the_end
 from meshlab.incident.report.words import blur, outage_lines, percent, through_the_cluster
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
+from meshlab.reporting.blocks import Section, Statement, Table
 from meshlab.views.plots.report_figures import write_report
 from watching import Answer, asked, master_1_dies, raw_folder, written
 
@@ -141,7 +142,7 @@ def test_a_hostile_place_of_evidence_is_text_in_markdown_too():
         "y\x1b[31m:4",
     )
     page = Page(
-        "t", "s", (Section("one", (Statement("said", places), Table(("a",), (("b",),), "c", (places,)))),)
+        "t", "s", (Section("one", (Statement("said", places), Table("c", ("a",), (("b",),), (places,)))),)
     )
     text = markdown(page, {})
     assert not re.search(r"(?<!\\)<", text)

@@ -1,4 +1,4 @@
-"""What a report is made of: sentences, tables and places for pictures, in sections, each with its evidence."""
+"""A post-mortem report as data, and the anonymisation of the accounts in it."""
 
 from __future__ import annotations
 
@@ -9,66 +9,13 @@ from functools import partial
 from pathlib import Path
 
 from meshlab.incident.evidence.rows import Row
+from meshlab.reporting.blocks import Block, Fact, Section, Statement, Table, plain
 
-QUOTED = 2
-"""Lines that stand beside a fact; its others are a link away."""
-LONGEST = 400
-"""Characters of such a line."""
 RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
 """What is cited in the place of a line by that which was simulated."""
 _AUDITS = ("cloudtrail", "kube-apiserver", "omni", "vault", "shell")
 _NOBODY = ("", "somebody", "root", "admin", "token", "Omni itself")
 """Who writes down who acted; and what they write where that names no one person."""
-
-
-@dataclass(frozen=True)
-class Statement:
-    """One sentence of the report and the lines it rests on (``file:line``)."""
-
-    text: str
-    evidence: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True)
-class Fact:
-    """Something that was found, by its number: when and where it was, what it is, and the lines that prove it."""
-
-    number: int
-    head: str
-    text: str
-    evidence: tuple[str, ...]
-
-
-@dataclass(frozen=True)
-class Table:
-    """A table: headings, and rows of cells; the last column of `rows` may be evidence. `source` is that of all."""
-
-    headings: tuple[str, ...]
-    rows: tuple[tuple[str, ...], ...]
-    caption: str = ""
-    evidence: tuple[tuple[str, ...], ...] = ()
-    source: tuple[str, ...] = ()
-
-
-@dataclass(frozen=True)
-class Figure:
-    """A place for a picture: its name, what it shows, for those who cannot see it too."""
-
-    name: str
-    caption: str
-    description: str
-
-
-Block = Statement | Fact | Table | Figure
-
-
-@dataclass(frozen=True)
-class Section:
-    """A heading with what stands under it, in order; a `folded` one is opened by those who want it."""
-
-    title: str
-    blocks: tuple[Block, ...]
-    folded: bool = False
 
 
 @dataclass(frozen=True)
@@ -80,15 +27,6 @@ class Page:
     sections: tuple[Section, ...]
     quotes: dict[str, str] = field(default_factory=dict, kw_only=True)
     evidence: Path | None = field(default=None, kw_only=True)
-
-    def beside(self, fact: Fact) -> list[tuple[str, str]]:
-        """Gives the lines that stand beside a fact, as one line each, long ones cut."""
-        cited = [
-            (place, " ".join(self.quotes[place].split())) for place in fact.evidence if place in self.quotes
-        ]
-        return [
-            (place, text if len(text) <= LONGEST else f"{text[:LONGEST]} …") for place, text in cited[:QUOTED]
-        ]
 
     def places(self) -> Iterator[str]:
         """Gives the places (``file:line``) that the report cites."""
@@ -119,7 +57,7 @@ def blameless(sections: Iterable[Section], rows: Sequence[Row]) -> tuple[Section
 
     def told(block: Block) -> Block:
         if isinstance(block, Table):
-            return replace(block, rows=tuple(tuple(map(without, row)) for row in block.rows))
-        return block if isinstance(block, Figure) else replace(block, text=without(block.text))
+            return replace(block, rows=tuple(tuple(without(plain(c)) for c in row) for row in block.rows))
+        return replace(block, text=without(block.text)) if isinstance(block, Statement | Fact) else block
 
     return tuple(replace(one, blocks=tuple(map(told, one.blocks))) for one in sections)

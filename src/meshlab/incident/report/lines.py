@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.evidence.findings.words import short
 from meshlab.incident.evidence.kept.events import said_at
 from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, table
-from meshlab.incident.report.blocks import Figure
+from meshlab.reporting.blocks import Figure
 
 if TYPE_CHECKING:
     import numpy as np

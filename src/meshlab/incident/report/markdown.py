@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from os.path import relpath
 from pathlib import Path
 from urllib.parse import quote
 
-from meshlab.incident.report.blocks import SIMULATIONS, Fact, Figure, Page, Statement, Table
+from meshlab.incident.report.blocks import SIMULATIONS, Page
 from meshlab.model.plain_text import plain
-
-_SPECIAL = re.compile(r"([\\`*_{}\[\]<>|#!&~])")
+from meshlab.reporting.blocks import Document, Heading, Link, Section, Sentence
+from meshlab.reporting.markdown import markdown_report
 
 
 def markdown(
@@ -28,79 +27,21 @@ def markdown(
     links
         False cites ``file:line`` as plain text, for evidence in a temporary folder.
     """
-    way = Path(relpath(report.evidence, at)).as_posix() if report.evidence and at else "."
-    way = way if links else ""
-    parts = [f"# {escape(report.title)}", escape(report.subtitle)]
-    for section in report.sections:
-        parts.append(f"## {escape(section.title)}")
-        bullets: list[str] = []
-        for block in section.blocks:
-            if isinstance(block, Statement | Fact):
-                bullets.append(_fact(block, report, way) if isinstance(block, Fact) else _said(block, way))
-                continue
-            if bullets:
-                parts.append("\n".join(bullets))
-                bullets = []
-            parts.append(_table(block, way) if isinstance(block, Table) else _figure(block, figures or {}))
-        if bullets:
-            parts.append("\n".join(bullets))
-    if cited := [name for name in SIMULATIONS if name in report.quotes]:
-        parts += [
-            "## The simulations cited",
-            *(f"### {name}\n\n{escape(report.quotes[name])}" for name in cited),
-        ]
-    return "\n\n".join(part for part in parts if part) + "\n"
+    folder = Path(relpath(report.evidence, at)).as_posix() if report.evidence and at else "."
 
-
-def escape(text: str) -> str:
-    """Gives text that Markdown shows as it is, on one line."""
-    return _SPECIAL.sub(r"\\\1", plain(text, line=True))
-
-
-def _said(statement: Statement, way: str) -> str:
-    links = _links(statement.evidence, way)
-    return f"- {escape(statement.text)}" + (f" ({links})" if links else "")
-
-
-def _fact(fact: Fact, report: Page, way: str) -> str:
-    links = _links(fact.evidence, way)
-    lines = [
-        f"- **{fact.number}** {escape(fact.head)}: {escape(fact.text)}" + (f" ({links})" if links else "")
-    ]
-    return "\n".join([*lines, *(f"  > {escape(text)}\n" for _, text in report.beside(fact))])
-
-
-def _table(table: Table, way: str) -> str:
-    if not table.rows:
-        return f"*{escape(table.caption)}* (none)"
-    headings = [*table.headings, "evidence"] if any(table.evidence) else list(table.headings)
-    lines = [
-        "| " + " | ".join(escape(heading) for heading in headings) + " |",
-        "|" + " --- |" * len(headings),
-    ]
-    for number, row in enumerate(table.rows):
-        cells = [escape(cell) for cell in row]
-        if any(table.evidence):
-            cells.append(_links(table.evidence[number], way))
-        lines.append("| " + " | ".join(cells) + " |")
-    source = f" ({_links(table.source, way)})" if table.source else ""
-    return f"*{escape(table.caption)}*{source}\n\n" + "\n".join(lines)
-
-
-def _figure(figure: Figure, files: Mapping[str, str]) -> str:
-    if figure.name not in files:
-        return f"*{escape(figure.caption)}*: {escape(figure.description)}"
-    return f"![{escape(figure.caption)}]({files[figure.name]})\n\n*{escape(figure.description)}*"
-
-
-def _links(places: Iterable[str], way: str) -> str:
-    found = []
-    for place in places:
+    def cite(place: str) -> Link:
         name, _, line = place.rpartition(":")
-        if way and line.isdigit():
-            # Everything but letters, digits and the marks of a path is encoded: no scheme, no end of the link.
-            path = name if way == "." else f"{way}/{name}"
-            found.append(f"[{escape(place)}]({quote(plain(path, line=True), safe='/._-')}#L{line})")
-        else:
-            found.append(f"[{place}](#{place})" if place in SIMULATIONS else escape(place))
-    return ", ".join(found)
+        if links and line.isdigit():
+            # Percent-encoding keeps a file name from adding a URL scheme or closing the link.
+            path = name if folder == "." else f"{folder}/{name}"
+            return Link(place, f"{quote(plain(path, line=True), safe='/._-')}#L{line}")
+        return Link(place, f"#{place}" if place in SIMULATIONS else "")
+
+    sections, quotes = report.sections, report.quotes
+    cited: list[Heading | Sentence] = []
+    for name in filter(quotes.get, SIMULATIONS):
+        cited += [Heading(name), Sentence(quotes[name])]
+    if cited:
+        sections += (Section("The simulations cited", tuple(cited)),)
+    document = Document(report.title, (report.subtitle,), sections, cite, quotes=quotes)
+    return markdown_report(document, figures or {})

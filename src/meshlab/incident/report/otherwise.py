@@ -8,10 +8,11 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import TYPE_CHECKING
 
-from meshlab.incident.report.blocks import OTHERWISE, Section, Statement, Table
+from meshlab.incident.report.blocks import OTHERWISE
 from meshlab.model import InputError, State, Topology
 from meshlab.model.units import duration
 from meshlab.planning.explore.dimensions import DIMENSIONS
+from meshlab.reporting.blocks import Section, Statement, Table
 from meshlab.simulate import Prediction, Scenario
 from meshlab.simulate.scenario.checks import faults_findings
 from meshlab.simulate.scenario.kinds.table import KINDS
@@ -208,7 +209,7 @@ def section(found: tuple[Otherwise, ...], within: str = "as long as was watched"
     headings = ("with", "service", "away as it is", "away then", "saves (nine of ten between)")
     caption = f"The same faults, {within}; where one waits, until all is over."
     caption += f" {REPLICATES} simulations of each, seed {seed}."
-    return Section(TITLE, (Table(headings, rows, caption, source=(OTHERWISE,)),))
+    return Section(TITLE, (Table(caption, headings, rows, source=(OTHERWISE,)),))
 
 
 def worthwhile(found: Sequence[Otherwise]) -> dict[str, str]:

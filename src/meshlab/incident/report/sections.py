@@ -15,16 +15,7 @@ from meshlab.incident.observe.margin import margins
 from meshlab.incident.observe.observed import SPARE, about_the_observer
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, last_troubles
-from meshlab.incident.report.blocks import (
-    OTHERWISE,
-    RANKING,
-    REPLAY,
-    Block,
-    Figure,
-    Section,
-    Statement,
-    Table,
-)
+from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.words import (
@@ -45,6 +36,7 @@ from meshlab.incident.report.words import (
 )
 from meshlab.model import Interval, State, Timeline
 from meshlab.model.units import duration
+from meshlab.reporting.blocks import Block, Figure, Section, Statement, Table
 
 AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
 """Kinds of events that the cluster does by itself."""
@@ -181,7 +173,7 @@ def to_do(title: str, found: Sequence[Action], otherwise: str) -> Section:
     rows = tuple((action.kind, action.text, action.why) for action in found)
     lines = tuple(action.evidence for action in found)
     return Section(
-        title, (Table(("kind", "action", "because"), rows, "Proposals, for people to decide on.", lines),)
+        title, (Table("Proposals, for people to decide on.", ("kind", "action", "because"), rows, lines),)
     )
 
 
@@ -214,9 +206,9 @@ def impact(table: Sequence[Outage], how: str) -> Section:
         "Impact",
         (
             Table(
+                f"Outage per service: predicted for the most likely cause ({how}), and observed. {BUDGET}",
                 headings,
                 rows,
-                f"Outage per service: predicted for the most likely cause ({how}), and observed. {BUDGET}",
                 source=(REPLAY,),
             ),
             Statement(
@@ -393,9 +385,9 @@ def changes(incident: Incident) -> Section:
         "Timeline",
         (
             Table(
+                caption,
                 ("when", "known to", "component", "state or event", "what"),
                 tuple(e[2] for e in shown),
-                caption,
                 tuple(e[3] for e in shown),
             ),
             Statement(
@@ -425,7 +417,7 @@ def logs(incident: Incident) -> Section:
         for one in shown
     )
     headings = ("when", "known to", "component", "kind", "what")
-    table = Table(headings, rows, caption, tuple(one.evidence for one in shown))
+    table = Table(caption, headings, rows, tuple(one.evidence for one in shown))
     return Section(
         "What the logs say", (table,) if rows else (Statement("No log was collected."),), folded=True
     )
@@ -438,7 +430,7 @@ def before(incident: Incident) -> Section:
     shown = found[-MOST_STEPS:]
     rows = tuple((moment(observed, sum(one.start) / 2 - epoch), one.component, one.text) for one in shown)
     caption = f"The last {len(shown)} of {len(found)} facts; all are in findings.json."
-    table = Table(("when", "where", "what"), rows, caption, tuple(one.proof for one in shown))
+    table = Table(caption, ("when", "where", "what"), rows, tuple(one.proof for one in shown))
     nothing = Statement("No line tells of a change or a fault; that does not mean that there was none.")
     return Section("Before the watch", (table if rows else nothing,), folded=True)
 
@@ -459,6 +451,8 @@ def causes(explanation: Explanation) -> Section:
     none = unknown_share(explanation)
     blocks: list[Block] = [
         Table(
+            f"The first of {explanation.candidates} candidates, by {explanation.simulations} simulations"
+            f" in {duration(explanation.seconds)}. The ratio is to that of nothing having failed.",
             ("rank", "cause", "probability", "began", "lasted", "a year", "log likelihood ratio"),
             tuple(
                 (
@@ -477,8 +471,6 @@ def causes(explanation: Explanation) -> Section:
                 for one in explanation.named[:4]
             )
             + ((("", UNKNOWN_CAUSE, none, "", "", "", ""),) if none else ()),
-            f"The first of {explanation.candidates} candidates, by {explanation.simulations} simulations"
-            f" in {duration(explanation.seconds)}. The ratio is to that of nothing having failed.",
             source=(RANKING,),
         )
     ]
@@ -508,9 +500,9 @@ def causes(explanation: Explanation) -> Section:
 def discarded(explanation: Explanation) -> Section:
     """The candidates that were thrown away, and why."""
     table = Table(
+        "Candidates that tell of no trouble seen.",
         ("candidate", "why it was not"),
         explanation.discarded,
-        "Candidates that tell of no trouble seen.",
         source=(RANKING,),
     )
     return Section(
@@ -562,10 +554,10 @@ def margin(incident: Incident) -> Section:
         "How near it was",
         (
             Table(
-                ("raft group", "margin", "for"),
-                tuple(rows),
                 "How long each raft group was how far from losing its quorum, by what its members said: a learner and a"
                 " sealed pod have no vote.",
+                ("raft group", "margin", "for"),
+                tuple(rows),
                 tuple(lines),
             ),
         ),

@@ -6,8 +6,7 @@ from meshlab.planning.report.answers import STEPS, Answers, answers
 from meshlab.planning.report.build import capacity_plan
 from meshlab.planning.report.chapters.signed import Signed
 from meshlab.planning.report.document import Figure, Report, Section, Sentence, Source, Table, numbered
-from meshlab.planning.report.pages.html import html
-from meshlab.planning.report.pages.markdown import markdown
+from meshlab.planning.report.pages import html, markdown
 
 __all__ = [
     "STEPS",

@@ -88,10 +88,10 @@ function list() {
     return row;
   }));
   const some = data.lines.length < data.total
-    ? ` This page has ${data.lines.length.toLocaleString("en")} of ${data.total.toLocaleString("en")} lines, those of most note; the bars count all.` : "";
+    ? ` This page includes the most relevant ${data.lines.length.toLocaleString("en")} of ${data.total.toLocaleString("en")} log lines; the histogram counts all of them.` : "";
   const more = data.parts.length - spoken().length;
-  const others = part.value === "" && more > 0 ? ` ${more} more have no bars until they are asked for.` : "";
-  const cut = found.length > ROWS ? `, the first ${ROWS} below` : "";
+  const others = part.value === "" && more > 0 ? ` ${more} more components are not charted; select one to see its histogram.` : "";
+  const cut = found.length > ROWS ? `, showing the first ${ROWS}` : "";
   find("shown").textContent = `${clock(from)} to ${clock(to)}: ${found.length.toLocaleString("en")} lines${cut}.${some}${others}`;
 }
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.record import ABOUT, TIMELINE
 from meshlab.model import MeshlabError, Timeline, Topology
-from meshlab.views.marks import picture_html, png
+from meshlab.views.marks import picture_html, png, status_html
 from meshlab.views.panels.parts.blows import Blow, blows
 from meshlab.views.panels.parts.gate import NotYet, approved_beforehand
 from meshlab.views.panels.parts.panel import Panel, in_turn, put
@@ -27,7 +27,7 @@ CALM_S, WATCHED_S = 10.0, 75.0
 
 
 class BreakPanel(Panel):
-    """A button that breaks something in an embedded cluster while the live clients watch it.
+    """Inject a fault into the emulated cluster and record the incident.
 
     Every incident gets a folder of its own, and none is ever taken away: what is recorded already is kept and shown
     until the button makes a newer one.
@@ -54,7 +54,7 @@ class BreakPanel(Panel):
     ) -> None:
         if target.real:
             raise MeshlabError(
-                f"{target.name} is real: a machine's power is only ever taken on the embedded cluster"
+                f"{target.name} is a real cluster; faults can only be injected into the emulator"
             )
         super().__init__()
         self.topology, self.target, self.victim = topology, target, victim
@@ -113,7 +113,7 @@ class BreakPanel(Panel):
         """
         with self._turn:
             if self.watching:
-                raise MeshlabError("a recording is already in progress: wait until it ends")
+                raise MeshlabError("a recording is already in progress: wait for it to finish")
             self._error = self._said = ""
             self._now, self._dealt = 0.0, False
             self._worker, folder = threading.current_thread(), self._next()
@@ -127,12 +127,12 @@ class BreakPanel(Panel):
 
     @in_turn
     def heal(self) -> None:
-        """Takes every fault away again: the victim gets its power back."""
+        """Remove all injected faults and power the machine back on."""
         self._error = ""
         self._said = f"● {self._fault({'fault': 'heal'})}"
         if self._seals:
             self._said += (
-                ". A Vault pod that lost its power is sealed now and waits for people with their key shares: "
+                ". A Vault pod that lost power is now sealed and needs its unseal keys: "
                 "`meshlab drift` shows it, and `meshlab apply` unseals it."
             )
 
@@ -142,12 +142,12 @@ class BreakPanel(Panel):
         return any(w.seal == "shamir" and self.victim in w.machines for w in vaults)
 
     def result(self) -> Path:
-        """Gives the folder of the incident; where it was approved from outside, watches and breaks first.
+        """Return the recording's directory. With ``MESHLAB_APPROVE`` set, record the incident first.
 
         Raises
         ------
         NotYet
-            Nothing was recorded yet: the text says what to press.
+            No incident has been recorded yet.
         """
         if not self.recorded and not self.watching and approved_beforehand(self.target):
             self.start()
@@ -156,12 +156,12 @@ class BreakPanel(Panel):
         if self._error:
             raise MeshlabError(self._error)
         if not self.recorded:
-            what = "wait until it has watched" if self.watching else f"press `{self._words()}` in the panel"
-            raise NotYet(f"no incident yet: {what}, then run the cells from here on")
+            what = "wait for the recording" if self.watching else f"press `{self._words()}` in the panel"
+            raise NotYet(f"no incident recorded yet: {what}, then rerun from this cell")
         return self.folder
 
     def _words(self) -> str:
-        return f"Watch, and {self.blow.words}"
+        return f"Record and {self.blow.words}"
 
     def _watch(self, folder: Path, blow: Blow, report: Callable[[int, int], None] | None = None) -> None:
         from meshlab.incident.watch import watch
@@ -191,32 +191,32 @@ class BreakPanel(Panel):
         return str(Control.of(self.target.directory).call("/fault", body)["text"])
 
     def status(self) -> str:
-        """Gives one line: what it does now, what is silent, or what was recorded."""
+        """Return the recording's status in one line."""
         if self._error:
             return f"✖ {self._error}"
         if self.watching:
-            part = self.blow.since if self._dealt else "calm"
-            silent = f"; silent: {self._silent}" if self._silent else ""
-            return f"▶ watching, {self._now:.0f} of {self.seconds:.0f} s: {part}{silent}"
+            part = self.blow.since if self._dealt else "no fault injected yet"
+            silent = f"; unresponsive: {self._silent}" if self._silent else ""
+            return f"▶ recording, {self._now:.0f} of {self.seconds:.0f} s: {part}{silent}"
         if self.recorded:
             when = time.strftime("%H:%M", time.localtime((self.folder / ABOUT).stat().st_mtime))
             return (
-                f"● an incident is recorded in {self.folder.name} ({when}): run the cells below, or press the button "
-                f"for a new one, which gets the folder {self._next().name}"
+                f"● incident recorded in {self.folder.name} ({when}): run the cells below, or press the button "
+                f"to record another in {self._next().name}"
             )
-        return f"○ nothing is recorded yet; it takes {self.seconds:.0f} s"
+        return f"○ no incident recorded yet; recording takes {self.seconds:.0f} s"
 
     def html(self) -> str:
-        """Gives what was observed: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         if not self.recorded:
-            return f"<p>○ {escape(self._words())}: nothing is recorded yet</p>"
+            return f"<p>○ {escape(self._words())}: no incident recorded yet</p>"
         from meshlab.views.plots.timeline import plot_timeline
 
         seen = Timeline.from_dict(json.loads((self.folder / TIMELINE).read_text(encoding="utf-8")))
-        title = "What did the clients see, from outside?"
+        title = "Component states observed by external probes"
         figure = plot_timeline(seen, topology=self.topology, title=title, zoom=True)
-        lanes = picture_html(png(figure, dpi=100), "Swim lanes of what was observed", width=1100)
-        return f"<p>● {escape(self.blow.title)}: an incident is recorded</p>{lanes}"
+        lanes = picture_html(png(figure, dpi=100), "Timeline of observed states", width=1100)
+        return f"<p>● {escape(self.blow.title)}: incident recorded</p>{lanes}"
 
     def _build(self) -> Sequence[widgets.Widget]:
         import ipywidgets as widgets
@@ -225,7 +225,7 @@ class BreakPanel(Panel):
         self._choice = widgets.Dropdown(
             options=[(blow.title, blow) for blow in self.blows],
             value=self.blow,
-            description="what breaks",
+            description="fault",
             layout=wide,
         )
         self._choice.observe(lambda change: self._try(lambda: self._choose(change["new"])), names="value")
@@ -233,7 +233,7 @@ class BreakPanel(Panel):
             description=self._words(), icon="bolt", button_style="danger", layout=wide
         )
         heal = widgets.Button(
-            description="Heal", icon="medkit", tooltip="take every fault away again", layout=wide
+            description="Heal", icon="medkit", tooltip="remove all injected faults", layout=wide
         )
         self._button.on_click(lambda _: self._try(self.start))
         heal.on_click(lambda _: self._try(self.heal))
@@ -264,12 +264,11 @@ class BreakPanel(Panel):
         self._choice.disabled = self._button.disabled = self.watching
         self._button.description = self._words()
         self._button.tooltip = (
-            f"watch the embedded cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.blow.title}"
+            f"record the emulated cluster for {self.seconds:.0f} s; after {self.calm:.0f} s {self.blow.title}"
         )
         self._bar.value = self.seconds if self.recorded else self._now
-        role, look = ("alert", "meshlab-status bad") if self._error else ("status", "meshlab-status")
         said = "<br>".join(escape(text) for text in (self.status(), self._said) if text)
-        put(self._status, f'<div role="{role}" class="{look}">{said}</div>')
+        put(self._status, status_html(said, bad=bool(self._error)))
 
     def __repr__(self) -> str:
         return f"BreakPanel for {self.victim} of {self.topology.name}"

@@ -10,8 +10,9 @@ from html import escape
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
+from meshlab.reporting.html import html_table
 from meshlab.simulate import standing
-from meshlab.views.marks import MARKS, cell, html_table, png, sharp_html, text_cell
+from meshlab.views.marks import MARKS, cell, png, sharp_html
 from meshlab.views.panels.parts.heap import set_aside
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn
@@ -21,14 +22,14 @@ if TYPE_CHECKING:
 
 
 class FailurePanel(Panel):
-    """Toggles for everything that can fail; the verdicts are those of the settled state (`simulate.standing`).
+    """Checkboxes that simulate component failures and show each service's steady state.
 
     Parameters
     ----------
     topology
-        The cluster to ask about; it is never changed.
+        The cluster model. It is not modified.
     down
-        What is down to begin with.
+        Components that start as failed.
     stopped
         By service, the running machines on which its process is stopped or sealed.
 
@@ -60,12 +61,12 @@ class FailurePanel(Panel):
 
     @property
     def down(self) -> tuple[str, ...]:
-        """What is down now, sorted."""
+        """The names of the failed components, sorted."""
         return tuple(sorted(self._down))
 
     @in_turn
     def set(self, name: str, failed: bool) -> None:
-        """Takes a component down, or brings it back; picture and verdicts follow."""
+        """Mark a component as failed or healthy, and update the display."""
         self.topology[name]
         (self._down.add if failed else self._down.discard)(name)
         with set_aside():
@@ -79,7 +80,7 @@ class FailurePanel(Panel):
         return standing(self.topology, self._down) | own
 
     def verdicts(self) -> list[tuple[str, State, str]]:
-        """Gives for each service its state and, for a raft group, how far it is from losing its quorum."""
+        """Return (service, state, quorum margin) for each service."""
         return [
             (name, self.states[name], self._margin(name))
             for name in self.topology.service_names
@@ -95,11 +96,11 @@ class FailurePanel(Panel):
         if spare < 0:
             return f"{len(up)} of {len(group.voters)} voters, {group.quorum} needed"
         if spare == 0:
-            return f"{len(up)} of {len(group.voters)} voters: one more loss ends it"
-        return f"{len(up)} of {len(group.voters)} voters, {spare} to spare"
+            return f"{len(up)} of {len(group.voters)} voters: one more failure loses quorum"
+        return f"{len(up)} of {len(group.voters)} voters, can lose {spare} more"
 
     def voters_up(self, group: RaftGroup) -> tuple[str, ...]:
-        """Gives the voters of a group whose machine, zone and site are not taken down."""
+        """Return the running voters of a Raft group."""
         machines = (
             self.topology.machine(voter)
             for voter in group.voters
@@ -108,13 +109,13 @@ class FailurePanel(Panel):
         return tuple(m.name for m in machines if not {m.name, m.zone, m.site} & self._down)
 
     def picture(self) -> bytes:
-        """Gives the topology as a PNG, its machines and services in their states."""
+        """Return the topology diagram with current states as a PNG."""
         from meshlab.views.topology.plot import plot_topology
 
         return png(plot_topology(self.topology, timeline_state=self._shown()))
 
     def settle(self) -> bool:
-        """Waits until the picture is that of the verdicts."""
+        """Wait for pending updates to be displayed."""
         return self._pictures.settle()
 
     def _draw(self, asked: tuple[dict[str, State], str]) -> str:
@@ -128,7 +129,7 @@ class FailurePanel(Panel):
         self._image.remove_class(STALE)
 
     def words(self) -> str:
-        """Gives the verdicts in one sentence."""
+        """Summarise the service states in one sentence."""
         failed = ", ".join(self.down) or "nothing"
         stands = ", ".join(f"{name} {MARKS[state]} {state.value}" for name, state, _ in self.verdicts())
         return f"With {failed} down: {stands}"
@@ -143,18 +144,18 @@ class FailurePanel(Panel):
         return shown
 
     def table(self) -> str:
-        """Gives the verdicts as an HTML table: state by shape and word, colour only beside them."""
+        """Return the service states as an HTML table."""
         failed = ", ".join(self.down) or "nothing"
-        rows = [(name, [cell(state), text_cell(margin)]) for name, state, margin in self.verdicts()]
-        caption = f"With {failed} down, once things have settled"
-        return html_table("meshlab-verdicts", caption, ["service", "state", "margin"], rows)
+        rows = [(name, cell(state), margin) for name, state, margin in self.verdicts()]
+        caption = f"With {failed} down: steady state after failover"
+        return html_table("meshlab-verdicts", caption, ["service", "state", "quorum"], rows)
 
     def html(self) -> str:
-        """Gives the verdicts: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         return self.table()
 
     def toggles(self) -> dict[str, list[str]]:
-        """Gives what can be toggled, by heading."""
+        """Return the components that can fail, by heading."""
         t = self.topology
         providers = [c.name for c in (t.orchestrator, t.discovery) if c]
         between = [link.name for link in t.of(Link)]
@@ -171,7 +172,7 @@ class FailurePanel(Panel):
         self._boxes: dict[str, Any] = {}
         columns = [self._column(widgets, heading, names) for heading, names in self.toggles().items()]
         back = widgets.Button(
-            description="Bring everything back", tooltip="clear every toggle", layout=box(width="auto")
+            description="Clear all failures", tooltip="uncheck every box", layout=box(width="auto")
         )
         back.on_click(lambda _: self.reset())
         self._verdicts, self._image = widgets.HTML(), widgets.HTML().add_class("meshlab-diagram")
@@ -182,18 +183,18 @@ class FailurePanel(Panel):
 
     @in_turn
     def reset(self) -> None:
-        """Brings everything back."""
+        """Clear all failures."""
         for name in self.down:
             self.set(name, False)
 
     def _column(self, widgets: Any, heading: str, names: list[str]) -> Any:
-        boxes = [widgets.HTML(f'<p class="meshlab-heading">Take down: {escape(heading)}</p>')]
+        boxes = [widgets.HTML(f'<p class="meshlab-heading">Failed {escape(heading)}</p>')]
         for name in names:
             box = widgets.Checkbox(
                 value=name in self._down,
                 description=name,
                 indent=False,
-                tooltip=f"take {name} down",
+                tooltip=f"simulate a failure of {name}",
                 layout={"width": "auto"},
             )
             box.observe(lambda change, name=name: self._toggled(name, change["new"]), names="value")

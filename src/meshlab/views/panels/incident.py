@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration
-from meshlab.views.marks import MARKS, cell, html_table, picture_html, png, sharp_html, text_cell
+from meshlab.reporting.html import html_table
+from meshlab.views.marks import MARKS, cell, picture_html, png, sharp_html
 from meshlab.views.panels.parts.lanes import Lanes
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
@@ -21,16 +22,16 @@ if TYPE_CHECKING:
 
 
 class IncidentPanel(Panel):
-    """Observed and predicted state of every component at one moment, with the picture of that moment.
+    """A time slider over the observed and predicted state of every component.
 
-    Words and the line in the swim lanes follow the slider at once; the map takes a moment, and is grey until then.
+    The table and the timeline cursor update immediately; the diagram is greyed out while it redraws.
 
     Parameters
     ----------
     topology, observed
-        The cluster, and what was seen of it.
+        The cluster, and its observed timeline.
     predicted
-        A simulated history on the same zero (`Prediction.typical()`); None shows the observed one alone.
+        An optional simulated timeline with the same start time (`Prediction.typical()`).
     """
 
     name = "meshlab-incident-panel"
@@ -45,7 +46,7 @@ class IncidentPanel(Panel):
         self._pictures: Later[float, str] = Later(self._draw, self._show, self._turn)
 
     def at(self, time: float) -> dict[str, tuple[State | None, State | None]]:
-        """Gives (observed, predicted) state by component at a moment; None where a history does not say."""
+        """Return (observed, predicted) states by component; None where there is no data."""
         machines = [m.name for m in self.topology.machines]
         names = [*self.topology.service_names, *machines]
         predicted = self.predicted
@@ -57,19 +58,19 @@ class IncidentPanel(Panel):
 
     @in_turn
     def move(self, time: float) -> None:
-        """Moves to another moment, in seconds from the zero of the incident."""
+        """Move the slider to `time`, in seconds from the start of the recording."""
         self.time = min(max(0.0, time), self.observed.horizon)
         self._refresh()
 
     def settle(self) -> bool:
-        """Waits until the map is that of the words."""
+        """Wait for pending updates to be displayed."""
         return self._pictures.settle()
 
     def table(self, time: float | None = None) -> str:
-        """Gives the states of a moment (this one unless told) as an HTML table, with the reason of what was seen."""
+        """Return the states and causes at `time` (default: the slider) as an HTML table."""
         now = self.time if time is None else time
         rows = [
-            (name, [cell(seen), cell(expected), text_cell(self._cause(name, now))])
+            (name, cell(seen), cell(expected), self._cause(name, now))
             for name, (seen, expected) in self.at(now).items()
         ]
         events = [
@@ -77,7 +78,7 @@ class IncidentPanel(Panel):
         ]
         more = f"; {len(events) - 2} more" if len(events) > 2 else ""
         caption = f"At {duration(now)}" + (f": {'; '.join(events[:2])}{more}" if events else "")
-        return html_table("meshlab-moment", caption, ["component", "observed", "predicted", "why"], rows)
+        return html_table("meshlab-moment", caption, ["component", "observed", "predicted", "cause"], rows)
 
     def _cause(self, name: str, time: float) -> str:
         for interval in self.observed.of(name):
@@ -86,17 +87,17 @@ class IncidentPanel(Panel):
         return ""
 
     def picture(self) -> bytes:
-        """Gives the topology at this moment as a PNG, as observed."""
+        """Return the topology at this moment as a PNG, as observed."""
         return png(self.map(self.time))
 
     def map(self, time: float) -> Figure:
-        """Gives the topology at a moment, as observed."""
+        """Return the topology at a moment, as observed."""
         from meshlab.views.topology.plot import plot_topology
 
         return plot_topology(self.topology, timeline_state=self.seen(time))
 
     def lanes(self, ax: Axes | None = None) -> Figure:
-        """Gives the swim lanes of both histories, where things happen, of what was not well all the time."""
+        """Plot the timelines of the components that were unhealthy at any time."""
         from meshlab.incident.report.sections import AUTOMATIC
         from meshlab.views.plots.timeline import default_lanes, plot_timeline
 
@@ -108,31 +109,29 @@ class IncidentPanel(Panel):
         every = default_lanes(histories, self.topology)
         troubled = {i.component for t in histories for i in t.intervals if i.state is not State.UP}
         shown = [name for name in every if name in troubled] or every
-        title = " above ".join(t.origin for t in histories)
-        rest = (
-            f"; the other {len(every) - len(shown)} were up all the time" if len(shown) < len(every) else ""
-        )
+        title = " and ".join(t.origin for t in histories)
+        rest = f"; {len(every) - len(shown)} other components stayed up" if len(shown) < len(every) else ""
         return plot_timeline(
             *histories,
             components=shown,
             topology=self.topology,
-            title=f"{title.capitalize()}{rest}",
+            title=f"{title.capitalize()} states{rest}",
             zoom=True,
             ax=ax,
         )
 
     def seen(self, time: float) -> dict[str, State]:
-        """Gives the states that were observed at a moment, by component."""
+        """Return the states that were observed at a moment, by component."""
         return {name: seen for name, (seen, _) in self.at(time).items() if seen is not None}
 
     def words(self, time: float | None = None) -> str:
-        """Gives what was not well at a moment (this one unless told) in one sentence."""
+        """List the unhealthy components at `time` (default: the slider)."""
         now = self.time if time is None else time
         ill = [f"{n} {MARKS[s]} {s.value}" for n, s in self.seen(now).items() if s is not State.UP]
-        return f"At {duration(now)}: " + (", ".join(ill) or "everything that was seen was up")
+        return f"At {duration(now)}: " + (", ".join(ill) or "all observed components were up")
 
     def moments(self) -> list[tuple[str, float]]:
-        """Gives the moments worth a look: where something stopped serving, or served again."""
+        """Return (label, time) for each observed state change."""
         changes: dict[float, list[str]] = {}
         for interval in sorted(self.observed.intervals, key=lambda i: (i.start, i.component)):
             if interval.start > 0:
@@ -140,12 +139,12 @@ class IncidentPanel(Panel):
         return [(f"{duration(time)}: {', '.join(told)}", time) for time, told in sorted(changes.items())]
 
     def worst(self) -> float:
-        """Gives the first moment at which most components did not serve."""
+        """Return the earliest time with the most unavailable components."""
         times = [0.0, *(time for _, time in self.moments())]
         return max(times, key=lambda t: (sum(not s.serving for s in self.seen(t).values()), -t))
 
     def html(self) -> str:
-        """Gives the swim lanes and the worst moment: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         lanes = picture_html(png(self.lanes(), dpi=100), LANES, width=1100)
         return f"{lanes}<p>{self.words(self.worst())}</p>{self.table(self.worst())}"
 
@@ -164,7 +163,7 @@ class IncidentPanel(Panel):
             layout=box(width="98%"),
         )
         self._jump = widgets.Dropdown(
-            options=[("jump to …", None), *self.moments()], description="moment", layout=box(width="98%")
+            options=[("jump to …", None), *self.moments()], description="event", layout=box(width="98%")
         )
         self._placing = False
         self._slider.observe(lambda change: self._moved(change["new"]), names="value")

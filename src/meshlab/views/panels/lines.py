@@ -7,9 +7,10 @@ from html import escape
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from meshlab.incident.report.blocks import Page, Section
+from meshlab.incident.report.blocks import Page
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import EVERY_LINE, lines
+from meshlab.reporting.blocks import Section
 from meshlab.views.lines.closer import closer, script
 from meshlab.views.panels.parts.panel import Panel
 
@@ -18,12 +19,12 @@ if TYPE_CHECKING:
 
 
 class LinesPanel(Panel):
-    """The lines that an incident's folder keeps. They are strangers' words: a frame keeps them from the notebook.
+    """Search and zoom through an incident's logs, in a sandboxed frame.
 
     Raises
     ------
     InputError
-        The folder keeps none.
+        The directory has no log store.
     """
 
     name = "meshlab-lines-panel"
@@ -33,7 +34,7 @@ class LinesPanel(Panel):
         self._said = lines(folder)
 
     def html(self) -> str:
-        """Gives how many lines there are, and of whom."""
+        """Return the static HTML shown in a saved notebook."""
         if not self._said:
             return "<p>No log record has a usable timestamp.</p>"
         return f"<p>{self._said['total']:,} timestamped log records from {escape(', '.join(self._said['parts']))}.</p>"
@@ -43,12 +44,12 @@ class LinesPanel(Panel):
 
         if not self._said:
             return [widgets.HTML(self.html())]
-        page = Page("Every line", "", (Section("On one clock", (EVERY_LINE,)),))
+        page = Page("Log explorer", "", (Section("All logs on one timeline", (EVERY_LINE,)),))
         inner = escape(html(page, {"lines": closer(self._said)}, script()), quote=True)
         look = 'style="width:100%;height:900px;border:0"'
         return [
             widgets.HTML(
-                f'<iframe title="every line" sandbox="allow-scripts" {look} srcdoc="{inner}"></iframe>'
+                f'<iframe title="log explorer" sandbox="allow-scripts" {look} srcdoc="{inner}"></iframe>'
             )
         ]
 

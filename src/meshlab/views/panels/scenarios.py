@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
 from meshlab.model.units import duration
+from meshlab.reporting.html import html_table
 from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
-from meshlab.views.marks import html_table, png, sharp_html, text_cell
+from meshlab.views.marks import png, sharp_html, status_html
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
 
@@ -42,7 +43,7 @@ class Answer:
 
 
 class ScenarioPanel(Panel):
-    """Simulates the scenario that is chosen; the same choice gives the same bits.
+    """Simulate a selected scenario. Results are reproducible for a given seed.
 
     Parameters
     ----------
@@ -85,21 +86,21 @@ class ScenarioPanel(Panel):
 
     @property
     def replicates(self) -> int:
-        """How many histories of it were drawn."""
+        """The number of replicates simulated."""
         return self.answer.question.replicates
 
     @property
     def prediction(self) -> Prediction:
-        """What is shown."""
+        """The displayed simulation result."""
         return self.answer.prediction
 
     def choose(self, scenario: str, replicates: int | None = None) -> None:
-        """Plays another scenario, or the same with another number of histories, and waits until it is shown."""
+        """Simulate a scenario and wait for the result to be displayed."""
         self._ask(scenario=scenario, replicates=replicates or self.asked.replicates)
         self._answers.settle(600.0)
 
     def settle(self) -> bool:
-        """Waits until what was asked last is shown."""
+        """Wait for pending updates to be displayed."""
         return self._answers.settle()
 
     @in_turn
@@ -107,7 +108,7 @@ class ScenarioPanel(Panel):
         """Asks another question; each control changes its part of the last one."""
         self.asked = replace(self.asked, **changed)  # type: ignore[arg-type]
         if self._whole is not None:
-            self._say("▶", f"simulating {self.asked.scenario}, {self.asked.replicates} histories …")
+            self._say("▶", f"simulating {self.asked.scenario}, {self.asked.replicates} replicates …")
             self._table.add_class(STALE)
             self._lanes.add_class(STALE)
         self._answers.ask(self.asked)
@@ -124,7 +125,7 @@ class ScenarioPanel(Panel):
         return answer if self._whole is None else self._drawn(answer)
 
     def _drawn(self, answer: Answer) -> Answer:
-        said = f"Typical history of {answer.question.scenario}, component by component"
+        said = f"Component states in a typical run of {answer.question.scenario}"
         return replace(answer, lanes=sharp_html(self._figure(answer), said))
 
     def _show(self, answer: Answer) -> None:
@@ -136,33 +137,32 @@ class ScenarioPanel(Panel):
             self._say("✖", f"{self.asked.scenario} could not be simulated: {error}", bad=True)
 
     def table(self) -> str:
-        """Gives the predicted downtime of each service as an HTML table."""
+        """Return the predicted downtime of each service as an HTML table."""
         rows = []
         for name, one in self.prediction.services.items():
             spread = f"{_seconds(one.p05)} to {_seconds(one.p95)}"
             end = "no: downtime is a lower bound" if one.truncated else "yes"
-            cells = (_seconds(one.p50), spread, _seconds(one.degraded_p50), end)
-            rows.append((name, [text_cell(text) for text in cells]))
-        caption = f"{self.chosen}: {self.replicates} histories of {duration(self.prediction.horizon)} each"
+            rows.append((name, _seconds(one.p50), spread, _seconds(one.degraded_p50), end))
+        caption = f"{self.chosen}: {self.replicates} replicates of {duration(self.prediction.horizon)} each"
         return html_table(
             "meshlab-outlook",
             caption,
-            ["service", "down (median)", "90 % between", "degraded (median)", "recovered"],
+            ["service", "downtime (median)", "90 % interval", "degraded (median)", "recovered"],
             rows,
         )
 
     def html(self) -> str:
-        """Gives the downtimes: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         return self.table()
 
     def lanes(self) -> bytes:
-        """Gives the swim lanes of the typical history as a PNG."""
+        """Return the timeline of a typical replicate as a PNG."""
         return png(self._figure(self.answer), dpi=76)
 
     def _figure(self, answer: Answer) -> Figure:
         from meshlab.views.plots.timeline import plot_timeline
 
-        title = f"{answer.question.scenario}: who is away when, in a typical history?"
+        title = f"{answer.question.scenario}: component states in a typical run"
         return plot_timeline(answer.prediction.typical(), topology=self.topology, title=title, zoom=True)
 
     def _build(self) -> Sequence[widgets.Widget]:
@@ -173,7 +173,7 @@ class ScenarioPanel(Panel):
             options=list(self.scenarios), value=self.chosen, description="scenario", layout=box(width="340px")
         )
         many = widgets.Dropdown(
-            options=sorted({*REPLICATES, self.replicates}), value=self.replicates, description="histories"
+            options=sorted({*REPLICATES, self.replicates}), value=self.replicates, description="replicates"
         )
         which.observe(lambda change: self._ask(scenario=change["new"]), names="value")
         many.observe(lambda change: self._ask(replicates=change["new"]), names="value")
@@ -194,11 +194,10 @@ class ScenarioPanel(Panel):
             self._say("●", f"{self.chosen} simulated")
 
     def _say(self, mark: str, text: str, *, bad: bool = False) -> None:
-        role, look = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
-        put(self._status, f'<div role="{role}" class="{look}">{mark} {escape(text)}</div>')
+        put(self._status, status_html(f"{mark} {escape(text)}", bad=bad))
 
     def __repr__(self) -> str:
-        return f"ScenarioPanel: {self.chosen}, {self.replicates} histories of {self.topology.name}"
+        return f"ScenarioPanel: {self.chosen}, {self.replicates} replicates of {self.topology.name}"
 
 
 def _seconds(value: float) -> str:

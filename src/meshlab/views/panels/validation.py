@@ -7,9 +7,10 @@ from dataclasses import dataclass, replace
 from html import escape
 from typing import TYPE_CHECKING, Any
 
+from meshlab.reporting.html import html_table
 from meshlab.validation.stored import cell_name
 from meshlab.validation.tables import TITLES
-from meshlab.views.marks import html_table, sharp_html, text_cell
+from meshlab.views.marks import sharp_html, status_html
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
 from meshlab.views.plots.curves import LONG_MS, plot_curves
@@ -45,7 +46,7 @@ class Curves:
 
 
 class ValidationPanel(Panel):
-    """Shows one cell of the validation: real and simulated curves, and their numbers.
+    """Compare the measured and simulated distributions of a validation experiment.
 
     Parameters
     ----------
@@ -53,7 +54,7 @@ class ValidationPanel(Panel):
         Results by name (:func:`meshlab.validation.stored.compared`); the simulated curve is computed when it is asked
         for, with the model as it is now.
     chosen
-        The name of the cell to begin with; the first one unless told.
+        The experiment to show initially. Defaults to the first.
     """
 
     name = "meshlab-validation-panel"
@@ -70,21 +71,21 @@ class ValidationPanel(Panel):
 
     @property
     def document(self) -> dict[str, Any]:
-        """The cell that is shown."""
+        """The stored results of the displayed experiment."""
         return self.documents[self.shown.question.cell]
 
     @property
     def quantity(self) -> str:
-        """The quantity of it that is shown."""
+        """The displayed metric."""
         return self.shown.question.quantity
 
     def choose(self, name: str, quantity: str = "") -> None:
-        """Shows another cell, or another quantity of it, and waits until it is shown."""
+        """Select an experiment and metric, and wait for them to be displayed."""
         self._ask(name, quantity)
         self._answers.settle(600.0)
 
     def settle(self) -> bool:
-        """Waits until what was asked last is shown."""
+        """Wait for pending updates to be displayed."""
         return self._answers.settle()
 
     @in_turn
@@ -99,7 +100,7 @@ class ValidationPanel(Panel):
         self._answers.ask(self.asked)
 
     def figure(self, ax: Axes | None = None) -> Figure:
-        """Gives the two curves."""
+        """Plot the measured and simulated cumulative distributions."""
         if not self.shown.samples:
             self._answers.ask(self.asked)
             self._answers.settle(600.0)
@@ -108,7 +109,9 @@ class ValidationPanel(Panel):
     def _figure(self, curves: Curves, ax: Axes | None = None) -> Figure:
         document, quantity = self.documents[curves.question.cell], curves.question.quantity
         setting = document["setting"]
-        title = f"{SYSTEMS[setting['system']]}: {TITLES[quantity]}, as simulated?\n{cell_name(setting)}"
+        title = (
+            f"{SYSTEMS[setting['system']]}: {TITLES[quantity]}, measured and simulated\n{cell_name(setting)}"
+        )
         real = document["real"][quantity]
         return plot_curves(real, curves.samples[quantity], title, TITLES[quantity], ax)
 
@@ -123,7 +126,7 @@ class ValidationPanel(Panel):
         return curves if self._whole is None else self._drawn(curves)
 
     def _drawn(self, curves: Curves) -> Curves:
-        about = f"Cumulative curves, measured and simulated: {TITLES[curves.question.quantity]}"
+        about = f"Cumulative distributions, measured and simulated: {TITLES[curves.question.quantity]}"
         return replace(curves, picture=sharp_html(self._figure(curves), about))
 
     def _show(self, curves: Curves) -> None:
@@ -132,10 +135,10 @@ class ValidationPanel(Panel):
 
     def _failed(self, error: Exception) -> None:
         if self._whole is not None:
-            self._say("✖", f"not simulated: {error}", bad=True)
+            self._say("✖", f"simulation failed: {error}", bad=True)
 
     def table(self) -> str:
-        """Gives the numbers of the cell (of 2,000 and more simulated faults) as an HTML table."""
+        """Return the experiment's stored quantiles as an HTML table."""
         rows = []
         compared = [self.document["comparison"][key] for key in _quantities(self.document)]
         times = [q["value"] for found in compared for side in ("real", "simulated") for q in found[side]]
@@ -143,14 +146,14 @@ class ValidationPanel(Panel):
         for key in _quantities(self.document):
             found = self.document["comparison"][key]
             for side in ("real", "simulated"):
-                values = [text_cell(_time(q["value"], long)) for q in found[side]]
-                count = text_cell(f"{found[f'{side}_n']:,}")
-                rows.append((f"{TITLES[key]}, {'measured' if side == 'real' else side}", [count, *values]))
+                values = [_time(q["value"], long) for q in found[side]]
+                count = f"{found[f'{side}_n']:,}"
+                rows.append((f"{TITLES[key]}, {'measured' if side == 'real' else side}", count, *values))
         caption = f"{SYSTEMS[self.document['setting']['system']]}, {cell_name(self.document['setting'])}"
-        return html_table("meshlab-cell", caption, ["quantity", "n", "median", "90 %", "99 %"], rows)
+        return html_table("meshlab-cell", caption, ["metric", "samples", "median", "p90", "p99"], rows)
 
     def html(self) -> str:
-        """Gives the numbers of the cell: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         return self.table()
 
     def _build(self) -> Sequence[widgets.Widget]:
@@ -158,10 +161,10 @@ class ValidationPanel(Panel):
 
         wide = widgets.Layout(width="560px", max_width="98%")
         self._which = widgets.Dropdown(
-            options=self._options(), value=self.asked.cell, description="cell", layout=wide
+            options=self._options(), value=self.asked.cell, description="experiment", layout=wide
         )
         self._what = widgets.Dropdown(
-            options=self._choices(), value=self.asked.quantity, description="quantity", layout=wide
+            options=self._choices(), value=self.asked.quantity, description="metric", layout=wide
         )
         self._which.observe(lambda change: self._chosen(cell=change["new"]), names="value")
         self._what.observe(lambda change: self._chosen(quantity=change["new"]), names="value")
@@ -206,8 +209,7 @@ class ValidationPanel(Panel):
             self._say("●", f"{cell_name(self.document['setting'])}: {TITLES[self.quantity]}")
 
     def _say(self, mark: str, text: str, *, bad: bool = False) -> None:
-        role, look = ("alert", "meshlab-status bad") if bad else ("status", "meshlab-status")
-        put(self._status, f'<div role="{role}" class="{look}">{mark} {escape(text)}</div>')
+        put(self._status, status_html(f"{mark} {escape(text)}", bad=bad))
 
     def __repr__(self) -> str:
         return f"ValidationPanel: {self.shown.question.cell}, {TITLES[self.quantity]}"

@@ -14,6 +14,7 @@ from meshlab.planning.whatif import Change, Quick, QuickAnswer, changed, farthes
 from meshlab.planning.worlds import WORLDS
 from meshlab.views.bar import bar_html
 from meshlab.views.links import link_html
+from meshlab.views.marks import status_html
 from meshlab.views.panels.parts.heap import set_aside
 from meshlab.views.panels.parts.panel import Panel, in_turn
 from meshlab.views.whatif_tables import answer_html, words
@@ -26,20 +27,20 @@ if TYPE_CHECKING:
 
 MONTH = 31_557_600.0 / 12
 MOST_WORKERS = 3
-COMPUTED = f"computing {WORLDS:,} worlds"
+COMPUTED = f"computing {WORLDS:,} Monte Carlo samples"
 
 
 class WhatIfPanel(Panel):
-    """Turns a design's numbers and says what that does to availability, latency, room and cost.
+    """Sliders that show how changes affect availability, latency, capacity and cost.
 
     Parameters
     ----------
     topology
-        The design to ask about; it is never changed.
+        The cluster model. It is not modified.
     folder
         Where `export` writes the plan.
     design
-        What the plan calls the design: the name of its file.
+        The design's name in the plan, usually its file name.
 
     Examples
     --------
@@ -70,7 +71,7 @@ class WhatIfPanel(Panel):
 
     @property
     def horizon(self) -> float:
-        """Seconds that the design has to last."""
+        """The planning horizon in seconds."""
         return self.months * MONTH
 
     @in_turn
@@ -83,7 +84,7 @@ class WhatIfPanel(Panel):
         distance: float | None = None,
         workers: int | None = None,
     ) -> None:
-        """Turns some of the numbers; what is left out stays. The answers follow."""
+        """Set the given sliders and update the results."""
         now = self.change
         self.change = Change(
             now.growth if growth is None else growth,
@@ -97,7 +98,7 @@ class WhatIfPanel(Panel):
             self._refresh()
 
     def reset(self) -> None:
-        """Turns everything back to the design as it is."""
+        """Reset all sliders."""
         self.turn(growth=1.0, months=24, load=0.0, distance=1.0, workers=0)
 
     def _place(self) -> None:
@@ -119,7 +120,7 @@ class WhatIfPanel(Panel):
             self.turn(**by)
 
     def html(self) -> str:
-        """Gives the answers as tables, without drawings: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         return answer_html(self.answer, self.base, bars=False)
 
     def export(
@@ -129,12 +130,12 @@ class WhatIfPanel(Panel):
         *,
         tick: Callable[[], None] | None = None,
     ) -> tuple[WrittenPlan, ...]:
-        """Writes the plan of the design as it is turned now, as HTML and as Markdown.
+        """Write the capacity plan for the current settings as HTML and Markdown.
 
         Parameters
         ----------
         progress
-            Called before each step with how many are done, how many there are, and which comes next.
+            Called before each step with (completed, total, step name).
         tick
             Called without arguments as the work advances, ``meshlab.planning.report.STEPS`` times.
 
@@ -164,12 +165,12 @@ class WhatIfPanel(Panel):
         return write_plans(found, files, design=self.design, note=note, progress=progress)
 
     def said(self) -> str:
-        """Gives what is turned, in words."""
+        """Describe the current changes."""
         return turned(self.change)
 
     @in_turn
     def said_in_full(self) -> str:
-        """Gives what is turned and every answer to it, in words."""
+        """Describe the current changes and their results."""
         return f"{self.said()[0].upper()}{self.said()[1:]}: {words(self.answer)}"
 
     def _build(self) -> Sequence[widgets.Widget]:
@@ -184,17 +185,19 @@ class WhatIfPanel(Panel):
             min=0.0,
             max=5.0,
             step=0.1,
-            description="growth, times",
+            description="data growth multiplier",
             readout_format=".1f",
             **common,
         )
-        months = widgets.IntSlider(value=24, min=3, max=120, step=3, description="horizon, months", **common)
+        months = widgets.IntSlider(
+            value=24, min=3, max=120, step=3, description="planning horizon (months)", **common
+        )
         load = widgets.FloatSlider(
             value=0.0,
             min=0.0,
             max=2000.0,
             step=20.0,
-            description="load, requests a second",
+            description="load (requests/s)",
             readout_format=".0f",
             **common,
         )
@@ -203,21 +206,19 @@ class WhatIfPanel(Panel):
             min=min(0.5, self._near),
             max=max(100.0, 2 * self._near),
             step=0.5,
-            description="between sites, ms one way",
+            description="inter-site delay (ms, one way)",
             readout_format=".1f",
             disabled=not self._near,
             **common,
         )
-        workers = widgets.IntSlider(value=0, min=0, max=MOST_WORKERS, description="more workers", **common)
+        workers = widgets.IntSlider(value=0, min=0, max=MOST_WORKERS, description="extra workers", **common)
         growth.observe(lambda change: self._moved(growth=change["new"]), names="value")
         months.observe(lambda change: self._moved(months=change["new"]), names="value")
         load.observe(lambda change: self._moved(load=change["new"]), names="value")
         ways.observe(lambda change: self._moved(distance=round(change["new"], 3) / self._near), names="value")
         workers.observe(lambda change: self._moved(workers=change["new"]), names="value")
         self._sliders = (growth, months, load, ways, workers)
-        back = widgets.Button(
-            description="As it is", tooltip="turn everything back", layout=box(width="auto")
-        )
+        back = widgets.Button(description="Reset", tooltip="reset all sliders", layout=box(width="auto"))
         back.on_click(lambda _: self.reset())
         self._save = widgets.Button(
             description="Export the plan",
@@ -252,11 +253,11 @@ class WhatIfPanel(Panel):
         try:
             written = self.export(progress=self._told)
         except (MeshlabError, OSError) as error:
-            self._say(escape(f"✖ not written: {error}"), bad=True)
+            self._say(escape(f"✖ export failed: {error}"), bad=True)
         else:
             names = " and ".join(link_html(plan.files[0]) for plan in written)
             numbers = f"{written[0].numbers} numbers with their sources ({told})"
-            self._say(f"● written: {names}, {escape(numbers)}")
+            self._say(f"● exported {names}, {escape(numbers)}")
         finally:
             self._save.disabled = False
 
@@ -265,8 +266,7 @@ class WhatIfPanel(Panel):
             self._say(bar_html(f"{COMPUTED}: {what}", done, count))
 
     def _say(self, html: str, bad: bool = False) -> None:
-        kind = 'role="alert" class="meshlab-status bad"' if bad else 'role="status" class="meshlab-status"'
-        self._status.value = f"<div {kind}>{html}</div>"
+        self._status.value = status_html(html, bad=bad)
 
     def __repr__(self) -> str:
         return f"WhatIfPanel of {self.topology.name}, for {span(self.horizon)}: {self.said()}. {words(self.answer)}"
@@ -277,8 +277,8 @@ def turned(change: Change) -> str:
     c = change
     told = [
         f"growth x {c.growth:g}" if c.growth != 1 else "",
-        f"{c.load:g} requests a second" if c.load else "",
-        f"ways between sites x {c.distance:.3g}" if c.distance != 1 else "",
+        f"{c.load:g} requests/s" if c.load else "",
+        f"inter-site latency x {c.distance:.3g}" if c.distance != 1 else "",
         f"{c.workers} more worker{'s' if c.workers > 1 else ''}" if c.workers else "",
     ]
-    return ", ".join(filter(None, told)) or "the design as it is"
+    return ", ".join(filter(None, told)) or "current design"

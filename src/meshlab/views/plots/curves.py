@@ -35,7 +35,7 @@ def plot_curves(
     _curve(axes, [v / scale for v in simulated], "--", 1.8, MUTED, f"simulated (n = {len(simulated)})")
     axes.set_title(title, loc="left", color=INK, fontsize=11)
     axes.set_xlabel(f"{quantity}, {unit}")
-    axes.set_ylabel("share that was over by then")
+    axes.set_ylabel("cumulative fraction of samples")
     axes.set_ylim(0, 1)
     low, high = _window([v / scale for v in real], [v / scale for v in simulated])
     axes.set_xlim(low, high)
@@ -81,6 +81,6 @@ def _band(axes: Axes, real: Sequence[float]) -> None:
         color=FAINT,
         alpha=0.6,
         linewidth=0,
-        label="95 % band of the measurement",
+        label="95 % confidence band",
     )
     _curve(axes, real, "-", 2.4, INK, f"measured (n = {len(real)})")

@@ -12,13 +12,13 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-_LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "on the front": ("o", "#4c7ba6")}
+_LOOKS = {"rejected": ("x", "none"), "dominated": ("o", style.FAINT), "Pareto-optimal": ("o", "#4c7ba6")}
 """Marker and fill of a design, by what became of it."""
 _BEST, _TODAY = "#f0b95a", "today"
 
 
 def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
-    """Gives minutes a year that the compared services are down together, over USD a month (bars: 90 %).
+    """Gives minutes a year that the compared services are down together, over USD per month (bars: 90 % interval).
 
     A design on the front may lie above another one: latency and the date of exhaustion, which are not drawn, count too.
     """
@@ -27,7 +27,7 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
     ax = ax or Figure(figsize=(9.0, 5.0), layout="constrained").add_subplot()
     told: set[str] = set()
     for one in found.designs:
-        fate = "rejected" if one.rejected else "on the front" if one.front else "dominated"
+        fate = "rejected" if one.rejected else "Pareto-optimal" if one.front else "dominated"
         marker, fill = _LOOKS[fate]
         low, mid, high = (one.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
         down = _minutes(found, one)
@@ -53,10 +53,10 @@ def front_figure(found: Exploration, ax: Axes | None = None) -> Figure:
             weight="bold" if head else "normal", zorder=5,
         )  # fmt: skip
     ax.set_ylim(0, 1.12 * ax.get_ylim()[1])
-    ax.set_xlabel("USD a month (bars: 90 %)")
-    ax.set_ylabel(f"minutes down in a year, {len(found.services)} services together")
+    ax.set_xlabel("USD per month (bars: 90 % interval)")
+    ax.set_ylabel(f"downtime (minutes per year), sum of {len(found.services)} services")
     ax.set_title(
-        f"What to build: {best}" if best else "Nothing within the limits",
+        f"Recommended design: {best}" if best else "No design meets the constraints",
         loc="left", weight="bold", color=style.INK, fontsize=13,
     )  # fmt: skip
     ax.grid(color=style.FAINT, lw=0.5)

@@ -34,7 +34,7 @@ def lanes_drawn(lanes: Sequence[Lane]) -> str:
         parts += drawn
         top += high
     return (
-        f'<svg class="lanes" width="100%" height="{top}" role="group" aria-label="What is known over time">'
+        f'<svg class="lanes" width="100%" height="{top}" role="group" aria-label="Timeline of findings">'
         f"{''.join([*_axis(axis, top), *parts])}</svg>"
     )
 
@@ -59,7 +59,7 @@ def _lane(lane: Lane, axis: Axis, top: int) -> tuple[list[str], int]:
         a, b = (_share(axis(time)) for time in lane.heard)
         parts.append(f'<line class="heard" x1="{a}" x2="{b}" y1="{middle}" y2="{middle}"/>')
     elif not marks:
-        parts.append(f'<text class="none" x="0" y="{middle + 4}">nothing is known</text>')
+        parts.append(f'<text class="none" x="0" y="{middle + 4}">no log data</text>')
     parts.append(f'<line class="edge" x1="0" x2="100%" y1="{top + high - 3}" y2="{top + high - 3}"/>')
     return [*parts, *marks], high
 
@@ -119,7 +119,7 @@ def _axis(axis: Axis, high: int) -> Iterator[str]:
             x = axis(start) - axis.GAP
             yield (
                 f'<rect class="gap" x="{_share(x)}" width="{_share(axis.GAP)}" y="18" height="{high - 18}">'
-                f"<title>{duration(gap)} in which nothing begins or ends</title></rect>"
+                f"<title>{duration(gap)} without events (time axis compressed)</title></rect>"
                 f'<text class="time" x="{_share(x + axis.GAP / 2)}" y="28" text-anchor="middle">{duration(gap)}</text>'
             )
 

@@ -34,7 +34,7 @@ def plot_outages(
     *,
     uncertainty: Mapping[str, float] | None = None,
     ranges: Mapping[str, tuple[float, float]] | None = None,
-    title: str = "How long was each service away, predicted and observed?",
+    title: str = "Predicted and observed downtime per service",
     ax: Axes | None = None,
 ) -> Figure:
     """Draws seconds of outage per service: the predicted 90 % interval as a bar, what was observed as a diamond.

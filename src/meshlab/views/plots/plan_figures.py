@@ -105,17 +105,17 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
         mid = max(least, one.downtime_minutes_per_year)
         ax.plot([low, high], [y, y], color=_FILL, lw=7, solid_capstyle="butt", zorder=2)
         ax.plot([mid], [y], "D", color=style.INK, ms=5.5, zorder=3)
-        by = " and ".join(one.cut_sets[0].events) if one.cut_sets else "nothing"
-        _beside(ax, y, f"{minutes(one.downtime_minutes_per_year)} min, by {by}")
+        by = " and ".join(one.cut_sets[0].events) if one.cut_sets else "none"
+        _beside(ax, y, f"{minutes(one.downtime_minutes_per_year)} min, cause: {by}")
     ax.set_xscale("log")
     ax.set_xlim(least, max(1000.0, 2 * max(one.interval[1] for one in found) * 525_960))
     for value, name in _NINES:
         ax.axvline(value, color=style.MUTED, lw=0.8, ls=(0, (4, 3)), zorder=1)
         ax.text(value, len(found) - 0.35, name, ha="center", va="bottom", fontsize=8, color=style.MUTED)
-    ax.set_xlabel("minutes down in a year (diamond: expected; bar: 90 %)")
+    ax.set_xlabel("downtime in minutes per year (diamond: mean; bar: 90 % interval)")
     ax.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
     worst = found[-1]
-    title = f"{service(worst.service)} is down the longest: {minutes(worst.downtime_minutes_per_year)} minutes a year"
+    title = f"{service(worst.service)} has the most downtime: {minutes(worst.downtime_minutes_per_year)} min per year"
     return _finished(figure, ax, title, [service(one.service) for one in found])
 
 
@@ -158,15 +158,15 @@ def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
             _beside(ax, y, f"p99 {milliseconds(one.p99.value)}, mostly {one.dominant}")
         _dress(ax, [one.request for one in group])
         ax.set_xlim(0, 1.08 * 1000 * max(one.p99.value for one in group))
-    axes[-1].set_xlabel("milliseconds (bar: mean, by kind of hop; diamond: p99)")
+    axes[-1].set_xlabel("latency in ms (bar: mean, split by hop type; diamond: p99)")
     kinds = dict.fromkeys(hop.kind for one in ranked for hop in one.shares)
-    names = {"quorum": "quorum: disks and network", "queue": "waiting"}
+    names = {"quorum": "quorum: disks and network", "queue": "queueing", "processor": "CPU"}
     patches = [
         Patch(facecolor=KINDS[k][0], hatch=KINDS[k][1], edgecolor="white", label=names.get(k, k))
         for k in kinds
     ]
     inside = next((one for one in reversed(ranked) if one.request != "kubectl-omni"), ranked[-1])
-    title = f"Within the cluster {inside.request} takes longest: {milliseconds(inside.p99.value)} at p99"
+    title = f"Slowest in-cluster request: {inside.request}, {milliseconds(inside.p99.value)} at p99"
     if given:
         given.legend(handles=patches, fontsize=8.5, frameon=False)
         return _finished(cast("Figure", given.figure), given, title, [one.request for one in ranked])
@@ -216,15 +216,13 @@ def plot_runouts(runouts: Sequence[Runout], seconds: float, ax: Axes | None = No
         va="bottom",
     )
     ax.set_xlim(0, most)
-    beyond = f"; {counted(never, 'resource')} not within {most:.0f} years" if never else ""
+    beyond = f"; {counted(never, 'resource')} lasting over {most:.0f} years" if never else ""
     ax.set_xlabel(f"years from today (line: median; bar: p10 to p90{beyond})")
     if found:
         first = found[-1]
-        title = (
-            f"{first.resource.subject}'s {first.resource.resource} is used up first: in {years(first.p50)}"
-        )
+        title = f"{first.resource.subject}'s {first.resource.resource} runs out first, in {years(first.p50)}"
     else:
-        title = f"Nothing is used up within {most:.0f} years"
+        title = f"No resource runs out within {most:.0f} years"
     return _finished(figure, ax, title, [f"{o.resource.subject}: {o.resource.resource}" for o in found])
 
 
@@ -247,10 +245,10 @@ def plot_cost(bill: Sequence[CostItem], overall: CostItem, ax: Axes | None = Non
             ax.plot([low, high], [y, y], "|", color=style.INK, ms=7, zorder=3)
         _beside(ax, y, f"{money(mid)}" + (f" ({money(low)} to {money(high)})" if high > low else ""))
     ax.set_xlim(0, 1.05 * max((row[3] for row in rows), default=1.0))
-    ax.set_xlabel("USD a month (bar: median; line: p05 to p95)")
+    ax.set_xlabel("USD per month (bar: median; line: p05 to p95)")
     total = overall.monthly
     bound = "at least " if overall.missing else ""
-    title = f"A month costs {bound}{money(total.mid)} USD ({money(total.low)} to {money(total.high)})"
+    title = f"Monthly cost: {bound}{money(total.mid)} USD ({money(total.low)} to {money(total.high)})"
     return _finished(figure, ax, title, [row[0] for row in rows])
 
 

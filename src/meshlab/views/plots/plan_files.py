@@ -10,7 +10,7 @@ from meshlab.model.errors import InputError
 from meshlab.planning.explore import Exploration
 from meshlab.planning.progress import Progress, Steps
 from meshlab.planning.report import Answers, Report, Signed, Table, capacity_plan, html, markdown
-from meshlab.planning.report.document import Number, plain
+from meshlab.reporting.blocks import Number, plain
 
 _KINDS = (".html", ".md")
 
@@ -43,9 +43,9 @@ def check_output(path: Path) -> None:
         Its ending is neither .html nor .md, or its folder is not there.
     """
     if path.suffix not in _KINDS:
-        raise InputError.single(str(path), "a plan is written as .html or .md", "for example plan.html")
+        raise InputError.single(str(path), "the file name must end in .html or .md", "for example plan.html")
     if not path.parent.is_dir():
-        raise InputError.single(str(path), f"there is no folder {path.parent}", "make it first")
+        raise InputError.single(str(path), f"directory {path.parent} does not exist", "create it first")
 
 
 def write_plan(
@@ -96,7 +96,7 @@ def write_plans(
     todo, pictures = drawings(a), {}
     steps = Steps(len(todo) + len(paths), progress)
     for name, drawn in todo.items():
-        steps.begin(f"the picture of {name}")
+        steps.begin(f"drawing the {name} figure")
         pictures[name] = png(drawn(), DPI)
     written = []
     for path in paths:
@@ -119,6 +119,6 @@ def _page(path: Path, report: Report, pictures: Mapping[str, bytes]) -> tuple[Pa
                 files[-1].write_bytes(picture)
     except OSError as error:
         raise InputError.single(
-            str(path), f"cannot be written: {error.strerror}", "choose another place"
+            str(path), f"cannot be written: {error.strerror}", "choose another path"
         ) from None
     return tuple(files)

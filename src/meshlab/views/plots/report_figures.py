@@ -45,9 +45,9 @@ def report_figures(report: Report, dpi: int = 140) -> dict[str, bytes]:
             report.observed, events=tuple(one for one in report.observed.events if one.kind in AUTOMATIC)
         ),
         components=_lanes(report, predicted),
-        title="What was predicted, and what was observed?",
+        title="Predicted and observed component states",
         zoom=True,
-        remarks=dict.fromkeys(indirect, "away through the\ncluster only"),
+        remarks=dict.fromkeys(indirect, "unreachable only\nvia the cluster"),
         inches=ON_PAPER,
     )
     outages = plot_comparison(report.outages)

@@ -91,7 +91,7 @@ def time_axis(axes: Axes, start: float, end: float, label: str = "", *, of: floa
     axes.xaxis.set_major_formatter(FuncFormatter(lambda t, _: _tick(t, shown)))
     unit = "seconds" if shown < 120 else "min:s" if shown < 7200 else "h:min" if shown < 2 * 86400 else "days"
     part = (
-        f" - zoomed in: {duration(round(end - start))} of {duration(of)}, nothing changes outside"
+        f" - zoomed in: {duration(round(end - start))} of {duration(of)}, no changes outside this range"
         if of
         else ""
     )

@@ -264,7 +264,7 @@ def _short(text: str, most: int) -> str:
 
 def _title(timelines: Sequence[Timeline]) -> str:
     origins = " and ".join(dict.fromkeys(t.origin for t in timelines))
-    return f"What was {origins}, component by component?"
+    return f"{origins.capitalize()} component states"
 
 
 def _legend(
@@ -283,7 +283,7 @@ def _legend(
         handles.append(
             Patch(fc=style.colour, ec=style.text, hatch=style.hatch, lw=0.5, label=f"{state}{letter}")
         )
-    words = ["not looked at"] if any(not t.of(lane) for t in timelines for lane in lanes) else []
+    words = ["no data"] if any(not t.of(lane) for t in timelines for lane in lanes) else []
     words += [NOT_THERE_YET] if any(map(_absent, told)) else []
     if words:
         handles.append(Patch(fc="none", ec=MUTED, ls=(0, (2, 2)), lw=0.5, label=", ".join(words)))

@@ -49,7 +49,7 @@ def grid(
     found: dict[str, dict[str, str]] = {name: {} for name in DEPENDS}
     for done, (name, places) in enumerate(points):
         if progress:
-            progress(done, len(points), name)
+            progress(done, len(points), "capacity" if name == "room" else name)
         at = AS_IT_IS | {axis: AXES[axis][place] for axis, place in places.items()}
         change = Change(at["growth"], at["load"], at["distance"], int(at["workers"]))
         answer = quick(change, at["months"] * MONTH)

@@ -57,7 +57,7 @@ function map() {
     return element("div", { class: "site" }, toggle(site.name, element("span", {}, site.about)), ...zones, machines(site.name, ""));
   });
   const others = element("div", { class: "cards" }, ...world.others.map((name) => toggle(name)));
-  document.getElementById("map").replaceChildren(...sites, element("div", { class: "site" }, element("em", {}, "ways and shared parts"), others));
+  document.getElementById("map").replaceChildren(...sites, element("div", { class: "site" }, element("em", {}, "links and shared dependencies"), others));
 }
 
 function list(names) {
@@ -77,15 +77,14 @@ function verdict() {
   const rows = Object.entries(world.services).map(([name, formula]) => {
     const works = holds(formula, down);
     const next = works ? nextLosses(formula) : [];
-    const state = works ? (next.length ? "▲ works" : "● works") : "✖ does not serve";
-    const more = works ? (next.length ? `ended by one more loss: ${list(next)}` : "no single further loss ends it") : "";
+    const state = works ? (next.length ? "▲ available" : "● available") : "✖ unavailable";
+    const more = works ? (next.length ? `single points of failure: ${list(next)}` : "survives any one more failure") : "";
     return { name, works, row: element("tr", { class: works ? "" : "bad" }, element("th", { scope: "row" }, name), element("td", {}, state), element("td", {}, more)) };
   });
-  const head = element("tr", {}, ...["service", "now", "next"].map((text) => element("th", { scope: "col" }, text)));
-  document.getElementById("services").replaceChildren(element("table", {}, element("thead", {}, head), element("tbody", {}, ...rows.map((one) => one.row))));
+  document.querySelector("#services tbody").replaceChildren(...rows.map((one) => one.row));
   const lost = rows.filter((one) => !one.works).map((one) => one.name);
   const what = down.size ? `Without ${list([...down])}` : "With nothing down";
-  document.getElementById("verdict").textContent = `${what}: ${lost.length ? `✖ ${list(lost)} ${lost.length > 1 ? "do" : "does"} not serve` : "● every service works"}.`;
+  document.getElementById("verdict").textContent = `${what}: ${lost.length ? `✖ ${list(lost)} ${lost.length > 1 ? "are" : "is"} unavailable` : "● all services are available"}.`;
 }
 
 function turned() {

@@ -120,7 +120,7 @@ def _link_text(link: Link) -> list[str]:
     texts = [f"{median:.3g} ms one way", f"p99 {late:.3g} ms"]
     if link.loss:
         texts.append(
-            f"{link.loss:.3%} lost".replace("0%", "%", 1) if link.loss < 0.01 else f"{link.loss:.1%} lost"
+            f"{link.loss:.3%} loss".replace("0%", "%", 1) if link.loss < 0.01 else f"{link.loss:.1%} loss"
         )
     if link.bandwidth:
         texts.append(rate(link.bandwidth))

@@ -121,7 +121,7 @@ def draw_more(sheet: Sheet, box: Box, hidden: tuple[str, ...]) -> None:
     sheet.box(box, fill=style.PAPER, edge=style.MUTED, dashed=True, z=3)
     sheet.text(box.middle, box.y + box.height * 0.36, f"and {len(hidden)} more", 8.5, bold=True, ha="center")
     bad = sum(sheet.states.get(name, State.UP) is not State.UP for name in hidden)
-    told = f"{bad} of them not up" if bad else f"{hidden[0]} to {hidden[-1]}"
+    told = f"{bad} unhealthy" if bad else f"{hidden[0]} to {hidden[-1]}"
     sheet.text(
         box.middle,
         box.y + box.height * 0.64,

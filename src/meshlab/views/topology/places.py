@@ -85,7 +85,7 @@ def draw_above(sheet: Sheet) -> None:
         hosted = "SaaS" if omni.hosted == "saas" else "self-hosted"
         parts.append((omni.name, "Omni", f"{hosted} · manages {len(sheet.topology.machines)} machines"))
     if discovery:
-        within = f"within {discovery.within}" if discovery.within else "introduces the peers to each other"
+        within = f"runs in {discovery.within}" if discovery.within else "KubeSpan peer discovery"
         parts.append((discovery.name, "Discovery service", within))
     width, height, y = sheet.layout.sizes.provider_width, sheet.layout.sizes.provider_height, 0.50
     gap = 0.5

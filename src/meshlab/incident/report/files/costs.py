@@ -9,12 +9,13 @@ from meshlab.incident.evidence.findings.words import joined
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise
 from meshlab.incident.report.actions import changes
-from meshlab.incident.report.blocks import OTHERWISE, REPLAY, Block, Section, Statement, Table
+from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.files.impact import Impact, impacts
 from meshlab.incident.report.files.simulated import NotSimulated, Simulated
 from meshlab.incident.report.sections import helped_most, to_do
 from meshlab.incident.report.words import BUDGET, spread
 from meshlab.model.units import duration
+from meshlab.reporting.blocks import Block, Section, Statement, Table
 
 SLACK_S = 1.0
 """A proven outage that is longer than the predicted ones by no more does not speak against the scenario."""
@@ -62,7 +63,7 @@ def impact(incident: Incident, hit: Sequence[Impact], played: Simulated | NotSim
     told = [one for one in hit if one.spells or one.troubles]
     rows = tuple((one.service, one.told, one.share) for one in told)
     table = Table(
-        ("service", "proven outage", "error budget"), rows, caption, tuple(one.proof for one in told)
+        caption, ("service", "proven outage", "error budget"), rows, tuple(one.proof for one in told)
     )
     blocks: list[Block] = [table if rows else Statement("No fact tells of a service as a whole.")]
     blocks += _not_known(hit)
@@ -82,9 +83,9 @@ def _predicted(incident: Incident, played: Simulated) -> Iterator[Block]:
         for own in [outlooks[one.service]]
     )
     yield Table(
+        f"The first cause alone, simulated for {duration(made.scenario.horizon)}.",
         ("service", "predicted outage (90 %)", "median", "proven in that time"),
         rows,
-        f"The first cause alone, simulated for {duration(made.scenario.horizon)}.",
         tuple(one.proof for one in hit),
         (REPLAY,),
     )

@@ -10,12 +10,12 @@ from meshlab.incident.evidence.findings.changes import LANE
 from meshlab.incident.evidence.findings.interface import UNKNOWN, Finding
 from meshlab.incident.evidence.kept.events import rfc3339
 from meshlab.incident.record import Incident
-from meshlab.incident.report.blocks import Section, Statement
 from meshlab.incident.report.files.impact import Impact
 from meshlab.incident.report.files.known import Known, Times, brief
 from meshlab.incident.report.files.simulated import changed_since, trigger
 from meshlab.incident.report.words import percent
 from meshlab.model.units import duration
+from meshlab.reporting.blocks import Section, Statement
 
 MOST = 3
 """Statements under one word."""

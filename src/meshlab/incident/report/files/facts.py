@@ -11,7 +11,7 @@ from meshlab.incident.evidence.findings.words import first as first_few
 from meshlab.incident.evidence.rows import Row
 from meshlab.incident.evidence.sources.store import SOURCES
 from meshlab.incident.record import Incident
-from meshlab.incident.report.blocks import Block, Fact, Figure, Page, Section, Statement, Table, blameless
+from meshlab.incident.report.blocks import Page, blameless
 from meshlab.incident.report.files import costs
 from meshlab.incident.report.files.course import course
 from meshlab.incident.report.files.impact import impacts
@@ -37,6 +37,7 @@ from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import percent
+from meshlab.reporting.blocks import Block, Fact, Figure, Section, Statement, Table
 
 MOST_ROWS = 200
 
@@ -169,9 +170,9 @@ def _fact(number: int, one: Known, times: Times) -> Fact:
 def _unexplained(left: Sequence[Known], times: Times) -> Section:
     """What programs complain of and no fact rests on: where to look on."""
     table = Table(
+        "Warnings and errors on which no fact rests; those that differ in their numbers only are one row.",
         ("first at", "times", "where", "what it says"),
         tuple((times(one["at"]), f"{one['count']:,}", one["component"], one["text"]) for one in left),
-        "Warnings and errors on which no fact rests; those that differ in their numbers only are one row.",
         tuple(tuple(one["proof"]) for one in left),
     )
     nothing = Statement("Every warning and error is in one of the facts.")
@@ -185,9 +186,9 @@ def _people(numbered: Sequence[tuple[int, Known]], rows: Iterable[Row], times: T
         return section
     cells = tuple((times.of(row), str(row.keys.get("command") or row.text)) for row in typed[:MOST_ROWS])
     table = Table(
+        "Commands that only look." + _cut(len(typed)),
         ("when", "command"),
         cells,
-        "Commands that only look." + _cut(len(typed)),
         tuple((row.evidence,) for row in typed[:MOST_ROWS]),
     )
     return replace(section, blocks=(*section.blocks, table))
@@ -203,9 +204,9 @@ def _standing(known: Known, times: Times) -> Section:
 def _clocks(known: Known) -> Section:
     rows = sorted(known["clocks"], key=lambda one: (not list(clock_lines([one])), one["clock"]))
     table = Table(
+        "What each clock must be corrected by; the times on this page are." + _cut(len(rows)),
         ("clock", "how far off", "how that is known"),
         tuple((one["clock"], offset(one), f"{one['how']}: {one['why']}") for one in rows[:MOST_ROWS]),
-        "What each clock must be corrected by; the times on this page are." + _cut(len(rows)),
     )
     doubts = (Statement(f"{one}.") for one in known.get("contradictions", ())[:MOST_ROWS])
     return Section("Clocks", (table, *doubts) if rows else (Statement("Nothing that was read has a clock."),))
@@ -224,9 +225,9 @@ def _noted(rows: Iterable[Row], times: Times) -> Section:
     if len(found) > len(shown):
         caption += f" The first {len(shown)} of {len(found)}: meshlab incident events has all."
     table = Table(
+        caption,
         ("when", "component", "kind", "what"),
         tuple((times.of(one.first), one.first.component, one.first.kind, one.text) for one in shown),
-        caption,
         tuple(one.evidence for one in shown),
     )
     return Section(
@@ -248,7 +249,7 @@ def _files(known: Known) -> Section:
     caption = "Blank lines are not counted." + (
         f" The first {MOST_ROWS} of {len(files):,} files." if len(files) > MOST_ROWS else ""
     )
-    blocks: list[Block] = [Table(("file", "read as", "lines", "not understood"), rows, caption)]
+    blocks: list[Block] = [Table(caption, ("file", "read as", "lines", "not understood"), rows)]
     blocks += [Statement(f"Not read: {one['path']} {one['why']}.") for one in known["unread"]]
     return Section("What was read", tuple(blocks))
 

@@ -33,9 +33,9 @@ def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
     topology.machine(victim)
     found = [
         Blow(
-            f"{victim} loses its power",
-            f"kill {victim}",
-            f"{victim} has no power",
+            f"{victim} loses power",
+            f"power off {victim}",
+            f"{victim} is powered off",
             {"fault": "fail", "component": victim},
         ),
         Blow(
@@ -51,9 +51,9 @@ def blows(topology: Topology, victim: str) -> tuple[Blow, ...]:
             continue
         ends, way = {"a": link.a, "b": link.b}, f"{link.a} - {link.b}"
         found += [
-            Blow(f"the way {way} is cut", f"cut {way}", f"{way} is cut", {"fault": "partition"} | ends),
+            Blow(f"link {way} is cut", f"cut {way}", f"{way} is cut", {"fault": "partition"} | ends),
             Blow(
-                f"the way {way} gets {slower}, with {LOSS:.0%} loss",
+                f"link {way} gets {slower}, with {LOSS:.0%} packet loss",
                 f"slow {way}",
                 f"{way} is {slower}",
                 {"fault": "degrade", "latency": SLOWER_S, "loss": LOSS} | ends,

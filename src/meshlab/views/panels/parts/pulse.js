@@ -59,7 +59,7 @@ function render({ model, el }) {
         }
       }
     }
-    notice.textContent = away ? "✖ The kernel does not answer, so these controls are disabled. " + model.get("advice") : "";
+    notice.textContent = away ? "✖ The kernel is not responding, so these controls are disabled. " + model.get("advice") : "";
   }
 
   function name() {

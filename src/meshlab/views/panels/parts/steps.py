@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from html import escape
 from pathlib import Path
 
 import anywidget
 import traitlets
+
+from meshlab.reporting.html import Cell, html_table
 
 STEP_MARKS = {
     "waiting": "○",
@@ -42,15 +43,11 @@ class StepList(anywidget.AnyWidget):
 
 def steps_html(rows: Iterable[tuple[str, str]]) -> str:
     """Gives (state, title) of steps as an HTML table."""
-    body = "".join(
-        f'<tr><td class="{state}" style="padding:1px 8px;white-space:nowrap">{label(state)}</td>'
-        f'<th scope="row" style="text-align:left;padding:1px 8px;font-weight:400">{escape(title)}</th></tr>'
+    cells = [
+        (Cell(label(state), state, "white-space:nowrap"), Cell(title, style="font-weight:400"))
         for state, title in rows
-    )
-    return (
-        '<table class="meshlab-steps"><thead><tr><th scope="col">state</th><th scope="col">step</th></tr></thead>'
-        f"<tbody>{body}</tbody></table>"
-    )
+    ]
+    return html_table("meshlab-steps", "", ("state", "step"), cells, header=1, live=False)
 
 
 def counted(stands: Mapping[str, str]) -> str:

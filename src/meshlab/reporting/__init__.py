@@ -1,0 +1,1 @@
+"""Report blocks and their HTML and Markdown writers, shared by all reports, pages and notebook tables."""

@@ -1,0 +1,136 @@
+"""The blocks that reports are made of. All strings are plain text; the writers escape them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+
+
+@dataclass(frozen=True)
+class Basis:
+    """The provenance of a number: the keys of its method and its sources."""
+
+    method: str
+    sources: tuple[str, ...]
+
+
+@dataclass(frozen=True)
+class Number:
+    """A formatted value with its provenance."""
+
+    text: str
+    basis: Basis
+
+
+@dataclass(frozen=True)
+class Link:
+    """Text that links to `url`, or is a link target named `anchor`."""
+
+    text: str
+    url: str = ""
+    title: str = ""
+    anchor: str = ""
+
+
+Line = tuple[str | Number, ...]
+Text = str | tuple[str | Number | Link, ...]
+
+
+def pieces(text: Text) -> tuple[str | Number | Link, ...]:
+    """Return the strings, numbers and links of a text."""
+    return (text,) if isinstance(text, str) else text
+
+
+def plain(line: Text) -> str:
+    """Return text without its links."""
+    return "".join(piece if isinstance(piece, str) else piece.text for piece in pieces(line))
+
+
+@dataclass(frozen=True)
+class Sentence:
+    """A paragraph. `lead` emphasises it as the section's main result."""
+
+    line: Text
+    lead: bool = False
+
+
+@dataclass(frozen=True)
+class Statement:
+    """A list item and the log lines (``file:line``) that support it."""
+
+    text: str
+    evidence: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Fact:
+    """A numbered finding, shown with excerpts of its evidence."""
+
+    number: int
+    head: str
+    text: str
+    evidence: tuple[str, ...]
+
+    def excerpts(self, quotes: Mapping[str, str], count: int = 2, width: int = 400) -> dict[str, str]:
+        """Return the first cited lines by location, shortened to `width` characters."""
+        cited = [(place, " ".join(quotes[place].split())) for place in self.evidence if place in quotes]
+        return {place: text if len(text) <= width else f"{text[:width]} …" for place, text in cited[:count]}
+
+
+@dataclass(frozen=True)
+class Table:
+    """A table whose first column names the rows. `evidence` has citations per row, `source` for the whole table."""
+
+    caption: Text
+    headings: tuple[str, ...]
+    rows: tuple[tuple[Text, ...], ...]
+    evidence: tuple[tuple[str, ...], ...] = ()
+    source: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class Figure:
+    """A placeholder for the image called `name`. `caption` and `description` are its alternative text."""
+
+    name: str
+    caption: Text
+    description: str = ""
+
+
+@dataclass(frozen=True)
+class Heading:
+    """A subheading."""
+
+    text: str
+
+
+@dataclass(frozen=True)
+class Definitions:
+    """Link targets as (anchor, term, definition)."""
+
+    entries: tuple[tuple[str, str, Text], ...]
+
+
+Block = Sentence | Statement | Fact | Table | Figure | Heading | Definitions
+
+
+@dataclass(frozen=True)
+class Section:
+    """A heading and its blocks. In HTML, a `folded` section starts collapsed and `anchor` is its id."""
+
+    title: str
+    blocks: tuple[Block, ...]
+    folded: bool = False
+    anchor: str = ""
+
+
+@dataclass(frozen=True)
+class Document:
+    """The input of both writers. `cite` resolves a citation, `bases` a number; `quotes` holds the cited lines."""
+
+    title: str
+    subtitles: tuple[Text, ...]
+    sections: tuple[Section, ...]
+    cite: Callable[[str], Link] = Link
+    bases: Mapping[Basis, Link] = field(default_factory=dict)
+    quotes: Mapping[str, str] = field(default_factory=dict)

@@ -1,0 +1,107 @@
+"""HTML output through Jinja2. Values are escaped unless a template marks them ``safe``."""
+
+from __future__ import annotations
+
+from base64 import b64encode
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cache
+from hashlib import sha256
+from itertools import groupby
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from meshlab.model import plain_text
+from meshlab.reporting.blocks import Document, Text, pieces, plain
+
+if TYPE_CHECKING:
+    from jinja2 import Environment
+
+_PACKAGE = Path(__file__).parents[1]
+_TONES = {"●": "good", "▲": "look", "✖": "bad"}
+_SHORT_CELL, _LONG_CELL, _LONG_WORD = 13, 32, 26
+
+
+@dataclass(frozen=True)
+class Cell:
+    """A table cell with a CSS class or inline style. `markup` is trusted HTML and is not escaped."""
+
+    text: str = ""
+    kind: str = ""
+    style: str = ""
+    markup: str = ""
+
+
+def render(template: str, **values: object) -> str:
+    """Render a template, named by its path inside the meshlab package."""
+    return _environment().get_template(template).render(values)
+
+
+def asset(path: str) -> str:
+    """Return a style sheet or script, named by its path inside the meshlab package."""
+    return (_PACKAGE / path).read_text(encoding="utf-8")
+
+
+def html_table(
+    name: str,
+    caption: str,
+    headings: Sequence[str],
+    rows: Iterable[Sequence[str | Cell]],
+    *,
+    header: int = 0,
+    live: bool = True,
+) -> str:
+    """Return a table of CSS class `name`, styled inline for notebooks.
+
+    Column `header` names the rows. Screen readers announce changes to a `live` table.
+    """
+    table = vars(_environment().get_template("reporting/table.html").module)["table"]
+    cells = [[Cell(cell) if isinstance(cell, str) else cell for cell in row] for row in rows]
+    return str(table(headings, cells, caption, name, header, live, inline=True))
+
+
+def html_report(document: Document, figures: Mapping[str, bytes | str], kind: str, script: str = "") -> str:
+    """Return a self-contained page in the layout `kind`: ``plan`` or ``post-mortem``.
+
+    `figures` holds PNG bytes or trusted markup by name. `script` is the only script the page may run.
+    """
+    return render(
+        "reporting/report.html", title=document.title, doc=document, figures=figures, kind=kind, script=script
+    )
+
+
+def _cell_class(cell: Text) -> str:
+    """Choose a cell's colour and line wrapping from its text."""
+    text = plain(cell)
+    if text[:1] in _TONES:
+        return f"tone {_TONES[text[0]]}"
+    if any(len(word) > _LONG_WORD for word in text.split()):
+        return "long"
+    return "short" if len(text) <= _SHORT_CELL else "text" if len(text) > _LONG_CELL else ""
+
+
+@cache
+def _environment() -> Environment:
+    from jinja2 import Environment, FileSystemLoader, StrictUndefined
+
+    environment = Environment(
+        loader=FileSystemLoader(_PACKAGE),
+        autoescape=True,
+        extensions=["jinja2.ext.do"],
+        undefined=StrictUndefined,
+        finalize=lambda value: value if hasattr(value, "__html__") else plain_text.plain(str(value)),
+        trim_blocks=True,
+        lstrip_blocks=True,
+        auto_reload=False,
+    )
+    environment.policies["json.dumps_kwargs"] = {"separators": (",", ":")}
+    environment.globals.update(asset=asset, Cell=Cell)
+    environment.filters.update(
+        plain=plain,
+        pieces=pieces,
+        cell_class=_cell_class,
+        by_type=lambda blocks: groupby(blocks, lambda block: type(block).__name__),
+        base64=lambda data: b64encode(data).decode(),
+        sha256=lambda text: sha256(text.encode()).digest(),
+    )
+    return environment
