@@ -93,7 +93,7 @@ def observe(survey: Survey) -> Observed:
         "Already failed, and assumed not to recover": [
             f"{name} ({states.readings[name].state})" for name in down
         ],
-        "Members already failed (counted in simulations, not in steady-state results)": [
+        "Members already failed": [
             f"{name} on {machine} ({state})" for (name, machine), state in members.items()
         ],
         "Not observed, assumed healthy": unknown,
