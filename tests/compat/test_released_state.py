@@ -27,6 +27,7 @@ from meshlab.model.formats import VERSIONS, NewerFormat, marker
 from meshlab.model.spec import load, reference
 from meshlab.parameters import Parameters
 from meshlab.parameters.measured import with_file
+from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.cluster.copies import Copies
 from meshlab.provision.cluster.journal import Journal, JournalDamaged
 from meshlab.provision.cluster.mend import mend
@@ -114,6 +115,17 @@ def test_interrupted_format_1_run_is_planned_again(state: Path, plan_file: Path)
     assert begun(target, "hybrid", lambda plan: True) is None
     with pytest.raises(BadPlan, match="format 1"):
         attach(target, "hybrid", plan_file.parent.name, runner=["false"]).resume()
+
+
+def test_interrupted_run_is_resumed_despite_new_wording(
+    state: Path, workspace: Workspace, plan_file: Path
+) -> None:
+    sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
+    cluster, target, old = load(state / "reference.yaml"), Target.embedded(state), Plan.load(plan_file)
+    new = plan_bringup(cluster, target, fresh=True, looked=False)
+    assert [step.work for step in new] == [step.work for step in old]
+    assert new.name == old.name  # a plan without changes finds its last finished run by name
+    assert plan_bringup(cluster, target, looked=False).run == old.run != new.run
 
 
 @every_release

@@ -37,8 +37,8 @@ def planned(
     Parameters
     ----------
     same
-        Tells the plan of such a run, where the steps depend on what it has changed by now. None: it has the very same
-        steps.
+        Tells the plan of such a run, where the steps depend on what it has changed by now. None: its steps do the same
+        `Step.work`. It must not read names or titles, which may differ between releases.
     mode
         Who configures the machines; None: as the situation has it.
     fresh
@@ -58,8 +58,9 @@ def planned(
         write(draft, situation)
         steps = in_order(tuple(draft.steps)) if purpose in TO_A_STATE else tuple(draft.steps)
         if not (same or fresh):
+            wanted = purpose, [step.work for step in steps]
             open_plan = begun(
-                target, topology.name, lambda plan: (plan.purpose, plan.steps) == (purpose, steps)
+                target, topology.name, lambda plan: (plan.purpose, [step.work for step in plan]) == wanted
             )
             if open_plan is not None:
                 return open_plan

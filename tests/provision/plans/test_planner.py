@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import Counter
+from dataclasses import replace
+from typing import Any
 
 import pytest
 
@@ -15,6 +17,7 @@ from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.step import Cost
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation, of_each
 from meshlab.provision.systems.outcome import StepFailed
@@ -36,6 +39,27 @@ def test_an_open_run_is_given_to_who_asks_for_the_same_and_to_nobody_else(
     assert plan_reboot(cluster, target, ["worker-1"]).run == open_run
     assert plan_reboot(cluster, target, ["worker-1"], fresh=True).run != open_run
     assert plan_reboot(cluster, target, ["worker-2"]).run != open_run
+
+
+@pytest.mark.parametrize(
+    ("change", "resumed"),
+    [
+        ({"title": "a", "why": "b", "natural_key": "c", "preconditions": ("d",), "caution": "e"}, True),
+        ({"cost": Cost(source="an older price list")}, True),
+        ({"settings": {"address": "192.0.2.1"}}, False),
+        ({"operation": "talos.empty"}, False),
+        ({"intent": "remove"}, False),
+        ({"effects": ()}, False),
+        ({"irreversible": True}, False),
+    ],
+)
+def test_an_open_run_is_matched_by_its_work_and_not_its_wording(
+    cluster: Topology, target: Target, change: dict[str, Any], resumed: bool
+) -> None:
+    plan = plan_reboot(cluster, target, ["worker-1"])
+    steps = (replace(plan.steps[0], **change), *plan.steps[1:])
+    old = begin(replace(plan, name="an older name", steps=steps), target)
+    assert (plan_reboot(cluster, target, ["worker-1"]).run == old.run) is resumed
 
 
 def test_an_open_run_that_also_starts_vault_anew_is_not_taken_for_its_recovery(

@@ -106,6 +106,12 @@ class Step:
             return (self,)
         return tuple(replace(self, effects=(effect,)) for effect in self.effects)
 
+    @property
+    def work(self) -> dict[str, Any]:
+        """What the step does, without its wording and estimates, which may differ between releases."""
+        shown = ("title", "why", "natural_key", "preconditions", "caution", "duration", "cost")
+        return {key: value for key, value in self.to_dict().items() if key not in shown}
+
     def to_dict(self) -> dict[str, Any]:
         """Gives the step as plain JSON values."""
         return {
