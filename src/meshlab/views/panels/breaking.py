@@ -29,13 +29,12 @@ CALM_S, WATCHED_S = 10.0, 75.0
 class BreakPanel(Panel):
     """Inject a fault into the emulated cluster and record the incident.
 
-    Every incident gets a folder of its own, and none is ever taken away: what is recorded already is kept and shown
-    until the button makes a newer one.
+    Each recording gets its own directory and is never deleted. The panel shows the latest one.
 
     Parameters
     ----------
     victim
-        The machine that loses its power. On a real target there is no such button: this refuses to be made.
+        The machine to power off or restart. Real targets are refused.
     folder
         Where the first incident is written; the next one goes beside it (``incident-2``).
     """
@@ -68,17 +67,17 @@ class BreakPanel(Panel):
 
     @property
     def watching(self) -> bool:
-        """Whether it is watching now."""
+        """Whether a recording is in progress."""
         return self._worker is not None and self._worker.is_alive()
 
     @property
     def folder(self) -> Path:
-        """The folder of the newest incident there is; the first one's where there is none."""
+        """The directory of the latest recording, or where the first will be written."""
         return next((path for path in reversed(self._folders()) if (path / ABOUT).exists()), self._first)
 
     @property
     def recorded(self) -> bool:
-        """Whether there is an incident to explain."""
+        """Whether a finished recording exists."""
         return not self.watching and (self.folder / ABOUT).exists()
 
     def _folders(self) -> list[Path]:
@@ -95,7 +94,7 @@ class BreakPanel(Panel):
 
     @in_turn
     def start(self) -> None:
-        """Begins to watch; what was chosen fails once the calm is over."""
+        """Start recording in the background and inject the selected fault after `calm` seconds."""
         if self.watching:
             return
         self._error = self._said = ""

@@ -41,7 +41,7 @@ class Panel:
         self._pulse: Any = None
 
     def widget(self) -> widgets.VBox:
-        """Gives the panel to display; the same one each time."""
+        """Return the widget to display. It is created once."""
         import ipywidgets
 
         from meshlab.views.panels.parts.pulse import PANEL, Pulse
@@ -56,15 +56,15 @@ class Panel:
             return self._whole
 
     def html(self) -> str:
-        """Gives what the panel says now as HTML without controls: what a saved notebook shows."""
+        """Return the static HTML shown in a saved notebook."""
         raise NotImplementedError
 
     def advice(self) -> str:
-        """Gives what to do when the kernel does not answer."""
+        """Return the instructions shown when the kernel is not responding."""
         return ADVICE
 
     def regions(self) -> dict[str, str]:
-        """Gives the parts that scroll, by CSS class, with what they hold: a keyboard has to reach them."""
+        """Return the accessible labels of scrollable regions, by CSS class."""
         return {}
 
     def _build(self) -> Sequence[widgets.Widget]:
