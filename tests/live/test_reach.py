@@ -140,14 +140,14 @@ def test_a_plan_whose_machines_nobody_would_reach_is_refused() -> None:
     cluster = reference()
     plan = plan_bringup(cluster, Target.live(), looked=False)
     empty = replace(plan, actions={"aws/vpc": Action.CREATE})
-    with pytest.raises(CannotPlan, match="I would reach 0 of 3 machines on AWS"):
+    with pytest.raises(CannotPlan, match="3 machines on AWS .* unreachable"):
         insist_on_a_way(Draft(cluster, Target.live()), empty)
     for by in ("private", "public"):
         target = replace(Target.live(), reach=(ReachRule("10.20.0.0/16", by),))
         if by == "private":
             insist_on_a_way(Draft(cluster, target), empty)
             continue
-        with pytest.raises(CannotPlan, match="add the address that you come from"):
+        with pytest.raises(CannotPlan, match="add your public IP"):
             insist_on_a_way(Draft(cluster, target), empty)
 
 

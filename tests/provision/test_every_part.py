@@ -170,7 +170,7 @@ def test_snapshots_that_have_stopped_are_drift(look: Look, monkeypatch: pytest.M
     )
     plan = look(Broken())
     assert [step.id for step in plan.changes] == ["vault/saved"]
-    assert plan.reasons["vault/saved"] == "the newest snapshot of vault-0 is 24.0 h old; its log says why"
+    assert plan.reasons["vault/saved"].startswith("the latest snapshot of vault-0 is 24.0 h old")
 
 
 def test_many_pairs_of_things(look: Look, cluster: Topology) -> None:

@@ -110,7 +110,7 @@ def test_a_document_more_or_less_is_named_and_what_the_plan_does_not_set_is_not_
     wanted = CONFIG.format(token="t", key="k") + "---\nkind: HostnameConfig\nhostname: worker-1\n"
     live = CONFIG.format(token="t", key="k").replace("type: worker", "type: worker, env: {PASS: canary}")
     assert list(map(str, config_drift(text(wanted), text(live)))) == [
-        "the document HostnameConfig is not there",
+        "config document HostnameConfig is missing",
         "machine.env is set, which the plan does not do",
     ]
 

@@ -134,7 +134,7 @@ def test_a_chain_node_that_is_not_ready_gets_its_new_image_from_us_and_not_from_
         wait_for(lambda: api.read(changed)["status"]["observedGeneration"] == generation, "the controller")
         assert pod()["spec"]["containers"][0]["image"] == "java-tron:1"
         assert "deletionTimestamp" not in pod()["metadata"]
-        assert newer.probe(context).reason.startswith("tron-0 is of an earlier template and not Ready")
+        assert newer.probe(context).reason.startswith("tron-0 is not Ready and is stuck")
 
         newer.perform(context)
         serves.perform(context)

@@ -102,7 +102,7 @@ def test_a_dead_rack_keeps_no_cloud_running(cluster: Topology, target: Target) -
 
 @pytest.mark.parametrize("name", ["master-1", "worker-9"])
 def test_what_is_not_wiped_cannot_be_left_out(name: str, cluster: Topology, target: Target) -> None:
-    with pytest.raises(CannotPlan, match="only machines that are wiped can"):
+    with pytest.raises(CannotPlan, match="only to non-EC2"):
         destroy(cluster, target, leave_out=(name,), looked=False)
 
 
@@ -122,7 +122,7 @@ def test_destroy_goes_in_the_order_in_which_aws_lets_go(cluster: Topology, targe
 
 def test_a_machine_without_an_address_cannot_be_planned(cluster: Topology, target: Target) -> None:
     without = cluster.with_component(replace(cluster.machine("worker-2"), address=""))
-    with pytest.raises(CannotPlan, match="worker-2: no address"):
+    with pytest.raises(CannotPlan, match="worker-2: set `address`"):
         plan_bringup(without, target, looked=False)
 
 
@@ -193,7 +193,7 @@ def test_a_real_target_is_planned_without_credentials_and_what_was_not_seen_is_s
     monkeypatch.setattr("meshlab.live.reach.ways.Ways.dial", lambda self, machine: "127.0.0.1")
     plan_command(data_file("reference.yaml"), "live")
     told = " ".join(capsys.readouterr().out.split())
-    assert "not looked at (there are no AWS credentials here: sign in" in told
+    assert "(no AWS credentials found: run `aws sso login`" in told
     assert "+0.00 USD a month, and up to 456" in told
     assert "--target live --approve" in told
 

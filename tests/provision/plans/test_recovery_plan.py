@@ -46,17 +46,17 @@ def say(cluster: Topology, monkeypatch: pytest.MonkeyPatch) -> object:
 @pytest.mark.parametrize(
     ("states", "lost", "why"),
     [
-        (("serves", "serves", "silent"), ["master-3"], "has its quorum: nothing is to be recovered"),
+        (("serves", "serves", "silent"), ["master-3"], "has quorum"),
         (
             (9, "silent", "silent"),
             [],
-            r"Can it be started again\? As soon as 2 of 3 .* --lost master-2 --lost master-3",
+            r"restarting .* 2 of 3 .* --lost master-2 --lost master-3",
         ),
-        ((9, "silent", "silent"), ["master-2"], r"^master-3: no answer"),
-        ((9, 9, "silent"), ["master-2", "master-3"], "master-2: it answers, so it is not lost"),
-        ((9, 9, "silent"), ["master-3"], "2 of 3 masters run with their data, which is a quorum"),
-        (("empty", "empty", "empty"), [], "no master that is left has data of etcd: name a snapshot"),
-        (("silent", "silent", "silent"), ["master-1", "master-2", "master-3"], "no master is left"),
+        ((9, "silent", "silent"), ["master-2"], r"^master-3: unreachable"),
+        ((9, 9, "silent"), ["master-2", "master-3"], "master-2: still reachable"),
+        ((9, 9, "silent"), ["master-3"], "^2 of 3 .* quorum"),
+        (("empty", "empty", "empty"), [], "--snapshot FILE"),
+        (("silent", "silent", "silent"), ["master-1", "master-2", "master-3"], "no control-plane node"),
     ],
 )
 def test_where_there_is_another_way_it_is_named(
@@ -91,9 +91,9 @@ def test_a_file_that_is_no_snapshot_is_refused_before_anything_else(
     say("empty", "empty", "empty")  # type: ignore[operator]
     for name in ("notes.txt", "missing.db"):
         (tmp_path / "notes.txt").write_text("no etcd")
-        with pytest.raises(InputError, match=r"no copy of etcd|no copy and no file"):
+        with pytest.raises(InputError, match=r"no copy of etcd|no saved snapshot"):
             plan_recovery(cluster, target, snapshot=tmp_path / name)
-    with pytest.raises(InputError, match="worker-1 is no master of this cluster"):
+    with pytest.raises(InputError, match="worker-1 is not a control-plane"):
         plan_recovery(cluster, target, ["worker-1"])
 
 
@@ -111,9 +111,9 @@ def test_a_copy_that_was_saved_is_named_as_the_saving_said(
     assert (settings["copy"], settings["kind"]) == ("etcd-20261220T151216Z", "snapshot")
     command = "meshlab apply a.yaml --recover etcd --snapshot etcd-20261220T151216Z"
     assert Asked.of(plan, cluster).command("a.yaml") == command
-    with pytest.raises(InputError, match="there is no copy and no file etcd-2020") as refused:
+    with pytest.raises(InputError, match="file named etcd-2020") as refused:
         plan_recovery(cluster, target, snapshot=Path("etcd-2020"))
-    assert "saved are etcd-20261220T151216Z" in str(refused.value)
+    assert "snapshots: etcd-20261220T151216Z" in str(refused.value)
 
 
 def test_what_etcd_holds_is_saved_from_a_master_that_has_a_quorum(

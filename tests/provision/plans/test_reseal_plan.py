@@ -99,10 +99,14 @@ def test_the_guard_counts_vault_alone_and_with_the_pod_that_the_plan_opens_first
 @pytest.mark.parametrize(
     ("changes", "seals", "why"),
     [
-        ({}, (OPEN, OPEN, OPEN), "Vault has the seal shamir: write the other one"),
-        ({"seal": "awskms"}, (OPEN, None, replace(OPEN, sealed=True)), "vault-1, vault-2: sealed or silent"),
-        ({"seal": "awskms"}, (None, None, None), "no pod of Vault says which seal"),
-        ({"seal": "awskms"}, (OPEN,), "no quorum while one pod starts anew"),
+        ({}, (OPEN, OPEN, OPEN), "already uses the shamir"),
+        (
+            {"seal": "awskms"},
+            (OPEN, None, replace(OPEN, sealed=True)),
+            "vault-1, vault-2: sealed or unreachable",
+        ),
+        ({"seal": "awskms"}, (None, None, None), "no Vault pod reports"),
+        ({"seal": "awskms"}, (OPEN,), "needs 3 .* found 1"),
         (
             {"seal": "awskms", "image": "openbao/openbao:2.7.2"},
             (OPEN, OPEN, OPEN),
@@ -119,7 +123,7 @@ def test_where_there_is_no_way_it_is_said_why(
 
 def test_no_keys_are_changed_between_two_seals(cluster: Topology, target: Target) -> None:
     context(target).strongbox.put(keys.SEAL_TO_COME, Secret("yes"))
-    with pytest.raises(CannotPlan, match="on its way to another seal"):
+    with pytest.raises(CannotPlan, match="unfinished.*--reseal"):
         plan_rekey(cluster, target, "3/5")
 
 
@@ -147,5 +151,5 @@ def test_the_image_says_which_server_a_configuration_is_for(cluster: Topology, t
 def test_an_image_that_cannot_start_without_locking_memory_is_refused(
     cluster: Topology, target: Target
 ) -> None:
-    with pytest.raises(CannotPlan, match="only with the capability IPC_LOCK"):
+    with pytest.raises(CannotPlan, match="requires the IPC_LOCK"):
         vault_steps(drafted(cluster, target, image="hashicorp/vault:2.0.1"))

@@ -84,7 +84,7 @@ def test_who_is_gone_for_good_is_only_forgotten(
     grown: Topology, target: Target, down: Callable[..., None]
 ) -> None:
     down("master-4", "worker-4")
-    with pytest.raises(CannotPlan, match=r"worker-4 does not answer.* --lost worker-4"):
+    with pytest.raises(CannotPlan, match=r"worker-4 is unreachable.* --lost worker-4"):
         plan_retirement(grown, target, ["worker-4"])
     plan = plan_retirement(grown, target, ["worker-4"], ["worker-4"])
     assert [step.id for step in plan] == ["kubernetes/node-worker-4"]
@@ -94,10 +94,10 @@ def test_who_is_gone_for_good_is_only_forgotten(
 @pytest.mark.parametrize(
     ("machines", "lost", "why"),
     [
-        (["worker-1"], [], "worker-1 holds the data of solana: give it another machine in the spec"),
+        (["worker-1"], [], "worker-1 holds the data of solana.* another machine"),
         (["master-1"], [], "master-1 holds the data of vault-server"),
-        (["master-4", "master-5"], [], "masters leave one at a time"),
-        (["worker-4"], ["worker-4"], "worker-4 answers, so it is not lost"),
+        (["master-4", "master-5"], [], "one at a time.* master-4"),
+        (["worker-4"], ["worker-4"], "remove --lost worker-4"),
     ],
 )
 def test_who_may_not_leave_is_told_why(
@@ -111,5 +111,5 @@ def test_who_may_not_leave_is_told_why(
 def test_only_a_machine_that_leaves_is_lost(
     grown: Topology, target: Target, down: Callable[..., None]
 ) -> None:
-    with pytest.raises(InputError, match="worker-1 is not retired"):
+    with pytest.raises(InputError, match="worker-1 is not being retired"):
         plan_retirement(grown, target, ["worker-4"], ["worker-1"])

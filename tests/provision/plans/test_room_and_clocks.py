@@ -60,19 +60,19 @@ def test_a_clock_is_seen_to_be_right_before_anything_goes_on(
 @pytest.mark.parametrize(
     ("asked", "there", "why"),
     [
-        (ROOM, (None,), "master-1: no answer"),
-        (ROOM, (Troubles({"/var": 0.4}, 0.0),), "no volume of master-1 is fuller than 40%"),
+        (ROOM, (None,), "master-1 is unreachable"),
+        (ROOM, (Troubles({"/var": 0.4}, 0.0),), "no wipe .* master-1 .* 40%"),
         (ROOM, (Troubles({"/var": 0.4, "/var/mnt/vault": 1.0}, 0.0),), "it is /var/mnt/vault that is full"),
-        (ROOM, (FULL, [volume("/var/mnt/vault-2", "master-1")]), "holds the persistent volumes data"),
-        (ROOM, (FULL, [volume("/var/anywhere")]), "holds the persistent volumes data"),
-        (ROOM, (FULL, (), MASTERS[:2]), "fewer than two other masters vote"),
+        (ROOM, (FULL, [volume("/var/mnt/vault-2", "master-1")]), "PersistentVolumes data"),
+        (ROOM, (FULL, [volume("/var/anywhere")]), "PersistentVolumes data"),
+        (ROOM, (FULL, (), MASTERS[:2]), "fewer than two other voters"),
         (
             Asked(mend_members=True),
             (FULL, [volume("/var/db", "master-1")], MASTERS[1:]),
-            "persistent volumes data",
+            "PersistentVolumes data",
         ),
-        (CLOCKS, (Troubles({}, None),), "no boot would help. Does UDP 123"),
-        (CLOCKS, (Troubles({}, 0.2),), "right to the second; master-2, .*: no answer"),
+        (CLOCKS, (Troubles({}, None),), "NTP is unreachable.* UDP 123"),
+        (CLOCKS, (Troubles({}, 0.2),), "nothing to fix.* unreachable: master-2, "),
     ],
 )
 def test_where_it_would_not_help_or_would_lose_something_the_plan_says_why(

@@ -46,19 +46,19 @@ def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_go
 
 
 def test_an_omni_that_cannot_be_asked_gives_no_plan(cluster: Topology, target: Target) -> None:
-    with pytest.raises(CannotPlan, match=r"has to be known first: .* where Omni is"):
+    with pytest.raises(CannotPlan, match=r"current CA: .* where Omni is"):
         plan_rotation(cluster, replace(target, mode="omni"), "talos")
 
 
 def test_no_rotation_begins_with_a_kubeconfig_that_it_would_end(cluster: Topology, target: Target) -> None:
-    with pytest.raises(CannotPlan, match="narrow would not know the new authority"):
+    with pytest.raises(CannotPlan, match="narrow would stop working"):
         plan_rotation(cluster, replace(target, kubeconfig="narrow"), "kubernetes")
 
 
 def test_a_new_engine_secret_is_made_once_and_applied_before_the_node_starts_anew(
     monkeypatch: pytest.MonkeyPatch, cluster: Topology, target: Target
 ) -> None:
-    with pytest.raises(CannotPlan, match="no Ethereum node whose secret was made here"):
+    with pytest.raises(CannotPlan, match="no Ethereum node"):
         jwt.plan_jwt(cluster, target)
     monkeypatch.setattr(jwt, "uid_of", lambda *_: "a")
     with opened(target, cluster.name) as context:

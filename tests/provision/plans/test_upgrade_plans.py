@@ -59,13 +59,13 @@ def test_nothing_of_kubernetes_is_ever_newer_than_an_api_server(cluster: Topolog
 @pytest.mark.parametrize(
     ("there", "wanted", "why"),
     [
-        ("v1.13.9", "v1.13.8", "going back is no upgrade"),
-        ("v1.11.6", "v1.13.9", r"Write a 1\.12 into the spec first"),
-        ("v1.13.9", "v2.0.0", "one minor release after the other"),
+        ("v1.13.9", "v1.13.8", "downgrades"),
+        ("v1.11.6", "v1.13.9", r"latest 1\.12 patch"),
+        ("v1.13.9", "v2.0.0", "skip a minor"),
     ],
 )
 def test_a_path_that_nobody_supports_is_refused_with_the_way(there: str, wanted: str, why: str) -> None:
-    with pytest.raises(CannotPlan, match=f"^master-2 runs Talos {there}, the spec says {wanted}: .*{why}"):
+    with pytest.raises(CannotPlan, match=f"^master-2 runs Talos {there}, .* {wanted}: .*{why}"):
         refuse_path("Talos", {"master-1": wanted, "master-2": there}, wanted)
 
 

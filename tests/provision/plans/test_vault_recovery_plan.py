@@ -20,10 +20,10 @@ def say(monkeypatch: pytest.MonkeyPatch, *states: str) -> None:
 @pytest.mark.parametrize(
     ("states", "why"),
     [
-        (("has data", "leads", "silent"), "vault-1 leads: Vault has its quorum"),
-        (("has data", "silent", "empty"), "vault-1: no answer"),
-        (("has data", "has data", "empty"), "2 of 3 pods have their data, which is a quorum: unseal them"),
-        (("empty", "empty", "empty"), "no pod has data of Vault"),
+        (("has data", "leads", "silent"), "has quorum .vault-1"),
+        (("has data", "silent", "empty"), "vault-1: unreachable"),
+        (("has data", "has data", "empty"), "2 of 3 .* unseal"),
+        (("empty", "empty", "empty"), "no pod has Vault data"),
     ],
 )
 def test_where_there_is_another_way_it_is_named(

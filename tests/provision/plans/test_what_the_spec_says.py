@@ -163,7 +163,7 @@ def test_vault_has_the_raft_times_and_the_patience_that_were_simulated(
     assert "performance_multiplier = 8\n" in manifest["data"]["vault.hcl"]
     assert plan["vault/autopilot"].settings["dead_server_after"] == 5400.0
     odd = replace(next(g for g in distant.raft_groups if g.engine == "hashicorp"), election=1.0)
-    with pytest.raises(CannotPlan, match="a heartbeat of 8 s, an election of 1 s"):
+    with pytest.raises(CannotPlan, match="heartbeat 8 s, election 1 s"):
         plan_bringup(distant.with_component(odd), target, looked=False)
 
 
@@ -176,7 +176,7 @@ def test_flannel_keeps_policies_where_the_spec_asks_and_talos_can(cluster: Topol
     assert "kubernetes/vault-server-network-policy" in plan_with().ancestors("kubernetes/vault-statefulset")
     with pytest.raises(CannotPlan, match=r"needs Talos 1\.13"):
         plan_with(talos="v1.12.11", kubernetes="v1.35.0")
-    with pytest.raises(CannotPlan, match="is for flannel"):
+    with pytest.raises(CannotPlan, match="requires cni: flannel"):
         plan_with(cni="cilium")
 
 
@@ -262,7 +262,7 @@ def test_an_instance_gets_the_disk_whose_price_and_pace_were_reckoned_with(
 def test_a_disk_that_no_instance_gets_is_refused_or_said(cluster: Topology, target: Target) -> None:
     machine = cluster.machine("master-1")
     second = replace(machine, disks=(*machine.disks, c.Disk("xvdb", 2.0**37, "gp3")))
-    with pytest.raises(CannotPlan, match="one EBS volume, and not xvdb too"):
+    with pytest.raises(CannotPlan, match="one EBS volume per instance is supported; remove xvdb"):
         plan_bringup(cluster.with_component(second), target, looked=False)
     rack = cluster.with_component(replace(machine, disks=(c.Disk("disk", 2.0**37, "ssd", system=True),)))
     assert "disk will be a gp3 volume" in passed_over(plan_bringup(rack, target, looked=False), rack)[0]
@@ -273,7 +273,7 @@ def test_masters_behind_a_nat_or_in_scaling_groups_by_zone_are_refused_and_can_s
 ) -> None:
     hidden = replace(cluster.machine("master-2"), public_address=False, elastic_ip=False)
     group = MachineGroup(name="of-zone-a", technology="autoscaling-group", machines=("master-1",))
-    for other, why in ((hidden, "no NAT gateway.* master-2"), (group, "no Auto Scaling group.* of-zone-a")):
+    for other, why in ((hidden, "master-2.* no NAT gateway"), (group, "Auto Scaling groups.* of-zone-a")):
         with pytest.raises(CannotPlan, match=why):
             plan_bringup(cluster.with_component(other), target, looked=False)
         assert destroy(cluster.with_component(other), target, looked=False).steps

@@ -260,7 +260,7 @@ def test_a_chains_statefulset_is_scaled_down_and_another_deleted(day: Day) -> No
         told = [
             one.text for one in drift(day.spec, day.target).differences if "solana-statefulset" in one.step
         ]
-        assert "kubectl wrote it at 20" in told[0]
+        assert "by kubectl at 20" in told[0]
         context.connections.kubernetes.delete("apps/v1", "StatefulSet", "tron", "chains")
     day.shows("kubernetes/tron-statefulset")
     day.do()
@@ -287,7 +287,7 @@ def test_a_masters_disk_is_nearly_full(day: Day) -> None:
         return
     day.do(room)
     assert not filler.exists()
-    with pytest.raises(CannotPlan, match="no volume of master-2 is fuller than"):
+    with pytest.raises(CannotPlan, match="fullest volume on master-2"):
         room.plan(day.spec, day.target)
     day.whole()
 
@@ -298,7 +298,7 @@ def test_two_clocks_are_off(day: Day) -> None:
             "/fault", {"fault": "skew", "component": name, "seconds": seconds}
         )
     assert rebooted(day.do(Asked(mend_clocks=True)).plan) == ["master-1", "worker-4"]
-    with pytest.raises(CannotPlan, match="right to the second"):
+    with pytest.raises(CannotPlan, match="nothing to fix"):
         Asked(mend_clocks=True).plan(day.spec, day.target)
     day.whole()
 
@@ -414,7 +414,7 @@ def test_two_masters_are_gone_for_good(day: Day, by: str) -> None:
         (copy,) = [one["copy"] for one in day.do(Asked(save="etcd")).results().values() if "copy" in one]
         lost = replace(lost, snapshot=Path(str(copy)))
     if day.target.mode == "omni":
-        with pytest.raises(CannotPlan, match="make the cluster anew from one"):
+        with pytest.raises(CannotPlan, match="bootstrapSpec"):
             lost.plan(day.spec, day.target)
         return
     for name in lost.lost:
@@ -435,4 +435,4 @@ def test_two_masters_are_gone_for_good(day: Day, by: str) -> None:
 
 def test_destroy_leaves_nothing(day: Day) -> None:
     gone = day.do(Asked(destroy=True))
-    assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])
+    assert gone.results()["verify/nothing-left"]["holds"] is True

@@ -267,7 +267,7 @@ def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
     assert {row["step"] for row in silent["drift"]} <= {"vault/voters"}, looked.stdout
     assert looked.returncode == (1 if silent["drift"] else 3), looked.stdout
     config = next(row for row in silent["unseen"] if row["step"] == "talos/master-1-config")
-    assert config["reason"] == f"not looked at (no answer from {address})"
+    assert config["reason"].endswith(f"(no response from {address})")
 
     plan = plan_reboot(moved, embedded, ["master-2"])
     refused = meshlab(embedded, "apply", spec, *reboot, "--approve", phrase(plan))
@@ -370,7 +370,7 @@ def test_a_worker_that_is_another_machine_now_brings_its_chain_node_back(
 
     until(another, "a machine at its place that has nothing")
     (told,) = begun_anew(plans[-1], moved)
-    assert told.startswith("tron has its data where the disk that held it is in worker-3 now")
+    assert told.startswith("tron keeps its data only if its old disk is now in worker-3")
     run = start(plans[-1], moved, embedded)
     assert run.wait() is Outcome.DONE, run.text
 
@@ -402,4 +402,4 @@ def test_etcd_is_founded_anew_from_the_last_master_that_is_left(moved: Topology,
 def test_destroy_leaves_nothing(moved: Topology, embedded: Target) -> None:
     run = start(destroy(moved, embedded), moved, embedded)
     assert run.wait() is Outcome.DONE, run.text
-    assert "nothing with our tag is left" in str(run.results()["verify/nothing-left"]["said"])
+    assert run.results()["verify/nothing-left"]["holds"] is True

@@ -76,7 +76,7 @@ def test_a_runner_killed_around_every_effect_leaves_one_whole_cluster_and_then_n
 
     gone = carried(destroy(moved, embedded))
 
-    assert "nothing with our tag is left" in str(gone.results()["verify/nothing-left"]["said"])
+    assert gone.results()["verify/nothing-left"]["holds"] is True
     kills = Counter(mark.name.partition(" ")[0] for mark in marks.iterdir())
     print(f"{kills.total() - spared} kills")
     assert kills["before-intent"] > len(plan) / 2

@@ -97,7 +97,7 @@ def test_a_bring_up_stops_where_it_is_not_allowed_yet_and_goes_on_when_it_is(
     assert run.wait() is Outcome.DONE, run.text
     claims = run.results()["verify/claims"]["claims"]
     assert isinstance(claims, list) and all(
-        one["holds"] and "does not say" not in one["measured"] for one in claims
+        one["holds"] and "unknown" not in one["measured"] for one in claims
     )
     until(lambda: not drift(moved, narrow), "no drift")
 

@@ -144,7 +144,7 @@ def test_what_somebody_changes_in_omni_is_a_drift(moved: Topology, managed: Targ
         omni.update(patch, patch.spec)
         found = drift(moved, managed)
         (difference,) = [one for one in found.differences if one.step == "omni/cluster"]
-        assert difference.text.startswith(f"ConfigPatches {patch.id} is another: meshlab@")
+        assert difference.text.startswith(f"ConfigPatches {patch.id} differs: meshlab@")
         assert "changed it at 20" in difference.text
         edits = plan_bringup(moved, managed).edits["omni/cluster"]
         assert edits and "zone: dc-2" not in str([edit.lines() for edit in edits]), "others wrote it"
@@ -238,7 +238,7 @@ def test_destroy_gives_the_cluster_up_and_leaves_nothing(moved: Topology, manage
     assert plan.mode == "omni"
     run = start(plan, moved, managed)
     assert run.wait() is Outcome.DONE, run.text
-    assert "nothing with our tag is left" in str(run.results()["verify/nothing-left"]["said"])
+    assert run.results()["verify/nothing-left"]["holds"] is True
     with opened(managed, moved.name) as context, context.connections.omni() as omni:
         assert omni.resources(types.CLUSTER) == []
         left = {machine.spec.network.hostname for machine in omni.machines()}

@@ -80,7 +80,7 @@ def test_a_node_that_is_ending_does_not_stand_for_the_one_that_follows_it(
     api = Api()
     api.metadata["deletionTimestamp"] = "2026-05-02T03:00:00Z"
     serves = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"])
-    assert serves.probe(with_api(target, api)) == Absent("tron-0 is ending")
+    assert serves.probe(with_api(target, api)) == Absent("tron-0 is terminating")
 
 
 def test_bring_up_goes_on_when_a_node_serves_however_far_behind_it_is(
@@ -100,14 +100,14 @@ def test_a_node_on_a_machine_that_is_gone_does_not_serve_although_its_pod_says_s
     api = Api()
     api.powered = False
     look = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"]).look  # type: ignore[attr-defined]
-    assert look(with_api(target, api)) == Absent("tron-0 is on worker-3, which does not answer")
+    assert look(with_api(target, api)) == Absent("tron-0 is on worker-3, which is not Ready")
 
 
 def test_a_first_sync_is_told_and_fails_no_claim(cluster: Topology, target: Target) -> None:
     parts = {"chains": [{"role": "tron", "pod": "tron-0", "machine": "worker-3"}]}
     served, _ = chain_nodes(with_api(target, Api(behind=900 * DAY)), Subject([], parts))
     assert served.holds
-    assert "900 d behind its network" in served.measured
+    assert "900 d behind" in served.measured
 
 
 def test_what_is_left_of_a_sync_follows_from_its_pace_between_two_looks() -> None:
@@ -155,7 +155,5 @@ def test_a_client_that_is_not_known_here_is_refused_before_anything_is_made(
     node = next(w for w in cluster.workloads if w.role == "ethereum")
     assert isinstance(node, Workload)
     other = cluster.with_component(replace(node, image="hyperledger/besu:25.11.0"))
-    with pytest.raises(
-        CannotPlan, match=r"besu.* is not known here; known are images called client-go or geth"
-    ):
+    with pytest.raises(CannotPlan, match=r"unsupported .*besu.* client-go or geth"):
         plan_bringup(other, target, looked=False)

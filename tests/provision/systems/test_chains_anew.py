@@ -36,10 +36,8 @@ def test_a_node_on_a_new_machine_is_told_with_the_time_that_its_data_takes(
     stands = replace(plan, actions={one.id: Action.UNCHANGED for one in plan})
     assert begun_anew(stands, cluster) == []
     (told,) = begun_anew(replace(stands, actions={**stands.actions, step.format("worker-3"): comes}), cluster)
-    assert told.startswith(
-        "tron has its data where the disk that held it is in worker-3 now; else it begins anew"
-    )
-    assert "90.3 d (60.2 d to 120 d), from the first block on" in told
+    assert told.startswith("tron keeps its data only if its old disk is now in worker-3")
+    assert "90.3 d (60.2 d to 120 d), from genesis" in told
     changing = {step.format(master.name): Action.CHANGE for master in cluster.control_plane}
     both = replace(stands, actions={**stands.actions, **changing, step.format("worker-3"): comes})
     assert begun_anew(both, cluster) == [told], "also where the masters' configuration changes"

@@ -31,7 +31,7 @@ def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) 
 def test_masters_of_one_hall_need_no_zones_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
     """An imported Omni template names no places: its cluster came up, and `apply` failed for want of zones."""
     claim = etcd_claim(monkeypatch, ["hall", "hall", "hall"], voters=3)
-    assert (claim.claim, claim.holds) == ("etcd has 3 voters where the design has them", True)
+    assert (claim.claim, claim.holds) == ("etcd has 3 voters in their specified zones", True)
 
 
 def test_masters_of_three_zones_are_told_so(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -112,11 +112,11 @@ def test_a_stranger_at_a_masters_address_leaves_and_the_master_stays(
     [
         (MASTERS, {}, "all vote"),
         ([], {}, "--recover etcd"),
-        (MASTERS[:2], {"silent": "master-3"}, "master-3: no answer"),
+        (MASTERS[:2], {"silent": "master-3"}, "master-3: unreachable"),
         (
             [*MASTERS, ("master-4", "10.20.1.12", False)],
             {"lives": True},
-            "master-4 at 10.20.1.12 votes, answers",
+            "master-4 at 10.20.1.12 is a running etcd voter",
         ),
     ],
 )
@@ -137,7 +137,7 @@ def test_omni_keeps_the_members_itself(
     cluster: Topology, target: Target, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     listed(monkeypatch, MASTERS[:2])
-    with pytest.raises(CannotPlan, match="Omni keeps etcd's members"):
+    with pytest.raises(CannotPlan, match="Omni manages"):
         plan_members(cluster, replace(target, mode="omni"))
 
 
@@ -180,7 +180,7 @@ def test_a_master_that_was_removed_votes_again_once_a_stuck_learner_is_out_of_it
                 its = f"{nobody.id:016x}"
                 assert broken.strangers == (Stranger(its, its, site.address(99), learner=True),)
                 rejoin = operation_for(of("talos.rejoin", last))
-                assert await call(rejoin.probe, context) == Absent("it is no member")
+                assert await call(rejoin.probe, context) == Absent("not an etcd member")
 
                 await call(own_time.until, lambda: taken_out(site.address(99)), "it to be out", pause_s=0.2)
                 await call(rejoin.perform, context)

@@ -101,7 +101,7 @@ def test_members_stand_still_one_after_the_other_and_none_while_it_leads(
         "etcd/disarm",
         "kubernetes/writes",
     ]
-    assert "2 GiB, of which 256 MiB are in use" in plan["etcd/defragment-master-1"].why
+    assert "2 GiB with 256 MiB in use" in plan["etcd/defragment-master-1"].why
     assert {verdict.ruling for verdict in Guard(cluster).verdicts(plan)} == {"untouched", "safe"}
     assert {one.group for one in Guard(cluster, lambda: ["master-3"]).refusals(plan)} == {"etcd"}
     assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --defragment"
@@ -120,9 +120,9 @@ def test_an_alarm_that_has_outlived_its_cause_is_taken_back_and_nobody_stands_st
 @pytest.mark.parametrize(
     ("rooms", "why"),
     [
-        ((None, Room(100, 10), Room(100, 10)), "master-1: etcd there gives no answer"),
-        ((Room(100, 90), Room(100, 95), Room(100, 90)), "there is nothing to give back$"),
-        ((Room(2**31, 2**31 - 9, True),) * 3, "raise its `quota` in the spec"),
+        ((None, Room(100, 10), Room(100, 10)), "unreachable on master-1"),
+        ((Room(100, 90), Room(100, 95), Room(100, 90)), "^nothing to defragment"),
+        ((Room(2**31, 2**31 - 9, True),) * 3, "raise `quota`"),
     ],
 )
 def test_where_it_would_not_help_the_plan_says_what_does(

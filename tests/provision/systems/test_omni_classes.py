@@ -118,7 +118,7 @@ def test_of_two_machines_at_one_address_a_label_says_which_and_one_of_another_cl
             machine = known_as(machines, {"address": "10.0.0.1"}, "")
             return machine.id if machine else ""
 
-        with pytest.raises(StepFailed, match="give the right one the label meshlab/cluster"):
+        with pytest.raises(StepFailed, match="set the label meshlab/cluster"):
             found()
         give(here, here.worker.hardware.uuid, {labelled.CLUSTER: "hybrid"})
         assert found() == here.worker.hardware.uuid

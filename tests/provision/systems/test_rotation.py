@@ -68,7 +68,7 @@ def test_a_new_authority_of_talos_ends_the_old_credentials_and_nothing_else(
             with opened(target, "small") as context:
                 keys = {TALOS_SECRETS: shared_bundle().to_yaml(), TALOSCONFIG: site.talosconfig.to_yaml()}
                 context.strongbox.change(keys)
-                with pytest.raises(CannotPlan, match=r"^worker-1: no answer"):
+                with pytest.raises(CannotPlan, match=r"^worker-1: Talos API unreachable"):
                     await planned(site, target, "talos")
                 await site.worker()
                 steps = await planned(site, target, "talos")
@@ -169,7 +169,7 @@ def test_the_systems_pods_start_anew_once_for_an_authority(target: Target) -> No
     with opened(target, "small") as context:
         context.strongbox.put(TALOS_SECRETS, bundle.to_yaml())
         live = context.within(connections=SimpleNamespace(kubernetes=api, talos_secrets=bundle))  # type: ignore[arg-type]
-        assert operation.probe(live) == Absent("pods of before: coredns, kube-proxy")
+        assert operation.probe(live) == Absent("rollout pending: coredns, kube-proxy")
         operation.perform(live)
         assert operation.probe(live) == Found()
         next_one = turned(turned(bundle, "kubernetes", "accepted"), "kubernetes", "issuing")

@@ -77,19 +77,17 @@ def test_what_omni_does_not_offer_and_disks_that_are_not_there_are_refused_befor
         with opened(at, "hybrid") as context:
             assert isinstance(operation_for(plan["omni/account"]).probe(context), Found)
             newer = with_settings(plan["omni/account"], kubernetes="v1.99.0")
-            with pytest.raises(StepFailed, match=r"does not offer Kubernetes v1.99.0 with Talos v1.13"):
+            with pytest.raises(StepFailed, match=r"Kubernetes v1.99.0 is not available with Talos v1.13"):
                 operation_for(newer).probe(context)
 
             rack = {"address": here.worker.hardware.address, "made_by": []}
             there = with_settings(plan["omni/worker-1-joined"], disk="/dev/nvme0n1", **rack)
             assert operation_for(there).probe(context) == Found({"uuid": here.worker.hardware.uuid})
             other = with_settings(there, disk="/dev/sdz")
-            with pytest.raises(
-                StepFailed, match="has no disk /dev/sdz, to which the spec installs it; it has /dev/"
-            ):
+            with pytest.raises(StepFailed, match=r"no disk /dev/sdz .* disks: /dev/"):
                 operation_for(other).probe(context)
             nobody = with_settings(there, address="10.9.9.9")
-            assert "boot it from Omni's media" in str(operation_for(nobody).probe(context))
+            assert "`meshlab media`" in str(operation_for(nobody).probe(context))
 
     told(tmp_path, SUBNET, target, story)
 
@@ -124,7 +122,7 @@ def test_a_destroy_does_not_wait_for_a_silent_instance_and_names_a_silent_machin
         patiently(lambda: [one.id for one in here.client.machines() if one.spec.connected][1:])
         with opened(at, "reference") as context:
             impatient = replace(at, patience=replace(at.patience, deletion=0.0))
-            with pytest.raises(StepFailed, match=r"waits for master-1, not connected: .* --leave-out"):
+            with pytest.raises(StepFailed, match=r"master-1 \(disconnected\): .* --leave-out"):
                 operation_for(with_settings(step, cloud=[])).undo(context.within(target=impatient))
             operation_for(with_settings(step, cloud=[dead])).undo(context)
         assert here.client.resources(types.CLUSTER) == []
@@ -173,9 +171,7 @@ def test_another_version_in_the_spec_is_no_upgrade_by_the_way(
             clusters.sync(here.client, clusters.changes(here.client, NO_MACHINES), patiently)
             assert operation_for(step).unmet(context) == ()
             (reason,) = operation_for(older).unmet(context)
-            assert reason.startswith(
-                "Talos v1.13.9 runs there, the spec says v1.13.0, and Omni would upgrade"
-            )
+            assert reason.startswith("the cluster runs Talos v1.13.9, but the spec has v1.13.0")
 
     told(tmp_path, SUBNET + 3, target, story)
 
@@ -356,7 +352,7 @@ def test_other_extensions_are_no_installation_by_the_way_and_unnamed_ones_stay(
                 )
                 for name in ("nvme-cli", "iscsi-tools")
             )
-        assert same == () and "other extensions" in other[0]
+        assert same == () and "extensions differ" in other[0]
 
     told(tmp_path, SUBNET, target, story)
 

@@ -46,7 +46,7 @@ def test_a_machine_without_power_is_unreachable_and_not_absent(
         await looked(step, context, Found)
         await site.site.machines["master-2"].power_off()
         probe = await call(operation_for(step).probe, context)
-        assert probe == Unreachable(f"no answer from {site.address(21)}")
+        assert probe == Unreachable(f"no response from {site.address(21)}")
         assert not isinstance(probe, Absent)
 
     told(tmp_path, target, configure, story)
@@ -61,7 +61,7 @@ def test_another_version_in_the_spec_upgrades_nobody_by_the_way(
         newer = {**step.settings["cluster"], "kubernetes_version": "v1.36.9"}
         changed = Step.from_dict(step.to_dict() | {"settings": {**step.settings, "cluster": newer}})
         (reason,) = await call(operation_for(changed).unmet, context)
-        assert reason.startswith("Kubernetes v1.36.3 runs there, the spec says v1.36.9")
+        assert reason.startswith("the node runs Kubernetes v1.36.3, but the spec has v1.36.9")
         assert "--upgrade kubernetes" in reason
 
     told(tmp_path, target, configure, story)
@@ -77,7 +77,7 @@ def test_a_machine_that_does_not_take_our_credentials_is_not_called_silent(
         with opened(target, "hybrid") as later:
             probe = await call(operation_for(step).probe, later)
             assert isinstance(probe, Unreachable) and "certificate expired" in probe.reason
-            with pytest.raises(StepFailed, match="does not take the cluster's credentials") as caught:
+            with pytest.raises(StepFailed, match="rejects the cluster's credentials") as caught:
                 await call(operation_for(step).perform, later)
             assert caught.value.reaction == "needs-you"
 
@@ -167,7 +167,7 @@ def test_two_etcd_clusters_need_a_person(tmp_path: Path, cluster: Topology, targ
             )
             with opened(target, "hybrid") as context:
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
-                with pytest.raises(StepFailed, match="there are two etcd clusters") as caught:
+                with pytest.raises(StepFailed, match="two separate etcd") as caught:
                     await call(operation_for(step).probe, context)
                 assert caught.value.reaction == "needs-you"
 
@@ -187,7 +187,7 @@ def test_a_changed_configuration_differs_until_it_is_applied_again(
         probe = await looked(step, context, Found, lambda found: found.differs)
         assert probe.reason.endswith("machine.sysctls is set, which the plan does not do")
         done = await call(operation_for(step).perform, context)
-        assert "when the machine boots next" in done["said"]
+        assert "--reboot" in done["said"]
         assert (await looked(step, context, Found)).differs == ()
 
     told(tmp_path, target, configure, story)
@@ -221,8 +221,8 @@ def test_our_own_credentials_are_renewed_before_they_end(cluster: Topology, targ
         old = Talosconfig.issue(shared_bundle(), "hybrid", lifetime=timedelta(days=20))
         context.strongbox.put(TALOSCONFIG, old.to_yaml())
         found = renewal.probe(context)
-        assert isinstance(found, Found) and found.reason.startswith("it expires on 2")
-        assert found.differs[0].lines()[1] == "+ the certificate: a new one"
+        assert isinstance(found, Found) and found.reason.startswith("certificate expires on 2")
+        assert found.differs[0].lines()[1] == "+ certificate: renewed"
         renewal.perform(context)
         assert renewal.probe(context) == Found({"kept": TALOSCONFIG})
 

@@ -57,13 +57,13 @@ def test_omni_upgrades_machine_after_machine_and_waits_for_pods_that_may_not_lea
             await here.bring_up()
             asked, followed = asked_and_followed(here, cluster, target, "talos")
             ask, follow = operation_for(asked), operation_for(followed)
-            assert await call(through, here, target, ask.probe) == Absent("it is v1.13.9 there")
+            assert await call(through, here, target, ask.probe) == Absent("the version in Omni is v1.13.9")
             assert await call(through, here, target, ask.unmet) == ()
             masters = here.omni.store.spec(types.MACHINE_SET, "reference-control-planes")
             masters.upgrade_strategy, masters.upgrade_strategy_config.rolling.max_parallelism = 1, 2
             here.omni.store.put(types.MACHINE_SET, "reference-control-planes", masters)
             (reason,) = await call(through, here, target, ask.unmet)
-            assert reason.startswith("Omni may upgrade 2 masters at once")
+            assert reason.startswith("Omni may upgrade 2 control-plane")
             here.nodes.held.add("worker-1")
             await call(through, here, target, ask.perform)
             assert isinstance(await call(through, here, target, ask.probe), Found)
@@ -133,7 +133,7 @@ def test_a_talos_that_does_not_boot_is_told_for_omni_would_try_it_for_ever(
             asked, followed = asked_and_followed(here, cluster, target, "talos")
             await call(through, here, target, operation_for(asked).perform)
             with pytest.raises(
-                StepFailed, match=r"master-1 came back with Talos v1\.13\.9 2 times"
+                StepFailed, match=r"master-1 rolled back to Talos v1\.13\.9 2 times"
             ) as caught:
                 await call(through, here, target, operation_for(followed).perform)
             assert caught.value.reaction == "needs-you" and here.worker.boots == 2, "nobody else was touched"

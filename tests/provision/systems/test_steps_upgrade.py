@@ -60,7 +60,7 @@ def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
             moved(upgrade[f"talos/{kind}-master-2"], site.address(21))
             for kind in ("install", "upgrade", "installer")
         )
-        assert await call(operation_for(install).probe, context) == Absent("Talos v1.13.7 runs")
+        assert await call(operation_for(install).probe, context) == Absent("the node runs Talos v1.13.7")
         await call(operation_for(install).perform, context)
         assert machine.talos_version == "v1.13.7" and machine.boots == 1
         result = await call(operation_for(boot).perform, noted(context, upgrade, boot))
@@ -95,7 +95,7 @@ def test_a_machine_that_is_silent_leaves_every_step_of_an_upgrade_open_in_words(
         context = noted(context, upgrade, boot)
         context.say(f"{Reboot.NOTE}an earlier one")
         for one in (boot, reboot, upgrade["talos/install-master-2"], upgrade["talos/installer-master-2"]):
-            with pytest.raises(StepFailed, match="no answer from"):
+            with pytest.raises(StepFailed, match="no response from"):
                 await call(operation_for(moved(one, site.address(99))).probe, context)
 
     told(tmp_path, target, configure, story, talos="v1.13.7")
@@ -108,12 +108,10 @@ def test_a_talos_that_does_not_boot_ends_the_upgrade_until_somebody_asks_again(
         await looked(step, context, Found)
         boot = moved(upgrade["talos/upgrade-master-2"], site.address(21))
         heard = noted(context, upgrade, boot)  # nothing was installed: the machine comes back as it was
-        with pytest.raises(
-            StepFailed, match=r"came back with Talos v1\.13\.7, so v1\.13\.9 did not boot"
-        ) as caught:
+        with pytest.raises(StepFailed, match=r"v1\.13\.9 failed to boot .* v1\.13\.7") as caught:
             await call(operation_for(boot).perform, heard)
         assert caught.value.reaction == "stop"
-        assert await call(operation_for(boot).probe, heard) == Absent("Talos v1.13.7 runs")
+        assert await call(operation_for(boot).probe, heard) == Absent("the node runs Talos v1.13.7")
 
     told(tmp_path, target, configure, story, talos="v1.13.7")
 
@@ -132,7 +130,7 @@ def test_a_talos_of_1_12_installs_another_one_as_it_reboots(
             moved(upgrade[f"talos/{kind}-master-2"], site.address(21)) for kind in ("install", "upgrade")
         )
         found = await call(operation_for(install).probe, context)
-        assert isinstance(found, Found) and "only as it reboots" in found.result["said"]
+        assert isinstance(found, Found) and "during the reboot" in found.result["said"]
         await call(operation_for(boot).perform, noted(context, upgrade, boot))
         assert site.site.machines["master-2"].talos_version == "v1.13.9"
 
@@ -164,7 +162,7 @@ def test_a_dead_master_is_taken_out_of_etcd_by_the_others(tmp_path: Path, target
                 context.strongbox.put(TALOSCONFIG, site.talosconfig.to_yaml())
                 assert isinstance(await call(operation_for(step).probe, context), Found)
                 await call(operation_for(step).undo, context)
-                assert await call(operation_for(step).probe, context) == Absent("it is no member")
+                assert await call(operation_for(step).probe, context) == Absent("not an etcd member")
             assert len(await call(site.client(11).etcd_member_list, query_local=True)) == 2
 
     asyncio.run(story())
@@ -225,11 +223,11 @@ def test_pods_leave_within_their_budgets_and_what_belongs_to_the_machine_stays(
     drain, said = operation_for(upgrade["kubernetes/drain-master-2"]), list[str]()
     with opened(target, "hybrid", say=said.append) as context:
         live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
-        assert drain.probe(live) == Absent("pods may still come")
+        assert drain.probe(live) == Absent("the node is not cordoned")
         drain.perform(live)
         assert drain.probe(live) == Found()
     assert sorted(api.pods) == ["flannel-x", "kube-apiserver-master-2"]
-    assert said[0] == "their disruption budget keeps vault-1"
+    assert said[0] == "a PodDisruptionBudget blocks eviction of vault-1"
 
 
 def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgrade: Plan) -> None:
@@ -237,7 +235,7 @@ def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgra
     api = Api(pod("debug"), pod("vault-1", ownerReferences=[{"kind": "StatefulSet"}]))
     with opened(target, "hybrid") as context:
         live = context.within(connections=SimpleNamespace(kubernetes=api))  # type: ignore[arg-type]
-        with pytest.raises(StepFailed, match="nothing would make debug anew") as refused:
+        with pytest.raises(StepFailed, match="recreate these pods: debug") as refused:
             operation_for(upgrade["kubernetes/drain-master-2"]).perform(live)
     assert refused.value.reaction == "needs-you"
     assert sorted(api.pods) == ["debug", "vault-1"] and not api.node["spec"]

@@ -24,7 +24,7 @@ def said_of(**machines: Troubles) -> list[str]:
 def test_only_a_clock_that_troubles_somebody_is_named_and_one_that_cannot_be_compared() -> None:
     off, unknown = said_of(a=Troubles({}, 0.4), b=Troubles({}, -42.0), c=Troubles({}, None))
     assert off.startswith("the clock of b is 42 s behind its time server") and "a.yaml --mend-clocks`" in off
-    assert "its time server does not answer" in unknown
+    assert "time server is unreachable" in unknown
 
 
 def test_only_a_volume_that_is_nearly_full_is_named() -> None:
@@ -43,7 +43,7 @@ def test_an_authority_is_named_in_its_last_year() -> None:
 
 @pytest.mark.parametrize(
     ("good_for", "why"),
-    [(-30.0, "`meshlab apply` issues new ones"), (9e5, "so the machine belongs to another cluster")],
+    [(-30.0, "`meshlab apply` renews"), (9e5, "so the machine belongs to another cluster")],
 )
 def test_a_machine_that_refuses_our_credentials_is_named_with_the_reason(good_for: float, why: str) -> None:
     config = Talosconfig.issue(shared_bundle(), "ours", lifetime=timedelta(seconds=good_for))

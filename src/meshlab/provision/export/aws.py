@@ -50,7 +50,9 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
         if write := _WRITERS.get(step.operation):
             for of, name, attributes in write(step, plan):
                 if made.setdefault(of, {}).setdefault(name, attributes) != attributes:
-                    raise CannotPlan(f"{step.id} and another part would both be {of}.{name}: rename one")
+                    raise CannotPlan(
+                        f"{step.id}: duplicate Terraform resource {of}.{name}; rename it in the spec"
+                    )
     if not made:
         return {}
     account = next(step.settings for step in plan if step.operation == "aws.preflight")
@@ -65,7 +67,7 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
     variable = {
         "type": "string",
         "sensitive": True,
-        "description": "user data by which machines join Omni; omnictl jointoken and Omni's own page have it",
+        "description": "user data that joins machines to Omni; get it from omnictl jointoken or the Omni UI",
     }
     return {
         "terraform": {"required_providers": {"aws": {"source": "hashicorp/aws", "version": "~> 6.0"}}},

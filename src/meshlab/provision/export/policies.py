@@ -33,7 +33,7 @@ def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
     objects = rbac(needed)
     # No Namespace is among the objects: `kubectl delete -f` of this file would take all that is in it.
     spaces = sorted({one["metadata"].get("namespace", "kube-system") for one in objects} - {"kube-system"})
-    first = "".join(f"# Where it is not there yet: kubectl create namespace {one}\n" for one in spaces)
+    first = "".join(f"# If the namespace does not exist: kubectl create namespace {one}\n" for one in spaces)
     files = {
         IAM: json.dumps(document, indent=2) + "\n" if document["Statement"] else "",
         RBAC: first + yaml_text.dump_all(objects),

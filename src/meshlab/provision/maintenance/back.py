@@ -24,8 +24,8 @@ def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
     last = draft.add(
         f"talos/etcd-after-{name}",
         "talos.etcd-voters",
-        f"Wait until etcd on {name} votes again",
-        "The Talos API answers before etcd does; the next master must not go before etcd is whole.",
+        f"Wait for etcd on {name} to rejoin",
+        "etcd starts after the Talos API and must be healthy before the next control-plane node goes down.",
         ETCD_VOTERS,
         last,
         settings={"control_plane": draft.control_plane},
@@ -33,8 +33,8 @@ def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
     return draft.add(
         f"kubernetes/api-after-{name}",
         "kubernetes.api",
-        "Wait for the Kubernetes API on every master",
-        "What follows goes through it.",
+        "Wait for all Kubernetes API servers",
+        "Later steps need the Kubernetes API.",
         API,
         last,
         settings={"control_plane": draft.control_plane},
@@ -48,14 +48,14 @@ def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
     workload = draft.vault()
     if workload and name in workload.machines:
         pods = vault.pods(workload.replicas)
-        why = "Which pod runs on which machine is the scheduler's choice; one that is unsealed needs nothing."
+        why = "Any Vault pod may have been on the rebooted node. Unsealed pods are skipped."
         unsealed = unseal_again(draft, pods, why, last, after=f"-after-{name}")
         ends = [
             draft.add(
                 f"vault/voters-after-{name}",
                 "vault.voters",
                 f"Wait for {workload.replicas} Vault voters",
-                "Until each votes and follows its leader, the next machine could take the quorum.",
+                "Taking the next node down before all Vault voters are healthy could lose quorum.",
                 VAULT_VOTERS,
                 *unsealed,
                 settings={"pods": pods},
@@ -66,8 +66,8 @@ def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
             draft.add(
                 f"chains/{called}-after-{name}",
                 "chains.serves",
-                f"Wait until {called} serves again",
-                "It comes back by itself, on its own disk, and then catches up with what happened meanwhile.",
+                f"Wait for {called} to serve RPC again",
+                "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 last,
                 settings={"pods": {f"{called}-0": name}},

@@ -12,9 +12,7 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation
 
-WAY_TO_THE_TIME = (
-    "Does UDP 123 lead from there to the `time-servers` of the spec, and has `apply` given them these?"
-)
+WAY_TO_THE_TIME = "Check that the spec's `time-servers` are applied and reachable on UDP 123."
 
 
 def plan_clocks(topology: Topology, target: Target) -> Plan:
@@ -27,7 +25,9 @@ def plan_clocks(topology: Topology, target: Target) -> Plan:
     CannotPlan
         No clock is known to be off; says of which nothing is known.
     """
-    return planned(topology, target, f"Set the clocks of {topology.name}", _write, same=mends_clocks)
+    return planned(
+        topology, target, f"Resynchronise the clocks of {topology.name}", _write, same=mends_clocks
+    )
 
 
 def mends_clocks(plan: Plan) -> bool:
@@ -42,8 +42,9 @@ def _write(draft: Draft, situation: Situation) -> None:
             right = draft.add(
                 f"talos/clock-{machine.name}",
                 "talos.clock",
-                f"Wait until the clock of {machine.name} is right",
-                f"It is {told[machine.name].clock}, and leases and certificates go by it. Talos sets it as it boots.",
+                f"Wait for the clock of {machine.name} to synchronise",
+                f"The clock is {told[machine.name].clock}, which affects leases and certificates. Talos sets it at"
+                " boot.",
                 CALL,
                 reboot_step(draft, machine, ends),
                 settings={"address": machine.address},
@@ -53,8 +54,8 @@ def _write(draft: Draft, situation: Situation) -> None:
         return
     if cut_off := [name for name, one in told.items() if one.ahead is None]:
         raise CannotPlan(
-            f"{', '.join(cut_off)}: no time server answers, so no boot would help. {WAY_TO_THE_TIME}"
+            f"{', '.join(cut_off)}: NTP is unreachable, so rebooting cannot fix the clock. {WAY_TO_THE_TIME}"
         )
     silent = [machine.name for machine in draft.topology.machines if machine.name not in told]
-    unknown = f"; {', '.join(silent)}: no answer" if silent else ""
-    raise CannotPlan(f"the clocks of {len(told)} machines are right to the second{unknown}")
+    unknown = f"; unreachable: {', '.join(silent)}" if silent else ""
+    raise CannotPlan(f"nothing to fix: the clocks of {len(told)} nodes are accurate to one second{unknown}")

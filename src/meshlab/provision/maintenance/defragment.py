@@ -38,7 +38,7 @@ def plan_defragmentation(topology: Topology, target: Target) -> Plan:
     def write(draft: Draft, situation: Situation) -> None:
         _steps(draft, _worth_it(_asked(situation.context, topology.control_plane), quota))
 
-    name = f"Give back what etcd of {topology.name} does not use"
+    name = f"Defragment etcd in {topology.name}"
     return planned(topology, target, name, write, same=defragments)
 
 
@@ -57,8 +57,8 @@ def _worth_it(rooms: Mapping[str, Room | None], quota: float) -> dict[str, Room]
     silent = [name for name, found in rooms.items() if found is None]
     if silent:
         raise CannotPlan(
-            f"{', '.join(silent)}: etcd there gives no answer. Bring it back first (`meshlab apply`): a member stands"
-            " still while it is defragmented, and the others must be a quorum without it"
+            f"etcd is unreachable on {', '.join(silent)}. Run `meshlab apply` first: defragmentation blocks each"
+            " member in turn, so the others must keep quorum"
         )
     there = {name: found for name, found in rooms.items() if found is not None}
     if any(found.worth_it for found in there.values()):
@@ -68,12 +68,12 @@ def _worth_it(rooms: Mapping[str, Room | None], quota: float) -> dict[str, Room]
         if largest.file < FULL * quota:  # it was raised, or somebody has defragmented by hand
             return there
         raise CannotPlan(
-            f"etcd is full of what is in use ({largest}), by its own count. Delete what fills it"
-            " (`kubectl get --raw /metrics | grep '^apiserver_.*_objects'` counts it), or raise its `quota` in the"
-            " spec. What a compaction has just freed counts as in use until the next write: where one was made since it"
-            " is full, `talosctl -n MASTER etcd defrag` on one that does not lead shows whether there is room"
+            f"etcd is full of live data ({largest}), so defragmenting will not help. Delete objects (count them with"
+            " `kubectl get --raw /metrics | grep '^apiserver_.*_objects'`) or raise `quota` in the spec. Compacted"
+            " space counts as in use until the next write: if etcd was compacted after filling up, try `talosctl -n"
+            " NODE etcd defrag` on a follower"
         )
-    raise CannotPlan(f"etcd takes {largest}: there is nothing to give back")
+    raise CannotPlan(f"nothing to defragment: the largest etcd database is {largest}")
 
 
 def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
@@ -85,8 +85,8 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
                 draft.add(
                     f"talos/forfeit-{name}",
                     "talos.forfeit",
-                    f"Hand etcd's leadership on, if {name} has it",
-                    "A leader that stands still is missed by all.",
+                    f"Move etcd leadership off {name}",
+                    "Defragmenting the leader would stall all of etcd. Skipped on a follower.",
                     CALL,
                     *last,
                     settings={"address": address},
@@ -95,8 +95,8 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
         given = draft.add(
             f"etcd/defragment-{name}",
             "talos.defragment",
-            f"Give back what etcd on {name} does not use",
-            f"Its database takes {found}. It answers nobody meanwhile: a few seconds for each GB.",
+            f"Defragment etcd on {name}",
+            f"The database is {found}. The member blocks requests for a few seconds per GB.",
             STANDS,
             *last,
             system="talos",
@@ -111,7 +111,7 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
                 f"etcd/voters-after-{name}",
                 "talos.etcd-voters",
                 f"Wait for {len(rooms)} etcd voter{'s' if len(rooms) > 1 else ''}",
-                "The next member stands still only when this one votes again.",
+                "This etcd member must be healthy before the next one is defragmented.",
                 VOTERS,
                 given,
                 system="talos",
@@ -123,8 +123,8 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
             draft.add(
                 "etcd/disarm",
                 "talos.disarm",
-                "Let etcd take writes again",
-                "The alarm stays after there is room, until somebody takes it back.",
+                "Clear etcd's NOSPACE alarm",
+                "etcd rejects writes until the alarm is cleared, even after space is freed.",
                 CALL,
                 *last,
                 system="talos",
@@ -134,8 +134,8 @@ def _steps(draft: Draft, rooms: Mapping[str, Room]) -> None:
     draft.add(
         "kubernetes/writes",
         "kubernetes.writes",
-        "See that Kubernetes can write",
-        "A full etcd refuses the first write again.",
+        "Verify that the Kubernetes API accepts writes",
+        "A test write fails if etcd is still full.",
         CALL,
         *last,
         intent="check",

@@ -35,9 +35,7 @@ def plan_members(topology: Topology, target: Target) -> Plan:
     CannotPlan
         All is as it should be, or another plan is the right one; says which.
     """
-    return planned(
-        topology, target, f"Mend the members of etcd of {topology.name}", _write, same=mends_members
-    )
+    return planned(topology, target, f"Repair etcd membership in {topology.name}", _write, same=mends_members)
 
 
 def mends_members(plan: Plan) -> bool:
@@ -48,9 +46,7 @@ def mends_members(plan: Plan) -> bool:
 def _write(draft: Draft, situation: Situation) -> None:
     roll = situation.etcd
     if roll is None:
-        raise CannotPlan(
-            "etcd has no quorum, so it cannot change its members: `--recover etcd` says what is left"
-        )
+        raise CannotPlan("cannot change etcd membership without quorum: use `--recover etcd`")
     voteless = [master for master in draft.topology.control_plane if master.address not in roll.voters]
     _insist(draft, situation, roll, voteless)
     last = save_etcd(draft, roll.serving)
@@ -60,7 +56,7 @@ def _write(draft: Draft, situation: Situation) -> None:
     for master in voteless:
         ends = [_joined(draft, roll, master, ends)]
     if not voteless:
-        why = "Those that are left agree on who they are."
+        why = "Confirms that the remaining members agree on the member list."
         title, group = f"Wait for {len(roll.voters)} etcd voters", {"control_plane": draft.control_plane}
         draft.add("talos/etcd-voters", "talos.etcd-voters", title, why, VOTERS, last, settings=group)
     for master in voteless:
@@ -69,24 +65,24 @@ def _write(draft: Draft, situation: Situation) -> None:
 
 def _insist(draft: Draft, situation: Situation, roll: Roll, voteless: Sequence[Machine]) -> None:
     if not (roll.strangers or voteless):
-        raise CannotPlan(f"etcd's members are the {len(roll.voters)} masters of the spec, and all vote")
+        raise CannotPlan(f"nothing to repair: etcd's {len(roll.voters)} members match the spec and all vote")
     if draft.mode == "omni":
         raise CannotPlan(
-            "Omni keeps etcd's members: it takes one that is no machine of the cluster out within minutes. A master"
-            " without a vote it wipes and takes in again: `--retire` it, then `meshlab apply`"
+            "Omni manages etcd membership and removes unknown members within minutes. To wipe and rejoin a"
+            " non-voting control-plane node, `--retire` it, then run `meshlab apply`"
         )
     if silent := [master.name for master in draft.topology.control_plane if master.name in situation.silent]:
         raise CannotPlan(
-            f"{', '.join(silent)}: no answer. `meshlab apply` brings a master back or replaces it, and `--retire` takes"
-            " it out: that comes first"
+            f"{', '.join(silent)}: unreachable. First restore or replace the node with `meshlab apply`, or remove it"
+            " with `--retire`"
         )
     for master in voteless:
         insist_on_nothing_to_lose(situation, master.name)
     for stranger in roll.strangers:
         if not stranger.learner and answers(situation.context, stranger.address, maintenance=False):
             raise CannotPlan(
-                f"{stranger.name} at {stranger.address} votes, answers, and is not in the spec: write it there, and"
-                " `--retire` it if it is to go"
+                f"{stranger.name} at {stranger.address} is a running etcd voter that is not in the spec: add it to"
+                " the spec, then use `--retire` if you want to remove it"
             )
 
 
@@ -94,16 +90,16 @@ def _taken_out(draft: Draft, roll: Roll, stranger: Stranger, before: str) -> str
     return draft.add(
         f"{_STRANGER}{stranger.id}",
         "talos.member",
-        f"Take {stranger.name} out of etcd's members",
-        "etcd takes one learner at a time: while this one is there, no master can join."
+        f"Remove etcd member {stranger.name}",
+        "etcd allows one learner at a time, so this one blocks control-plane nodes from joining."
         if stranger.learner
-        else "It is no master and does not answer, and still counts for the quorum.",
+        else "This member is unreachable and not in the spec, but still counts towards quorum.",
         CALL,
         before,
         system="talos",
         intent="remove",
         settings={"member": stranger.id, "control_plane": list(roll.voters)},
-        natural_key=f"the member {stranger.id}",
+        natural_key=f"etcd member {stranger.id}",
     )
 
 
@@ -111,15 +107,15 @@ def _joined(draft: Draft, roll: Roll, master: Machine, before: Sequence[str]) ->
     return draft.add(
         f"etcd/rejoin-{master.name}",
         "talos.rejoin",
-        f"Let etcd on {master.name} join anew",
-        "It has no vote, so nothing counts that it alone holds. The machine reboots; what is on user volumes stays.",
+        f"Wipe etcd data on {master.name} and rejoin it",
+        "Wipes EPHEMERAL (etcd data, images, logs) on this non-voting node and reboots it. User volumes are kept.",
         REBOOT,
         *before,
         system="talos",
         settings={"machine": master.name, "address": master.address, "control_plane": list(roll.voters)},
-        preconditions=("the others have a quorum without it",),
+        preconditions=("etcd has quorum without this node",),
         effects=(Effect(master.name, during=State.BOOTING),),
-        caution="A master that has only just begun to join is a learner too, and needs none of this."
+        caution="A node that has just started joining etcd is also a learner and needs no repair."
         if master.address in roll.members
         else "",
     )

@@ -39,9 +39,7 @@ def plan_reboot(
     """
     for number, name in enumerate(machines):
         if name in machines[:number]:
-            raise InputError.single(
-                "--reboot", f"{name} is named twice", "one reboot of each machine is planned"
-            )
+            raise InputError.single("--reboot", f"{name} is listed twice", "list each machine once")
 
     def write(draft: Draft, _: Situation) -> None:
         before: list[str] = []
@@ -65,11 +63,11 @@ def reboot_step(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
         f"talos/reboot-{name}",
         "talos.reboot",
         f"Reboot {name}",
-        "Its pods are down meanwhile; a Vault pod with Shamir keys comes back sealed.",
+        "The node's pods are down during the reboot; a Vault pod with Shamir keys restarts sealed.",
         REBOOT,
         *before,
         settings={"address": machine.address},
-        natural_key=f"boot id of {machine.address}",
-        preconditions=("the guard finds every quorum safe without it",),
+        natural_key=f"boot ID of {machine.address}",
+        preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
     )

@@ -64,11 +64,11 @@ def _look(silent: Iterable[str], leaving: Sequence[str], lost: Collection[str]) 
     for name in leaving:
         if name in down and name not in lost:
             raise CannotPlan(
-                f"{name} does not answer, so it can neither be drained nor wiped. Start it, or say that it is gone for"
-                f" good: --lost {name}; its disk then keeps the cluster's keys"
+                f"{name} is unreachable and cannot be drained or wiped. Start it, or pass --lost {name} if it is"
+                " permanently lost; the cluster's keys then remain on its disk"
             )
         if name in lost and name not in down:
-            raise CannotPlan(f"{name} answers, so it is not lost; leave --lost {name} out")
+            raise CannotPlan(f"{name} is still reachable, so not lost; remove --lost {name}")
 
 
 def retired(plan: Plan) -> tuple[str, ...]:
@@ -87,26 +87,24 @@ def _check(topology: Topology, leaving: Sequence[Machine], lost: Collection[str]
     names = [machine.name for machine in leaving]
     for name in lost:
         if name not in names:
-            raise InputError.single("--lost", f"{name} is not retired", f"add --retire {name}")
+            raise InputError.single("--lost", f"{name} is not being retired", f"add --retire {name}")
     for machine in leaving:
         holds = [workload.name for workload in topology.workloads if machine.name in workload.machines]
         if holds:
             raise CannotPlan(
-                f"{machine.name} holds the data of {', '.join(holds)}: give it another machine in the spec and apply"
-                " that first; what is on the disk goes with the machine"
+                f"{machine.name} holds the data of {', '.join(holds)}, which retiring it would lose: first move the"
+                " workload to another machine in the spec and apply that"
             )
     masters = [machine.name for machine in leaving if machine.role == "control-plane"]
     if len(masters) > 1:
-        raise CannotPlan(f"masters leave one at a time, each with a plan of its own: begin with {masters[0]}")
+        raise CannotPlan(f"retire control-plane nodes one at a time: start with {masters[0]}")
     if masters and len(topology.control_plane) == 1:
-        raise CannotPlan(f"{masters[0]} is the only master: `meshlab destroy` gives the cluster up")
+        raise CannotPlan(f"cannot retire {masters[0]}, the only control-plane node: use `meshlab destroy`")
 
 
 def _members(situation: Situation) -> tuple[str, ...]:
     if situation.etcd is None:
-        raise CannotPlan(
-            "etcd does not tell its members, so it has no quorum: a master leaves only a group that is whole"
-        )
+        raise CannotPlan("cannot retire a control-plane node while etcd has no quorum")
     return situation.etcd.members
 
 
@@ -130,7 +128,7 @@ def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], b
                 f"talos/etcd-without-{name}",
                 "talos.etcd-voters",
                 f"Wait for {len(others)} etcd voters",
-                "The others must be whole before anything else is touched.",
+                "The remaining etcd members must be healthy before the run continues.",
                 VOTERS,
                 *last,
                 settings={"control_plane": others, "without": [machine.name, machine.address]},
@@ -140,8 +138,8 @@ def _leave(draft: Draft, machine: Machine, lost: bool, masters: Sequence[str], b
         draft.add(
             f"kubernetes/node-{name}",
             "kubernetes.node",
-            f"Forget the node {name}",
-            "Kubernetes would wait for its kubelet, and keep its pods as they were.",
+            f"Delete the Node object {name}",
+            "Otherwise Kubernetes keeps the node and its pods, waiting for the kubelet to return.",
             CALL,
             *last,
             intent="remove",
@@ -159,10 +157,10 @@ def _released(draft: Draft, machine: Machine, lost: bool, before: Sequence[str])
     return draft.add(
         f"omni/member-{machine.name}",
         "omni.member",
-        f"Have Omni take {machine.name} out of the cluster",
-        "It is gone for good, so Omni forgets it; its disk keeps the cluster's keys."
+        f"{'Remove' if lost else 'Remove and wipe'} {machine.name} through Omni",
+        "Deletes the lost machine from Omni. The cluster's keys remain on its disk."
         if lost
-        else "A master leaves etcd first. Then Omni wipes the machine: the cluster's keys and data go from its disk.",
+        else "Omni removes any etcd membership, then destroys the cluster's keys and data on the node's disk.",
         RESET,
         *before,
         intent="remove",
@@ -176,8 +174,8 @@ def _forgotten(draft: Draft, machine: Machine, before: str) -> str:
     return draft.add(
         f"omni/forgotten-{machine.name}",
         "omni.forgotten",
-        f"Let Omni forget {machine.name}",
-        "Its instance is terminated, and would stay in Omni's list as disconnected.",
+        f"Remove {machine.name} from Omni",
+        "Omni would otherwise list the terminated instance as disconnected.",
         CALL,
         before,
         intent="remove",
@@ -190,13 +188,13 @@ def _no_member(draft: Draft, machine: Machine, others: Sequence[str], before: Se
     return draft.add(
         f"talos/member-{name}",
         "talos.member",
-        f"Take {name} out of etcd's members",
-        "A member that is gone still counts for the quorum, until it is taken out.",
+        f"Remove etcd member {name}",
+        "A departed member counts towards quorum until it is removed.",
         CALL,
         *before,
         intent="remove",
         settings={"machine": name, "address": machine.address, "control_plane": others},
-        natural_key=f"the member at {machine.address}",
+        natural_key=f"etcd member at {machine.address}",
     )
 
 
@@ -205,8 +203,8 @@ def _drained(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
     return draft.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
-        f"Let the pods leave {name}",
-        "They go to other machines, each in its own time.",
+        f"Drain {name}",
+        "Evicts pods gracefully so that they are rescheduled on other nodes.",
         DRAIN,
         *before,
         settings={"node": name},
@@ -221,8 +219,8 @@ def _wiped(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
             draft.add(
                 f"talos/forfeit-{name}",
                 "talos.forfeit",
-                f"Hand etcd's leadership on, if {name} has it",
-                "Handed over it costs milliseconds; lost with the machine, an election.",
+                f"Move etcd leadership off {name}",
+                "A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
                 CALL,
                 *last,
                 settings={"address": machine.address},
@@ -232,11 +230,11 @@ def _wiped(draft: Draft, machine: Machine, before: Sequence[str]) -> str:
         f"talos/wipe-{name}",
         "talos.config",
         f"Wipe {name}",
-        "The cluster's keys and data go from its disk. What is on user volumes stays.",
+        "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes are kept.",
         RESET,
         *last,
         intent="remove",
         settings={"address": machine.address},
-        natural_key=f"{machine.address} answers to our certificate",
+        natural_key=f"{machine.address} accepts the cluster's client certificate",
         effects=(Effect(name, during=State.BOOTING, after=State.DOWN),),
     )

@@ -19,8 +19,8 @@ from meshlab.provision.systems.talos.planned import REBOOT
 from meshlab.provision.systems.talos.upkeep.troubles import FULL, OF_THE_SYSTEM
 
 OF_A_WORKLOAD = (
-    "what cannot write ends. Prune its data with its own program, or give it a larger disk; delete no file of a"
-    " database by hand"
+    "the workload will crash when it cannot write. Prune its data with its own tools or use a larger disk; never"
+    " delete database files manually"
 )
 
 
@@ -40,7 +40,7 @@ def plan_room(topology: Topology, target: Target, name: str) -> Plan:
     return planned(
         topology,
         target,
-        f"Make room on {name}",
+        f"Wipe EPHEMERAL on {name}",
         lambda draft, situation: _write(draft, situation, machine),
         same=lambda plan: emptied(plan) == name,
     )
@@ -60,13 +60,13 @@ def insist_on_nothing_to_lose(situation: Situation, name: str) -> None:
         It does, or the machine does not say.
     """
     if name not in situation.troubles:
-        raise CannotPlan(f"{name}: no answer. `meshlab status` says what is down")
+        raise CannotPlan(f"{name} is unreachable; check `meshlab status`")
     own = tuple(f"{place}/" for place in situation.troubles[name].used if place != OF_THE_SYSTEM)
     lost = [volume for volume, path in situation.volumes_on(name).items() if not f"{path}/".startswith(own)]
     if lost:
         raise CannotPlan(
-            f"the system volume of {name} would be wiped, and holds the persistent volumes {', '.join(lost)}: move"
-            " their data to a user volume first"
+            f"wiping EPHEMERAL on {name} would destroy the PersistentVolumes {', '.join(lost)}: move their data to a"
+            " user volume first"
         )
 
 
@@ -77,36 +77,34 @@ def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
     if used.get(OF_THE_SYSTEM, 0.0) < FULL:
         full = [place for place, share in used.items() if share >= FULL]
         raise CannotPlan(
-            f"it is {', '.join(full)} that is full on {name}: {OF_A_WORKLOAD}"
+            f"{', '.join(full)} is full on {name}, not EPHEMERAL: {OF_A_WORKLOAD}"
             if full
-            else f"no volume of {name} is fuller than {max(used.values(), default=0.0):.0%}"
+            else f"no wipe is needed: the fullest volume on {name} is at {max(used.values(), default=0.0):.0%}"
         )
     if draft.mode == "omni":
         raise CannotPlan(
-            f"Omni lets nobody else wipe a volume: `--retire {name}`, then `meshlab apply` takes it in anew"
+            f"only Omni can wipe this node: use `--retire {name}`, then `meshlab apply` to rejoin it"
         )
     settings: dict[str, object] = {"address": machine.address}
     before = []
     if machine.role == "control-plane":
         others = [at for at in (situation.etcd.voters if situation.etcd else ()) if at != machine.address]
         if len(others) < 2:
-            raise CannotPlan(
-                f"fewer than two other masters vote, so etcd cannot do without the copy on {name}"
-            )
+            raise CannotPlan(f"cannot wipe etcd data on {name}: fewer than two other voters would remain")
         settings |= {"machine": name, "control_plane": others}
         before = [save_etcd(draft, others[0])]
     last = draft.add(
         f"talos/empty-{name}",
         "talos.empty",
-        f"Boot {name} with an empty system volume",
-        f"It is {used[OF_THE_SYSTEM]:.0%} full. Images are pulled again, a master copies etcd from the others;"
-        " what is on user volumes stays.",
+        f"Wipe EPHEMERAL{', including etcd data,' if before else ''} on {name} and reboot",
+        f"The volume is {used[OF_THE_SYSTEM]:.0%} full. Images are pulled again and any etcd data is resynced from"
+        " peers. User volumes are kept.",
         REBOOT,
         *before,
         settings=settings,
-        natural_key=f"boot id of {machine.address}",
-        preconditions=("the guard finds every quorum safe without it",),
+        natural_key=f"boot ID of {machine.address}",
+        preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.BOOTING),),
-        caution="Its logs go, and all that pods keep in folders of the machine: `meshlab incident collect` saves logs.",
+        caution="Destroys all logs and pod data outside user volumes. `meshlab incident collect` saves the logs.",
     )
     pods_back(draft, machine, control_plane_back(draft, machine, last))

@@ -49,8 +49,7 @@ def running(context: Context, topology: Topology) -> Running:
     silent = [name for name, answer in told.items() if answer is None]
     if silent:
         raise LiveError(
-            f"{', '.join(silent)}: no answer on the Talos API. A cluster is upgraded when it is whole: `meshlab status`"
-            " says what is down"
+            f"{', '.join(silent)}: Talos API unreachable. An upgrade needs every node up; check `meshlab status`"
         )
 
     def nodes() -> dict[str, str]:
@@ -61,7 +60,7 @@ def running(context: Context, topology: Topology) -> Running:
     known = insisted(nodes)
     missing = [machine.name for machine in topology.machines if machine.name not in known]
     if missing:
-        raise LiveError(f"{', '.join(missing)}: not a node of the cluster yet; bring-up comes first")
+        raise LiveError(f"{', '.join(missing)}: not in the cluster yet; run `meshlab apply` before upgrading")
     said = {name: answer for name, answer in told.items() if answer is not None}
     return Running(
         {name: answer.talos for name, answer in said.items()},
@@ -81,7 +80,7 @@ class _Answer:
 
 def _asked(context: Context, machine: Machine) -> _Answer:
     with (
-        talos_errors(f"asking {machine.name}"),
+        talos_errors(f"querying {machine.name}"),
         context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
     ):
         version = client.talos_version()

@@ -34,12 +34,12 @@ def plan_save(topology: Topology, target: Target, what: Saved) -> Plan:
             save_vault(draft, insist_on_token(draft, situation))
         elif situation.etcd is None:  # what a master without a quorum holds may be old
             raise CannotPlan(
-                "no etcd serves now: `--recover etcd` saves what is left before it does anything else"
+                "cannot snapshot etcd without quorum: `--recover etcd` backs up the remaining data first"
             )
         else:
             save_etcd(draft, situation.etcd.serving)
 
-    return planned(topology, target, f"Save what {what} of {topology.name} holds", write)
+    return planned(topology, target, f"Snapshot {what} in {topology.name}", write)
 
 
 def insist_on_token(draft: Draft, situation: Situation, *, half_way: bool = False) -> list[str]:
@@ -52,12 +52,12 @@ def insist_on_token(draft: Draft, situation: Situation, *, half_way: bool = Fals
     """
     workload = draft.vault()
     if workload is None:
-        raise CannotPlan("the spec has no Vault")
+        raise CannotPlan("the spec has no Vault workload")
     box = situation.context.strongbox
     if not has_token(draft.target, box):
         raise CannotPlan(
-            "Vault's root token was revoked, and the target names no other (vault_token_file): name one, or holders"
-            " of the shares do it by hand (`bao operator`, `vault operator`)"
+            "Vault's root token was revoked: set vault_token_file in the target, or do this manually with the key"
+            " shares (`bao operator`, `vault operator`)"
         )
     if SEAL_TO_COME in box and not half_way:
         raise CannotPlan(HALF_WAY)
@@ -69,8 +69,8 @@ def save_vault(draft: Draft, pods: list[str], *needs: str, name: str = "vault/sa
     return draft.add(
         name,
         "vault.save",
-        "Save what Vault holds now",
-        "A raft snapshot, sealed once more by the strongbox, beside the journal; `--recover vault` puts it back.",
+        "Take a Vault snapshot",
+        "Saves an encrypted Raft snapshot in the state directory; `--recover vault` restores it.",
         SAVE,
         *needs,
         settings={"pods": pods},
@@ -82,8 +82,8 @@ def save_etcd(draft: Draft, address: str) -> str:
     return draft.add(
         "etcd/save",
         "talos.save-etcd",
-        "Save what etcd holds now",
-        "A snapshot, sealed by the strongbox, beside the journal: every object of Kubernetes, secrets too.",
+        "Take an etcd snapshot",
+        "Saves all Kubernetes objects, including Secrets, encrypted in the state directory.",
         SAVE,
         system="talos",
         settings={"address": address},

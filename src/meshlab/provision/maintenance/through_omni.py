@@ -22,16 +22,16 @@ MACHINE_S, EMBEDDED_S = 360.0, 8.0
 PROGRAM_S = 30.0
 
 _SEALED = (
-    "Omni does not know that a Vault pod comes back sealed. While one is, Vault can lose no other; this run unseals"
-    " it within seconds. "
+    "Vault pods restart sealed, and Omni does not unseal them. This run does so within seconds; until then Vault"
+    " cannot tolerate another failure. "
 )
 _HELD = (
-    "Where the run is interrupted the upgrade waits, for Vault's disruption budget keeps Omni from draining the next"
-    " master: type the same command again."
+    "If the run is interrupted, Vault's PodDisruptionBudget stops Omni from draining the next control-plane node:"
+    " repeat the command to resume."
 )
 _LATE = (
-    "A Talos before 1.13 waits for Vault's disruption budget for 5 minutes, and reboots then all the same: a run that"
-    " is interrupted for longer leaves two pods sealed, and Vault without its quorum until they are unsealed."
+    "Talos before 1.13 reboots after waiting 5 minutes for Vault's PodDisruptionBudget. Interrupting the run for"
+    " longer leaves two pods sealed and Vault without quorum until you unseal them."
 )
 
 
@@ -54,24 +54,22 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
                 draft,
                 "vault-budget",
                 vault.disruption_budget(),
-                "Omni drains each machine before its reboot; this keeps it from the next one while a pod is sealed.",
+                "Stops Omni from draining the next node while a Vault pod is sealed.",
             ),
-            _vault_voters(
-                draft, "before", "With one of them missing, the first reboot could take the quorum.", ()
-            ),
+            _vault_voters(draft, "before", "With a voter missing, the first reboot could lose quorum.", ()),
         ]
     beside = all(installs_beside(version) for version in (wanted, *runs.values()))
     count = len(machines)
     asked = draft.add(
         "omni/talos-version",
         "omni.version",
-        f"Have Omni upgrade Talos to {wanted}",
-        "Omni installs, drains and reboots one machine after the other, masters first, each when all others are ready.",
+        f"Upgrade Talos to {wanted} through Omni",
+        "Omni upgrades, drains and reboots one node at a time, control plane first, when all others are ready.",
         CALL,
         *before,
         settings={"software": "talos", "version": wanted},
         natural_key=f"the cluster {draft.topology.name} in Omni",
-        preconditions=("the guard finds every quorum safe without any one of them",),
+        preconditions=("etcd and Vault keep quorum with any one node down",),
         effects=tuple(Effect(machine.name, during=State.BOOTING) for machine in machines),
         until="omni/talos-upgraded",
         caution=_SEALED + (_HELD if beside else _LATE) if workload and workload.seal != "awskms" else "",
@@ -80,8 +78,8 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
         draft.add(
             "omni/talos-upgraded",
             "omni.upgraded",
-            f"Wait until Omni has upgraded {count} machine{'' if count == 1 else 's'}",
-            "A Talos that does not boot is told: Omni would try it for ever.",
+            f"Wait for Omni to upgrade {count} node{'' if count == 1 else 's'}",
+            "Reports a Talos version that fails to boot, which Omni would retry indefinitely.",
             Takes(count * MACHINE_S, 0.3, count * EMBEDDED_S),
             asked,
             intent="check",
@@ -93,13 +91,13 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
         kept = draft.add(
             "vault/kept-unsealed",
             "vault.kept-unsealed",
-            "Unseal each Vault pod as soon as it is back",
-            "Omni goes on to the next master without asking for Vault.",
+            "Unseal each Vault pod as it restarts",
+            "Omni moves on to the next control-plane node without checking Vault.",
             Takes(count * MACHINE_S, 0.3, count * EMBEDDED_S),
             asked,
             settings=follows | {"pods": pods},
         )
-        why = "Each votes again and follows its leader."
+        why = "Confirms that every Vault pod is a healthy voter again."
         ends.append(_vault_voters(draft, "after", why, (*ends, kept)))
     _whole(draft, ends)
 
@@ -112,8 +110,8 @@ def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -
     asked = draft.add(
         "omni/kubernetes-version",
         "omni.version",
-        f"Have Omni upgrade Kubernetes to {wanted}",
-        "Omni goes program after program and machine after machine, API servers first, each when all others are ready.",
+        f"Upgrade Kubernetes to {wanted} through Omni",
+        "Omni upgrades one component and node at a time, API servers first, when all others are ready.",
         CALL,
         _account(draft),
         settings={"software": "kubernetes", "version": wanted},
@@ -123,8 +121,8 @@ def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -
     followed = draft.add(
         "omni/kubernetes-upgraded",
         "omni.upgraded",
-        "Wait until Omni has upgraded every program",
-        "Pods run on; each API server is away for seconds.",
+        "Wait for Omni to upgrade all Kubernetes components",
+        "Pods keep running; each API server is down for a few seconds.",
         Takes(programs * PROGRAM_S, 0.3, programs * 3.0),
         asked,
         intent="check",
@@ -134,7 +132,7 @@ def upgrade_kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -
         "kubernetes/kube-proxy",
         "kubernetes.proxy",
         f"Upgrade kube-proxy to {wanted}",
-        "Omni changes the machines' configurations; the DaemonSet in the cluster it leaves to people.",
+        "Omni updates the machine configs but not the kube-proxy DaemonSet.",
         CALL,
         followed,
         settings={"version": wanted},
@@ -148,8 +146,8 @@ def _account(draft: Draft) -> str:
     return draft.add(
         "omni/account",
         "omni.account",
-        "Look at Omni",
-        "Whether it answers and offers these versions is known before anything changes.",
+        "Check the Omni account",
+        "Checks that Omni is reachable and offers these versions before changing anything.",
         CALL,
         settings={"talos": versions.talos, "kubernetes": versions.kubernetes},
     )
@@ -176,7 +174,7 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
         "talos/etcd-voters",
         "talos.etcd-voters",
         f"Wait for {len(draft.control_plane)} etcd voters",
-        "Omni calls a machine ready without asking whether its etcd votes.",
+        "Omni reports a node as ready without checking that it is an etcd voter.",
         ETCD_VOTERS,
         *needs,
         settings=masters,
@@ -184,8 +182,8 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
     draft.add(
         "kubernetes/api",
         "kubernetes.api",
-        "Wait for the Kubernetes API on every master",
-        "What people do next goes through it.",
+        "Wait for all Kubernetes API servers",
+        "Confirms that every API server is ready after the upgrade.",
         API,
         *needs,
         settings=masters,
@@ -195,8 +193,8 @@ def _whole(draft: Draft, needs: Sequence[str]) -> None:
             draft.add(
                 f"chains/{called}",
                 "chains.serves",
-                f"Wait until {called} serves again",
-                "It comes back by itself, on its own disk, and then catches up with what happened meanwhile.",
+                f"Wait for {called} to serve RPC again",
+                "The chain node restarts with its existing data, then catches up on missed blocks.",
                 SERVES[chain.role],
                 *needs,
                 settings={"pods": {f"{called}-0": machine}},

@@ -109,8 +109,8 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
     installed = draft.add(
         f"talos/install-{name}",
         "talos.install",
-        f"Install Talos {wanted} on {name}, beside the running one",
-        "It is pulled and written while the machine works on: only the next boot takes it, and the former one stays.",
+        f"Install Talos {wanted} on {name} for the next boot",
+        "The node keeps running during the install. The current version is kept for rollback.",
         PULL,
         *before,
         settings=settings,
@@ -118,20 +118,20 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
     last = draft.add(
         f"kubernetes/drain-{name}",
         "kubernetes.drain",
-        f"Let the pods leave {name}",
-        "Each ends in its own time: a chain node that is cut off loses what it had not written, and replays it.",
+        f"Drain {name}",
+        "Stops pods gracefully: a chain node that is killed loses unflushed data and must replay it.",
         DRAIN,
         installed,
         settings={"node": name},
-        preconditions=("the guard finds every quorum safe without the machine",),
+        preconditions=("etcd and Vault keep quorum without this node",),
         effects=(Effect(name, during=State.DOWN),),
     )
     if machine.role == "control-plane":
         last = draft.add(
             f"talos/forfeit-{name}",
             "talos.forfeit",
-            f"Hand etcd's leadership on, if {name} has it",
-            "Handed over it costs milliseconds; lost with the machine, an election.",
+            f"Move etcd leadership off {name}",
+            "A leadership transfer takes milliseconds and avoids an election timeout. Skipped on a follower.",
             CALL,
             last,
             settings={"address": machine.address},
@@ -139,19 +139,19 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
     last = draft.add(
         f"talos/upgrade-{name}",
         "talos.upgrade",
-        f"Boot {name} with Talos {wanted}",
-        "One that does not boot is given up by the machine, which comes back with the former; the run stops then.",
+        f"Reboot {name} into Talos {wanted}",
+        "If the new version fails to boot, the node rolls back and the run stops.",
         REBOOT,
         last,
         settings=settings,
-        natural_key=f"boot id of {machine.address}",
+        natural_key=f"boot ID of {machine.address}",
         effects=(Effect(name, during=State.BOOTING),),
     )
     noted = draft.add(
         f"talos/installer-{name}",
         "talos.image",
-        f"Name the new installer in the configuration of {name}",
-        "Otherwise the configuration says another version than the spec, and a reinstallation would take the old one.",
+        f"Update the installer image in the machine config of {name}",
+        "Otherwise the machine config differs from the spec, and a reinstall would use the old version.",
         CALL,
         last,
         settings={"address": machine.address, "place": INSTALLER, "version": wanted},
@@ -160,8 +160,8 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
     last = draft.add(
         f"kubernetes/uncordon-{name}",
         "kubernetes.uncordon",
-        f"Let pods come to {name} again",
-        "Those whose data is on its disk wait for this.",
+        f"Uncordon {name}",
+        "Pods with local volumes on this node stay Pending until it is uncordoned.",
         CALL,
         last,
         settings={"node": name},
@@ -180,7 +180,7 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
                 f"kubernetes/{program}-{machine.name}",
                 "kubernetes.version",
                 f"Upgrade {program} on {machine.name} to {wanted}",
-                _WHY.get(program, "One machine after the other; another one leads meanwhile."),
+                _WHY.get(program, "Upgraded one node at a time; another replica takes over as leader."),
                 PROGRAM,
                 *before,
                 settings={
@@ -195,8 +195,8 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
                 last = draft.add(
                     f"kubernetes/api-after-{machine.name}",
                     "kubernetes.api",
-                    "Wait for the Kubernetes API on every master",
-                    "The next one goes only when this one answers again.",
+                    "Wait for all Kubernetes API servers",
+                    "This API server must be ready before the next one is upgraded.",
                     PROGRAM,
                     last,
                     settings={"control_plane": draft.control_plane},
@@ -205,7 +205,7 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
 
 
 _WHY = {
-    "kube-apiserver": "It is away for seconds; clients go to another one. No other program may be newer than it.",
-    "kube-proxy": "The DaemonSet gets the new image; each node starts it anew.",
-    "kubelet": "It starts anew, and its pods run on.",
+    "kube-apiserver": "Upgraded first, as no component may be newer. Clients use another API server for a few seconds.",
+    "kube-proxy": "Updates the DaemonSet image, which restarts kube-proxy on each node.",
+    "kubelet": "The kubelet restarts; its pods keep running.",
 }

@@ -28,13 +28,13 @@ def refuse_path(software: str, runs: Mapping[str, str], wanted: str) -> None:
         there, goal = numbers(version), numbers(wanted)
         if there > goal:
             raise CannotPlan(
-                f"{machine} runs {software} {version}, the spec says {wanted}: going back is no upgrade, and what a"
-                f" newer release has written an older one may not read. Write {version} into the spec"
+                f"{machine} runs {software} {version}, but the spec has {wanted}: downgrades are not supported, as"
+                f" older releases may not read newer data. Set {version} in the spec"
             )
         if there[0] != goal[0] or goal[1] > there[1] + 1:
             raise CannotPlan(
-                f"{machine} runs {software} {version}, the spec says {wanted}: one minor release after the other, each"
-                f" with its newest patch. Write a {there[0]}.{there[1] + 1} into the spec first"
+                f"{machine} runs {software} {version}, but the spec has {wanted}: upgrades cannot skip a minor"
+                f" release. Upgrade to the latest {there[0]}.{there[1] + 1} patch first"
             )
 
 
@@ -47,7 +47,7 @@ def refuse_pair(talos: str, kubernetes: str) -> None:
         Says which it runs.
     """
     if why := mismatch(talos, kubernetes):
-        raise CannotPlan(f"{why}: upgrade the other one first")
+        raise CannotPlan(f"{why}: order the Talos and Kubernetes upgrades so that they stay compatible")
 
 
 def _minor(version: str) -> Version:

@@ -101,7 +101,7 @@ class Context:
             if time.monotonic() >= deadline:
                 hint = f". {probe.hint}" if isinstance(probe, Absent) and probe.hint else ""
                 raise StepFailed(
-                    f"{what}: not within {deadline_s:.0f} s; last seen: {probe.reason or 'nothing'}{hint}"
+                    f"{what}: timed out after {deadline_s:.0f} s; last status: {probe.reason or 'none'}{hint}"
                 )
             if self.stop.wait(self.target.patience.poll):
                 raise StepFailed(f"{what}: the run was stopped while waiting", "retry")

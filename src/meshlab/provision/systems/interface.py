@@ -42,7 +42,7 @@ class Operation(ABC):
 
     def undo(self, context: Context) -> Result:
         """Makes it be gone. What is gone already is fine."""
-        raise StepFailed(f"{self.step.title}: there is no way back from this step")
+        raise StepFailed(f"{self.step.title}: this step cannot be undone")
 
     def rights(self) -> set[Right]:
         """Gives what its credentials must be allowed on AWS, Kubernetes and Vault, whatever it finds there."""
@@ -100,7 +100,7 @@ class Claim:
 
 def versions_claim(what: str, software: str, wanted: str, running: Mapping[str, str]) -> Claim:
     """Claims that everywhere the version runs that the design names; says which others there are, and where."""
-    others = [f"{name} {version or 'does not say'}" for name, version in running.items() if version != wanted]
+    others = [f"{name} {version or 'unknown'}" for name, version in running.items() if version != wanted]
     right = len(running) - len(others)
     measured = f"{right} of {len(running)}" + (f"; {', '.join(others)}" if others else "")
     return Claim(f"every {what} runs {software} {wanted}", measured, bool(running) and not others)

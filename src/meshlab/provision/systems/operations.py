@@ -26,5 +26,5 @@ def operation_for(step: Step) -> Operation:
         return OPERATIONS[step.operation](step)
     except KeyError:
         raise StepFailed(
-            f"the plan names the operation {step.operation!r}, which this version of meshlab does not have"
+            f"this version of meshlab does not support the plan's operation {step.operation!r}"
         ) from None

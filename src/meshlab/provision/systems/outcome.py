@@ -87,5 +87,5 @@ class NothingToAsk(StepFailed):
     """
 
     def __init__(self, missing: str) -> None:
-        super().__init__(f"it needs {missing}, which is not there")
+        super().__init__(f"this step requires {missing}, which does not exist")
         self.missing = missing

@@ -13,7 +13,7 @@ from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed
 from meshlab.provision.systems.rights import Right
 from meshlab.provision.systems.table import SYSTEMS
 
-HOLDS = "holds"
+HOLDS = "passed"
 """How a claim that holds begins when it is told on the way."""
 CLAIMS = Takes(10.0, 0.3, 3.0)
 
@@ -29,16 +29,16 @@ class VerifyClaims(Operation):
         return {right for system in SYSTEMS for right in system.claims_take(parts[system.name])}
 
     def probe(self, context: Context) -> Probe:
-        return Absent("claims are measured anew each time")
+        return Absent("verification checks run every time")
 
     def perform(self, context: Context) -> Result:
         claims = verify(context, Subject(self.settings["machines"], self.settings["parts"]))
         for claim in claims:
-            context.say(f"{HOLDS if claim.holds else 'DOES NOT HOLD'}: {claim.claim} ({claim.measured})")
+            context.say(f"{HOLDS if claim.holds else 'FAILED'}: {claim.claim} ({claim.measured})")
         failed = [claim.claim for claim in claims if not claim.holds]
-        said = f"{len(claims) - len(failed)} of {len(claims)} claims hold"
+        said = f"{len(claims) - len(failed)} of {len(claims)} checks passed"
         if failed:
-            said += "; not: " + "; ".join(failed)
+            said += "; failed: " + "; ".join(failed)
         return {"holds": not failed, "said": said, "claims": [claim.to_dict() for claim in claims]}
 
 
@@ -62,7 +62,7 @@ def _measured(context: Context, subject: Subject, check: Check) -> list[Claim]:
         return list(check(context, subject))
     except (StepFailed, LiveError) as error:
         what = (check.__doc__ or check.__name__).strip().rstrip(".")
-        return [Claim(what, f"cannot be measured: {error}", False)]
+        return [Claim(what, f"could not be checked: {error}", False)]
 
 
 def verify_steps(draft: Draft) -> None:
@@ -70,8 +70,8 @@ def verify_steps(draft: Draft) -> None:
     draft.add(
         "verify/claims",
         "verify.claims",
-        "Prove each claim of the design",
-        "What was asked for is measured on the running cluster, claim by claim; nothing is taken on trust.",
+        "Verify the cluster against the spec",
+        "Runs every verification check on the live cluster.",
         CLAIMS,
         *draft.ends,
         intent="check",

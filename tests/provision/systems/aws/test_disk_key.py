@@ -50,14 +50,14 @@ def test_a_key_that_somebody_switched_off_or_gave_up_is_had_back_and_not_replace
 
     plan = account.compared(account.plan(cluster, only=DISK_KEY, serial=1))
 
-    assert plan.reasons[DISK_KEY] == f"the state is {state}, not Enabled"
+    assert [(e.place, e.there, e.wanted) for e in plan.edits[DISK_KEY]] == [("state", state, "Enabled")]
     assert account.carry(plan) is Outcome.DONE
     assert ours(account) == [key]
 
 
 def test_a_destroy_says_what_goes_with_the_key(account: Account, cluster: Topology) -> None:
     step = account.plan(cluster, "destroy")[f"remove/{DISK_KEY}"]
-    assert step.caution.startswith("Snapshots of the masters' disks are lost with this key, in 30 days")
+    assert "disks become unreadable in 30 days" in step.caution
 
 
 @pytest.mark.long
@@ -83,7 +83,7 @@ def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_
         )
 
         assert account.carry(on_aws) is Outcome.NEEDS_YOU
-        assert "Kubernetes has made" in account.said and volume in account.said
+        assert "created by Kubernetes" in account.said and volume in account.said
         ec2.delete_volume(VolumeId=volume)
         assert account.carry(on_aws) is Outcome.DONE
 

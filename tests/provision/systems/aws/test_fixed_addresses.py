@@ -150,7 +150,7 @@ def test_who_gives_running_masters_fixed_addresses_is_told_what_they_lose(
 
     plan = account.compared(account.plan(cluster, serial=1))
 
-    assert plan.reasons["aws/address-master-1"].startswith(f"it loses {first.public_ip}, and its tunnels")
+    assert plan.reasons["aws/address-master-1"].startswith(f"replaces public IP {first.public_ip};")
     assert account.carry(plan) is Outcome.DONE
     assert account.carry(account.plan(loose, "destroy", serial=2)) is Outcome.DONE, (
         "also what the spec has no more"
@@ -203,9 +203,7 @@ def test_too_few_addresses_are_said_before_anything_is_made(account: Account, cl
 
     assert account.carry(account.plan(cluster)) is Outcome.FAILED
 
-    assert (
-        "it may have 5 elastic IPs and has 3, 3 more are needed: raise the quota L-0263D0A3" in account.said
-    )
+    assert "3 more Elastic IPs are needed, but 3 of 5 are in use: raise the quota L-0263D0A3" in account.said
     assert account.ours("vpc") == []
 
 

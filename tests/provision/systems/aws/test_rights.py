@@ -94,7 +94,9 @@ def test_without_any_one_statement_the_run_fails(
         assert account.carry(account.plan(whole(cluster))) is Outcome.DONE
     account.cloud.caller.policy = without(policy_of(purpose), name)
     assert account.carry(account.plan(whole(cluster), purpose, serial=1)) is Outcome.FAILED
-    assert "not authorized" in account.said or "may not" in account.said or "error on launch" in account.said
+    assert (
+        "not authorized" in account.said or "missing IAM" in account.said or "error on launch" in account.said
+    )
 
 
 def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) -> None:

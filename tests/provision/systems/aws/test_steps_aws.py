@@ -255,7 +255,7 @@ def test_a_rule_that_somebody_added_and_a_protection_that_was_lifted_are_drift_a
     found = account.compared(account.plan(cluster, serial=1))
 
     assert [step.id for step in found.changes] == ["aws/security-group", "aws/master-1"]
-    assert found.reasons["aws/master-1"] == "it is not protected against termination"
+    assert found.reasons["aws/master-1"] == "termination protection is off"
     assert "lets in tcp 6443 from 0.0.0.0/0" in found.reasons["aws/security-group"]
     assert diff(found, found["aws/security-group"])[2:] == ["- lets in: tcp 6443 from 0.0.0.0/0"]
     assert account.carry(found) is Outcome.DONE
@@ -276,7 +276,7 @@ def test_the_journal_joins_with_the_clouds_own_log(account: Account, cluster: To
 def test_an_api_port_open_to_the_world_is_not_planned(account: Account, cluster: Topology) -> None:
     (firewall,) = cluster.of(Firewall)
     opened = replace(firewall, rules=(*firewall.rules, FirewallRule("tcp", (6443, 6443), ("0.0.0.0/0",))))
-    with pytest.raises(CannotPlan, match=r"Kubernetes API .* to the world"):
+    with pytest.raises(CannotPlan, match=r"Kubernetes API .* to the internet"):
         account.plan(cluster.with_component(opened))
 
 
@@ -354,7 +354,7 @@ def test_what_a_killed_run_had_just_begun_is_destroyed_too(
             create_vpc(connections.aws, "10.20.0.0/16", {TAG: "hybrid", PART: "vpc"})
         plan = there.compared(there.plan(cluster, "destroy"))
         assert [step.id for step in plan.changes] == ["remove/aws/vpc"]
-        assert "cut off" in plan.reasons["remove/aws/vpc"]
+        assert "interrupted" in plan.reasons["remove/aws/vpc"]
         assert there.carry(plan) is Outcome.DONE
         assert there.ours("vpc") == []
     finally:
@@ -385,7 +385,7 @@ def test_what_something_still_holds_is_waited_for_longer_than_a_failed_call(
     with account.connections() as c:
         held = c.aws.call("ec2", "create_subnet", VpcId=vpc, CidrBlock="10.20.9.0/24")["Subnet"]["SubnetId"]
         account.target = replace(account.target, patience=replace(account.target.patience, deletion=0.01))
-        assert account.carry(plan) is Outcome.NEEDS_YOU and "still held" in account.said
+        assert account.carry(plan) is Outcome.NEEDS_YOU and "still in use" in account.said
         c.aws.call("ec2", "delete_subnet", SubnetId=held)
 
     account.target = replace(
@@ -464,7 +464,7 @@ def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_i
         account.cloud.faults.deny(call)
     assert account.carry(account.plan(moved)) is Outcome.FAILED
     text = account.said
-    assert "us-east-1a is use1-az1 here, the spec says use1-az6, which is us-east-1c" in text
+    assert "us-east-1a has zone ID use1-az1, but the spec has use1-az6, which is us-east-1c" in text
     assert "these credentials may not ec2:CreateVpc, ec2:CreateInternetGateway" in text
     assert account.ours("vpc") == []
 
@@ -483,15 +483,15 @@ def test_a_change_of_type_or_disk_in_the_spec_is_a_plan_and_is_carried_out(
     plan = account.compared(account.plan(cluster, serial=1))
     changed = {name: plan.reasons[name] for name, action in plan.actions.items() if action is Action.CHANGE}
     assert changed["aws/launch-template"] == (
-        "the type is m6i.xlarge, not m6i.2xlarge; the disk's size in GiB is 100, not 200;"
-        " the disk's type is gp3, not io2; the disk's IOPS is not set"
+        "instance type is m6i.xlarge, not m6i.2xlarge; volume size (GiB) is 100, not 200;"
+        " volume type is gp3, not io2; volume IOPS is not set"
     )
     assert changed["aws/master-2"].startswith(
-        "the type is m6i.xlarge, not m6i.2xlarge; the disk's size in GiB is 100"
+        "instance type is m6i.xlarge, not m6i.2xlarge; volume size (GiB) is 100"
     )
     assert diff(plan, plan["aws/master-2"])[2:6] == [
-        *["- the type: m6i.xlarge", "+ the type: m6i.2xlarge"],
-        *["- the disk's size in GiB: 100", "+ the disk's size in GiB: 200"],
+        *["- instance type: m6i.xlarge", "+ instance type: m6i.2xlarge"],
+        *["- volume size (GiB): 100", "+ volume size (GiB): 200"],
     ]
     assert set(changed) == {"aws/launch-template", "aws/master-1", "aws/master-2", "aws/master-3"}
     account.cloud.faults.weather = LATE  # machines that were started are shown as stopped for a while

@@ -86,10 +86,10 @@ def test_a_pod_is_offered_only_keys_that_it_may_ask_for() -> None:
     """One that joined took shares of earlier keys for its own, and was deaf until it started anew (OpenBao 2.7.2)."""
     sets = [shares("a", "b", "c"), shares("d", "e", "f", "g"), shares("h", "i", "j")]
     early = Pod((0, 0), {})
-    with pytest.raises(VaultError, match="has heard of no keys"):
+    with pytest.raises(VaultError, match="no seal configuration"):
         offer(early, sets)  # type: ignore[arg-type]
     foreign = Pod((3, 5), {})
-    with pytest.raises(VaultError, match="keys of 5 shares"):
+    with pytest.raises(VaultError, match="uses 5 key shares"):
         offer(foreign, sets)  # type: ignore[arg-type]
     assert not early.offered + foreign.offered
 

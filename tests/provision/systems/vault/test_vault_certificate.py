@@ -112,11 +112,11 @@ def test_it_is_renewed_when_a_third_of_its_life_is_left_and_every_pod_takes_it_w
 
     old = kept(vault_servers, 250, monkeypatch)
     here.strongbox.change({VAULT_CERTIFICATE: old})
-    assert "it expires on" in str(tls.probe(here))
+    assert "certificate expires on" in str(tls.probe(here))
     states = [vault_servers.client(n).health().code for n in range(3)]
     tls.perform(here)
     assert here.strongbox.need(VAULT_CERTIFICATE).reveal_text() != old.reveal()
-    assert "serves another certificate" in str(pods["vault-1"].probe(here))
+    assert "outdated certificate" in str(pods["vault-1"].probe(here))
 
     cluster.told.clear()
     for pod in pods.values():
@@ -178,7 +178,7 @@ def test_a_pod_that_does_not_take_it_is_said(
         plan_bringup(reference(), here.target, looked=False)["vault/certificate-vault-0"]
     )
     hasty = here.within(target=impatient(here.target))
-    with pytest.raises(StepFailed, match="the kubelet has not brought vault-0 its new certificate yet"):
+    with pytest.raises(StepFailed, match="certificate file in vault-0"):
         operation.perform(hasty)
 
 

@@ -132,7 +132,7 @@ def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
     plan = plan_restore(reference(), on_vault.target, Path(copy))
 
     [unknown, lost] = plan.edits["vault/restore"]
-    assert (unknown.place, "does not say when" in str(unknown.there)) == ("old/", True)
+    assert (unknown.place, "times unknown" in str(unknown.there)) == ("old/", True)
     assert lost.place == "kv/chains/night"
     assert str(lost.there).startswith("version ")
     assert {"vault/save", "vault/restore", "vault/voters"} <= plan.ancestors("vault/known")
@@ -144,9 +144,9 @@ def test_a_plan_says_what_is_lost_and_refuses_a_copy_that_nobody_could_open(
     folder = Workspace.of(on_vault.target, on_vault.cluster).directory / "copies"
     foreign = copy[:-8] + "00000000"
     (folder / foreign).write_bytes((folder / copy).read_bytes())
-    with pytest.raises(CannotPlan, match="are not in the strongbox"):
+    with pytest.raises(CannotPlan, match="not in the secret store"):
         plan_restore(reference(), on_vault.target, Path(foreign))
-    with pytest.raises(InputError, match="there is no copy and no file none"):
+    with pytest.raises(InputError, match="file named none"):
         plan_restore(reference(), on_vault.target, Path("none"))
 
 

@@ -58,7 +58,7 @@ def test_a_vault_that_others_may_have_the_keys_of_is_left_alone(
     told: tuple[Kind, ...], cluster: Topology, target: Target
 ) -> None:
     found, reaction = looked(cluster, target, *told)
-    assert isinstance(found, Unclear) and "who did it has the keys" in found.reason
+    assert isinstance(found, Unclear) and "outside meshlab" in found.reason
     assert reaction == "needs-you"
 
 
@@ -68,5 +68,5 @@ def test_another_seal_in_the_spec_is_told_before_a_pod_starts_with_it(
     step = plan_bringup(cluster, target, looked=False)[INIT]
     assert isinstance(operation_for(step).probe(on_vault), Found)
     changed = Step.from_dict(step.to_dict() | {"settings": {**step.settings, "seal": "awskms"}})
-    with pytest.raises(StepFailed, match="has the seal shamir, and the spec says `seal: awskms`"):
+    with pytest.raises(StepFailed, match="shamir seal, but the spec has `seal: awskms`"):
         operation_for(changed).probe(on_vault)

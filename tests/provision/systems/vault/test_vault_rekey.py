@@ -118,7 +118,7 @@ def test_a_change_that_somebody_else_began_is_theirs(here: Context, site: VaultS
     with site.client(leads, keys.good(here.strongbox).root_token) as client:
         theirs = Rekeying(client)
         theirs.begin(3, 2)
-        with pytest.raises(StepFailed, match="somebody is changing the keys") as refused:
+        with pytest.raises(StepFailed, match="another rekey") as refused:
             rekey(here, "ours", "2/3")
         assert refused.value.reaction == "needs-you"
         theirs.cancel()
@@ -135,7 +135,7 @@ def test_a_pod_that_was_away_opens_with_the_keys_of_its_time(here: Context, site
 
 @pytest.mark.parametrize("shares", ["5/3", "1/3", "3", "0/0", "3/256", "three of five"])
 def test_shares_that_there_cannot_be_are_refused(shares: str, here: Context) -> None:
-    with pytest.raises(InputError, match="any 3 of 5 shares open Vault"):
+    with pytest.raises(InputError, match="any 3 of 5"):
         plan_rekey(reference(), here.target, shares)
 
 
@@ -148,7 +148,7 @@ def test_the_plan_is_named_by_the_command_that_made_it(here: Context) -> None:
 def test_a_revoked_root_token_leaves_it_to_people(tmp_path: Path) -> None:
     target = quick_target(tmp_path)
     context(target).strongbox.put(ROOT_REVOKED, Secret("yes"))
-    with pytest.raises(CannotPlan, match="holders of the shares do it by hand"):
+    with pytest.raises(CannotPlan, match="root token was revoked"):
         plan_rekey(reference(), target, "3/5")
 
 

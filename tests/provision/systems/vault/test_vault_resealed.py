@@ -75,7 +75,7 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
         with Journal(Workspace.of(embedded, plan.cluster).journal) as journal:
             begun = bool(journal.of_step(second))
         if begun and not half_way:
-            with pytest.raises(StepFailed, match="on its way to another seal") as refused:
+            with pytest.raises(StepFailed, match="seal migration is unfinished") as refused:
                 plan_bringup(before, embedded)
             half_way.append(refused)
         return plan_reseal(after, embedded)
@@ -97,7 +97,7 @@ def test_vault_comes_up_and_gets_the_other_seal_although_the_runner_is_killed(
             assert (client.seal().kind, client.audit_devices()) == (then, ("file/", "stdout/"))
         assert bool(keys.good(context.strongbox).recovery_keys) == (then == "awskms")
         assert on_aws.role_exists(context.connections.aws, f"{moved.name}-vault") == (then == "awskms")
-    with pytest.raises(CannotPlan, match=f"Vault has the seal {then}"):
+    with pytest.raises(CannotPlan, match=f"already uses the {then} seal"):
         plan_reseal(after, embedded)
     left = {step.id for step in plan_bringup(after, embedded).changes if step.intent == "ensure"}
     assert left == {"aws/launch-template"}

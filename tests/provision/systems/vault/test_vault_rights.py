@@ -116,7 +116,7 @@ def test_new_shares_are_made_with_their_policy(here: Context) -> None:
 
 
 def test_a_copy_is_put_back_by_the_root_token_only(here: Context) -> None:
-    with pytest.raises(CannotPlan, match="takes the root token"):
+    with pytest.raises(CannotPlan, match="requires the root token"):
         plan_restore(reference(), here.target, Path("vault-of-yesterday"))
 
 

@@ -29,6 +29,6 @@ def test_vault_is_told_of_another_authority_of_kubernetes(on_vault: Context) -> 
 
     live.talos_secrets = turned(bundle, "kubernetes", "accepted")
     (edit,) = operation_for(step).probe(context).differs
-    assert str(edit).endswith("no pod can sign in")
+    assert str(edit).endswith("cannot log in")
     operation_for(step).perform(context)
     assert operation_for(step).probe(context) == Found()

@@ -80,7 +80,7 @@ def plan_recovery(
         return recovered(plan, topology) is not None
 
     write = partial(_write, lost, snapshot)
-    return planned(topology, target, f"Recover etcd of {topology.name}", write, purpose="recovery", same=same)
+    return planned(topology, target, f"Recover etcd in {topology.name}", write, purpose="recovery", same=same)
 
 
 def _write(lost: Collection[str], snapshot: Path | None, draft: Draft, situation: Situation) -> None:
@@ -89,12 +89,12 @@ def _write(lost: Collection[str], snapshot: Path | None, draft: Draft, situation
     for name in lost:
         if name not in masters:
             raise InputError.single(
-                "--lost", f"{name} is no master of this cluster", f"one of {', '.join(masters)}"
+                "--lost", f"{name} is not a control-plane node", f"use one of {', '.join(masters)}"
             )
     if draft.mode == "omni":
         raise CannotPlan(
-            "Omni lets nobody but itself reset the machines of this cluster and found its etcd. Where its template asks"
-            " for backups, make the cluster anew from one (`bootstrapSpec` of its template)"
+            "only Omni can reset this cluster's nodes and bootstrap etcd. If Omni backups are enabled, recreate the"
+            " cluster from one (`bootstrapSpec` in the cluster template)"
         )
     left = _left(_asked(situation.context, topology), lost)
     copy = _described(snapshot, copies(situation.context))
@@ -123,7 +123,7 @@ def _ask(context: Context, machine: Machine) -> Master:
     from meshlab.live.talos.errors import TalosError
 
     with (
-        talos_errors(f"asking {machine.name}"),
+        talos_errors(f"querying {machine.name}"),
         context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
     ):
         service = client.service_list().get("etcd")
@@ -145,12 +145,11 @@ def _left(masters: Sequence[Master], lost: Collection[str]) -> list[Master]:
     serving = [master.machine.name for master in masters if master.serves]
     if serving:
         raise CannotPlan(
-            f"etcd on {', '.join(serving)} has its quorum: nothing is to be recovered. `meshlab apply` replaces a"
-            " master that is gone"
+            f"etcd on {', '.join(serving)} has quorum; no recovery is needed. `meshlab apply` replaces a lost node"
         )
     there = [master.machine.name for master in masters if master.answers and master.machine.name in lost]
     if there:
-        raise CannotPlan(f"{', '.join(there)}: it answers, so it is not lost; leave --lost {there[0]} out")
+        raise CannotPlan(f"{', '.join(there)}: still reachable, so not lost; remove --lost {there[0]}")
     silent = [
         master.machine.name for master in masters if not master.answers and master.machine.name not in lost
     ]
@@ -158,17 +157,17 @@ def _left(masters: Sequence[Master], lost: Collection[str]) -> list[Master]:
         quorum = len(masters) // 2 + 1
         holders = sum(master.holds for master in masters)
         raise CannotPlan(
-            f"{', '.join(silent)}: no answer. Can it be started again? As soon as {quorum} of {len(masters)} masters"
-            f" run with their data ({holders} do), etcd comes back with everything and nothing is to be recovered. Only"
-            f" where its disk is gone for good: {' '.join(f'--lost {name}' for name in silent)}"
+            f"{', '.join(silent)}: unreachable. Try restarting first: etcd recovers without data loss once {quorum}"
+            f" of {len(masters)} members run with their data (now {holders}). Only if the disks are permanently lost,"
+            f" pass {' '.join(f'--lost {name}' for name in silent)}"
         )
     left = [master for master in masters if master.machine.name not in lost]
     if not left:
-        raise CannotPlan("no master is left: `meshlab apply` makes new ones")
+        raise CannotPlan("no control-plane node is left: create new ones with `meshlab apply`")
     if sum(master.holds for master in left) > len(masters) // 2:
         raise CannotPlan(
-            f"{sum(master.holds for master in left)} of {len(masters)} masters run with their data, which is a quorum:"
-            " etcd finds itself again in seconds; if not, they do not reach each other (`meshlab status`)"
+            f"{sum(master.holds for master in left)} of {len(masters)} etcd members are running with their data, so"
+            " quorum should return in seconds; if not, check their connectivity (`meshlab status`)"
         )
     return left
 
@@ -178,8 +177,8 @@ def _source(left: Sequence[Master], snapshot: Path | None) -> Machine:
     newest = max(left, key=lambda master: (master.holds, master.applied))
     if snapshot is None and not newest.holds:
         raise CannotPlan(
-            "no master that is left has data of etcd: name a snapshot (--snapshot FILE, as `talosctl etcd snapshot`"
-            " writes it), or give this cluster up (`meshlab destroy`) and make it anew"
+            "no remaining node has etcd data: pass --snapshot FILE (from `talosctl etcd snapshot`), or run `meshlab"
+            " destroy` and recreate the cluster"
         )
     return newest.machine
 
@@ -191,8 +190,8 @@ def _described(snapshot: Path | None, kept: Copies) -> dict[str, str]:
     ours = str(snapshot) in kept.names()
     if not ours and not snapshot.exists():
         known = [name for name in kept.names() if name.startswith("etcd-")]
-        hint = f"saved are {', '.join(known)}" if known else "`--save etcd` saves one"
-        raise InputError.single("--snapshot", f"there is no copy and no file {snapshot}", hint)
+        hint = f"saved snapshots: {', '.join(known)}" if known else "take one with `--snapshot etcd`"
+        raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:
         found = Examined(map(bytes, kept.read(str(snapshot))) if ours else pieces_of(snapshot))
         digest = hashlib.sha256()
@@ -200,11 +199,9 @@ def _described(snapshot: Path | None, kept: Copies) -> dict[str, str]:
             digest.update(piece)
         kind = found.kind
     except OSError as error:
-        raise InputError.single(
-            snapshot, f"this cannot be read: {error.strerror}", "name a snapshot of etcd"
-        ) from None
+        raise InputError.single(snapshot, f"cannot read: {error.strerror}", "pass an etcd snapshot") from None
     except NotEtcd as error:
-        raise InputError.single(snapshot, str(error), "name another file") from None
+        raise InputError.single(snapshot, str(error), "pass an etcd snapshot") from None
     if ours:
         return {"copy": str(snapshot), "kind": kind}
     return {"file": str(snapshot.resolve()), "kind": kind, "sha256": digest.hexdigest()}
@@ -216,8 +213,8 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         draft.add(
             "etcd/save",
             "talos.save-etcd",
-            f"Save what etcd on {source.name} holds",
-            "It may be the last copy: before anything is emptied, it is kept sealed beside the cluster's journal.",
+            f"Back up etcd data from {source.name}",
+            "This may be the last copy, so it is saved encrypted in the state directory before anything is wiped.",
             SAVE,
             system="talos",
             settings={"address": source.address},
@@ -229,8 +226,8 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         draft.add(
             f"etcd/empty-{machine.name}",
             "talos.empty-etcd",
-            f"Empty etcd on {machine.name}",
-            "Old members would hold on to a group that is no more. The machine reboots; what is on user volumes stays.",
+            f"Wipe etcd data on {machine.name}",
+            "Wipes EPHEMERAL (etcd data, images, logs) and reboots, to drop the old membership. User volumes are kept.",
             REBOOT,
             *filter(None, [saved]),
             system="talos",
@@ -242,20 +239,20 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
     founded = draft.add(
         "etcd/recover",
         "talos.recover-etcd",
-        f"Found etcd on {source.name} from the copy",
-        "Every object of Kubernetes is as it was then; what was written later is lost. The other masters join anew.",
+        f"Bootstrap etcd on {source.name} from the snapshot",
+        "All Kubernetes changes made after the snapshot are lost. The other control-plane nodes rejoin.",
         FOUND,
         *emptied,
         reads=tuple(filter(None, [saved])),
         system="talos",
         settings={"address": source.address, "control_plane": addresses, **copy},
-        preconditions=("etcd on every master that is left is empty",),
+        preconditions=("etcd data is wiped on every remaining control-plane node",),
     )
     voters = draft.add(
         "etcd/voters",
         "talos.etcd-voters",
         f"Wait for {len(left)} etcd voter{'s' if len(left) > 1 else ''}",
-        "Each that is left votes again.",
+        "Every remaining control-plane node must rejoin etcd.",
         VOTERS,
         founded,
         system="talos",
@@ -265,7 +262,7 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
         "kubernetes/api-after-recovery",
         "kubernetes.api",
         "Wait for the Kubernetes API",
-        "What follows goes through it.",
+        "Later steps need the Kubernetes API.",
         API,
         voters,
         settings={"control_plane": addresses},
@@ -273,8 +270,8 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
     draft.add(
         "kubernetes/nodes-after-recovery",
         "kubernetes.nodes",
-        "Wait until all nodes that are left report",
-        "Their kubelets find the new API servers by themselves.",
+        "Wait for the remaining nodes to be Ready",
+        "Kubelets reconnect to the API servers automatically.",
         NODES_READY,
         api,
         settings={"machines": [m.name for m in (*left, *draft.topology.workers)]},

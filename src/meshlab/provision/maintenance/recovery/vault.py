@@ -32,12 +32,12 @@ def plan_vault_recovery(topology: Topology, target: Target) -> Plan:
     def write(draft: Draft, situation: Situation) -> None:
         workload = draft.vault()
         if workload is None:
-            raise CannotPlan("the spec has no Vault")
+            raise CannotPlan("the spec has no Vault workload")
         pods = vault.pods(workload.replicas)
         _steps(draft, pods, _survivors(situation.vault(pods)))
 
     return planned(
-        topology, target, f"Recover Vault of {topology.name}", write, purpose="recovery", same=same
+        topology, target, f"Recover Vault in {topology.name}", write, purpose="recovery", same=same
     )
 
 
@@ -48,18 +48,19 @@ def _survivors(states: Mapping[str, VaultPod]) -> list[str]:
         return [pod for pod, found in states.items() if found == state]
 
     if leader := those("leads"):
-        raise CannotPlan(f"{leader[0]} leads: Vault has its quorum, and nothing is to be recovered")
+        raise CannotPlan(f"Vault has quorum ({leader[0]} is the leader); no recovery is needed")
     if silent := those("silent"):
         raise CannotPlan(
-            f"{', '.join(silent)}: no answer. Bring their machines back, or put new ones in their place, first"
-            " (`meshlab apply`): what is on their disks may be the newest"
+            f"{', '.join(silent)}: unreachable, and may hold the latest data. First restore or replace their nodes"
+            " with `meshlab apply`"
         )
     survivors = those("has data")
     if not survivors:
-        raise CannotPlan("no pod has data of Vault: restore a snapshot, or begin anew")
+        raise CannotPlan("no pod has Vault data: restore a snapshot, or recreate the cluster")
     if len(survivors) > len(states) // 2:
         raise CannotPlan(
-            f"{len(survivors)} of {len(states)} pods have their data, which is a quorum: unseal them (`meshlab apply`)"
+            f"{len(survivors)} of {len(states)} Vault pods have data, enough for quorum: unseal them with `meshlab"
+            " apply`"
         )
     return survivors
 
@@ -73,8 +74,8 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
     listens = draft.add(
         template.id,
         template.operation,
-        "See that Vault's pods look for a recovery as they start",
-        "Those of a cluster that was brought up by an older meshlab do not yet.",
+        "Ensure Vault pods support peers.json recovery",
+        "A StatefulSet created by an older meshlab does not check for peers.json at startup.",
         APPLY,
         settings=template.settings,
         natural_key=template.natural_key,
@@ -83,8 +84,8 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
         draft.add(
             "kubernetes/vault-peers",
             "kubernetes.apply",
-            f"Say that {names} alone {'is' if len(survivors) == 1 else 'are'} Vault's raft group",
-            "The members that are gone still count for the quorum; this leaves them out (`peers.json`).",
+            f"Reset Vault's Raft membership to {names}",
+            "Drops the lost members through `peers.json`, so they no longer count towards quorum.",
             APPLY,
             listens,
             settings={"manifest": told},
@@ -95,8 +96,8 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
         restarted = draft.add(
             f"vault/restart-{pod}",
             "vault.restart",
-            f"Start {pod} anew",
-            "It reads who is in its group as it starts.",
+            f"Restart {pod}",
+            "Vault reads peers.json at startup.",
             PODS,
             *last,
             settings={"pods": [pod]},
@@ -105,8 +106,8 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
     leads = draft.add(
         "vault/leads",
         "vault.leads",
-        "Wait until one of them leads",
-        "Vault answers again, with everything that was written before.",
+        "Wait for Vault to elect a leader",
+        "Vault resumes serving with the data of the surviving pods.",
         VOTERS,
         *last,
         settings={"pods": survivors},
@@ -114,8 +115,8 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
     forgotten = draft.add(
         "kubernetes/vault-peers-gone",
         "kubernetes.apply",
-        "Take the word about the group back",
-        "Otherwise a pod that starts later would leave the others out again.",
+        "Delete the peers.json recovery ConfigMap",
+        "Otherwise a later pod restart would reset Raft membership again.",
         CALL,
         leads,
         intent="remove",
@@ -127,7 +128,7 @@ def _steps(draft: Draft, pods: list[str], survivors: list[str]) -> None:
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
-        "The others copy the data, and vote after a while.",
+        "The other pods replicate the data and are then promoted to voters.",
         VOTERS,
         *joined,
         settings={"pods": pods},
@@ -139,7 +140,7 @@ def _unseal(draft: Draft, pod: str, after: str) -> str:
         f"vault/unseal-{pod}",
         "vault.unseal",
         f"Unseal {pod}",
-        "It can take part only when it is open.",
+        "A sealed Vault pod cannot take part in Raft.",
         UNSEAL,
         after,
         settings={"pods": [pod]},

@@ -62,8 +62,8 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
             )
         if target.vault_token_file:
             raise CannotPlan(
-                "a copy takes Vault's tokens back to what they were, so this takes the root token: use a target without"
-                " vault_token_file"
+                "restoring a snapshot rolls back Vault's tokens and requires the root token: remove vault_token_file"
+                " from the target"
             )
         pods = insist_on_token(draft, situation)
         copy = _copy(situation.context, snapshot)
@@ -72,7 +72,7 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
         if lost:
             draft.edits["vault/restore"] = lost
 
-    name = f"Put back what Vault of {topology.name} held"
+    name = f"Restore Vault in {topology.name} from a snapshot"
     return planned(
         topology, target, name, write, purpose="recovery", same=lambda plan: restored(plan) == snapshot
     )
@@ -93,12 +93,12 @@ def _copy(context: Context, snapshot: Path) -> Copy:
     ours = str(snapshot) in kept.names()
     if not ours and not snapshot.is_file():
         known = [name for name in kept.names() if name.startswith("vault-")]
-        hint = f"saved are {', '.join(known)}" if known else "`--save vault` saves one"
-        raise InputError.single("--snapshot", f"there is no copy and no file {snapshot}", hint)
+        hint = f"saved snapshots: {', '.join(known)}" if known else "take one with `--snapshot vault`"
+        raise InputError.single("--snapshot", f"no saved snapshot or file named {snapshot}", hint)
     try:
         found = examined(map(bytes, kept.read(str(snapshot))) if ours else pieces_of(snapshot))
     except NotASnapshot as error:
-        raise InputError.single(snapshot, str(error), "name one that `--save vault` made") from None
+        raise InputError.single(snapshot, str(error), "pass a Vault Raft snapshot") from None
     when = datetime.fromtimestamp(found.made, UTC)
     if not ours:
         with snapshot.open("rb") as file:
@@ -106,11 +106,9 @@ def _copy(context: Context, snapshot: Path) -> Copy:
         return Copy({"file": str(snapshot), "sha256": digest}, when)
     opens_with = keys.find(context.strongbox, snapshot.name.rpartition("-")[2])
     if opens_with and not keys.same_seal(context.strongbox, opens_with):
-        raise CannotPlan(f"{snapshot} was made under another seal than Vault has now: no pod could open it")
+        raise CannotPlan(f"cannot restore {snapshot}: it was taken under a different Vault seal")
     if not opens_with:
-        raise CannotPlan(
-            f"the keys that {snapshot} opens with are not in the strongbox: nobody could unseal Vault afterwards"
-        )
+        raise CannotPlan(f"cannot restore {snapshot}: its unseal keys are not in the secret store")
     return Copy({"copy": str(snapshot)}, when)
 
 
@@ -120,15 +118,17 @@ def _lost(situation: Situation, pods: list[str], copy: Copy) -> tuple[Edit, ...]
     if "leads" in states.values():
         with (
             active(situation.context, pods) as client,
-            vault_errors("looking at what is newer than the copy"),
+            vault_errors("listing changes since the snapshot"),
         ):
             return changed_since(client, copy.made)
     if set(states.values()) == {"empty"}:
         return None
-    told = ", ".join(f"{pod} {'is silent' if state == 'silent' else state}" for pod, state in states.items())
+    told = ", ".join(
+        f"{pod} {'unreachable' if state == 'silent' else state}" for pod, state in states.items()
+    )
     raise CannotPlan(
-        f"no Vault pod leads ({told}): a copy is put back where one does, or where all are empty. `meshlab apply`"
-        " unseals them; where the quorum is gone for good, `--recover vault` without a copy comes first"
+        f"Vault has no leader ({told}); a restore needs a leader or all pods empty. Unseal them with `meshlab apply`,"
+        " or, if quorum is permanently lost, first run `--recover vault` without a snapshot"
     )
 
 
@@ -137,8 +137,8 @@ def _steps(draft: Draft, pods: list[str], copy: Copy, *, lives: bool) -> None:
     back = draft.add(
         "vault/restore",
         "vault.restore",
-        f"Make Vault hold what it held on {when}",
-        "Everything that was written since is lost, and what was deleted since is back: secrets, policies, tokens.",
+        f"Overwrite all Vault data with the snapshot of {when}",
+        "Secrets, policies and tokens written after the snapshot are lost; those deleted after it return.",
         RESTORE,
         *([save_vault(draft, pods)] if lives else []),
         settings={"pods": pods, **copy.settings},
@@ -147,18 +147,18 @@ def _steps(draft: Draft, pods: list[str], copy: Copy, *, lives: bool) -> None:
         back = draft.add(
             f"vault/restart-{pods[0]}",
             "vault.restart",
-            f"Start {pods[0]} anew",
-            "Until then it counts the shares that it was begun with, not those of the copy.",
+            f"Restart {pods[0]}",
+            "Vault loads the snapshot's seal configuration only after a restart.",
             PODS,
             back,
             settings={"pods": [pods[0]]},
         )
-    unsealed = unseal_again(draft, pods, "A copy of earlier keys opens with these.", back)
+    unsealed = unseal_again(draft, pods, "An older snapshot may need its original unseal keys.", back)
     whole = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
-        "All of them are to have what was put back.",
+        "Every Vault pod must replicate the restored data.",
         VOTERS,
         *unsealed,
         settings={"pods": pods},
@@ -167,8 +167,8 @@ def _steps(draft: Draft, pods: list[str], copy: Copy, *, lives: bool) -> None:
         draft.add(
             "vault/known",
             "vault.known",
-            "Prove that a mark of that time is there",
-            "It was written just before the copy was made.",
+            "Verify that the snapshot was restored",
+            "Reads back a marker written to Vault just before the snapshot was taken.",
             CALL,
             whole,
             intent="check",

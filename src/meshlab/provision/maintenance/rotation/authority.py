@@ -40,27 +40,27 @@ FOLLOWS: Mapping[Of, Takes] = {"talos": Takes(3.0, 0.5, 0.5), "kubernetes": Take
 ROLLED = Takes(60.0, 0.5, 2.0)
 
 _UNTIL_THE_END = (
-    "From Omni's second turn until this run has started them anew, pods that ask the API do not know it, and none signs"
-    " in at Vault. Where the run is interrupted Omni goes on: type the same command again."
+    "From Omni's switch to the new CA until this run restarts them, pods cannot verify the API server or log in to"
+    " Vault. Omni continues if the run is interrupted: repeat the command to resume."
 )
 _TITLES: Mapping[Turn, tuple[str, str]] = {
     "accepted": (
-        "Make a new authority of {name}, and keep it beside the present one",
-        "It is in the strongbox before any machine hears of it.",
+        "Generate a new {name} CA alongside the current one",
+        "The new CA is saved in the secret store before it is sent to any node.",
     ),
     "issuing": (
-        "Let the new authority of {name} issue certificates",
-        "Every machine accepts it by now. Our own credentials are of it from here on.",
+        "Start issuing certificates from the new {name} CA",
+        "Every node now trusts the new CA. meshlab's own credentials are reissued from it.",
     ),
     "alone": (
-        "Give the former authority of {name} up",
-        "Nothing shows a certificate of it any more. Copies of credentials that people have end with it.",
+        "Remove the old {name} CA",
+        "No node uses the old CA now. All credentials that it issued, including exported ones, stop working.",
     ),
 }
 _ON_MACHINES: Mapping[Turn, str] = {
-    "accepted": "Let {machine} accept the new authority beside the present one",
-    "issuing": "Give {machine} certificates of the new authority",
-    "alone": "Let {machine} forget the former authority",
+    "accepted": "Trust both the old and new CA on {machine}",
+    "issuing": "Switch {machine} to certificates from the new CA",
+    "alone": "Stop trusting the old CA on {machine}",
 }
 
 
@@ -75,7 +75,7 @@ def plan_rotation(topology: Topology, target: Target, of: Of) -> Plan:
     CannotPlan
         A machine is away, or has an authority that is not ours. Says what to do.
     """
-    name = f"A new certificate authority for {of.capitalize()} of {topology.name}"
+    name = f"Rotate the {of.capitalize()} CA of {topology.name}"
     return planned(topology, target, name, partial(_write, of), same=lambda plan: rotated(plan) == of)
 
 
@@ -94,11 +94,11 @@ def _write(of: Of, draft: Draft, situation: Situation) -> None:
         )
     if of == "kubernetes" and target.kubeconfig:
         raise CannotPlan(
-            f"{target.kubeconfig} would not know the new authority half-way: use a target without a kubeconfig of its"
-            " own, and write that one anew afterwards"
+            f"{target.kubeconfig} would stop working halfway through the CA rotation: remove `kubeconfig` from the"
+            " target, and regenerate the file afterwards"
         )
     if TALOS_SECRETS not in context.strongbox:
-        raise CannotPlan(f"{topology.name} has no authorities yet: bring it up first")
+        raise CannotPlan(f"{topology.name} has no CA to rotate yet: run `meshlab apply` first")
     bundle = context.connections.talos_secrets
     _insist(context, topology.machines, bundle, OF[of])
     present = turn_of(bundle, OF[of])
@@ -124,27 +124,26 @@ def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str
     """Adds the steps by which Omni makes all three turns; pods learn of it afterwards, for it waits for nobody."""
     name, count = of.capitalize(), len(draft.topology.machines)
     try:
-        asking = {"of": of, "after": last_request(context, "asking Omni", of)}
-        former = sorted(told_to_pods(context, "asking Kubernetes")) if of == "kubernetes" else []
+        asking = {"of": of, "after": last_request(context, "querying Omni", of)}
+        former = sorted(told_to_pods(context, "querying Kubernetes")) if of == "kubernetes" else []
     except StepFailed as error:
-        raise CannotPlan(f"which authority there is now has to be known first: {error}") from None
+        raise CannotPlan(f"cannot determine the current CA: {error}") from None
     asked = draft.add(
         f"omni/{of}-authority",
         "omni.authority",
-        f"Have Omni give {name} a new authority",
-        "Omni has the authorities. Credentials that it gave out go through it, and stay good; those that reach"
-        " machines directly end.",
+        f"Rotate the {name} CA through Omni",
+        "Credentials that connect through Omni stay valid; those that connect directly to nodes stop working.",
         CALL,
         settings=asking,
-        natural_key=f"the authority of {name} of {draft.topology.name} in Omni",
+        natural_key=f"the {name} CA of {draft.topology.name} in Omni",
         caution=_UNTIL_THE_END if of == "kubernetes" else "",
     )
     each = FOLLOWS[of]
     done = draft.add(
         f"omni/{of}-rotated",
         "omni.rotated",
-        f"Wait until Omni has gone three times round {count} machines",
-        "Each accepts the new authority, gets certificates of it, and forgets the former.",
+        f"Wait for Omni to rotate the CA on {count} nodes",
+        "In three passes, each node trusts the new CA, gets new certificates and drops the old CA.",
         replace(each, median=3 * count * each.median, embedded=3 * count * each.embedded),
         asked,
         intent="check",
@@ -154,8 +153,8 @@ def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str
         told = draft.add(
             "kubernetes/authority-told",
             "kubernetes.authority-told",
-            "Wait until Kubernetes gives its pods the new authority",
-            "Its controllers learn of it last.",
+            "Wait for kube-root-ca.crt to contain only the new CA",
+            "The controller that publishes the CA to pods is updated last.",
             ROLLED,
             done,
             intent="check",
@@ -169,7 +168,7 @@ def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle
 
     def ask(machine: Machine) -> Secret[str]:
         with (
-            talos_errors(f"asking {machine.name}"),
+            talos_errors(f"querying {machine.name}"),
             context.connections.talos(machine.address, timeout_s=LOOK_S) as client,
         ):
             return client.machine_configuration()
@@ -178,8 +177,8 @@ def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle
     silent = [name for name, config in found.items() if config is None]
     if silent:
         raise CannotPlan(
-            f"{', '.join(silent)}: no answer on the Talos API. Who misses the change knows nobody afterwards: bring"
-            " it back (`meshlab apply`), or take it out of the cluster (`--retire`, `--lost`) first"
+            f"{', '.join(silent)}: Talos API unreachable. A node that misses the CA rotation is locked out: first"
+            " restore it (`meshlab apply`) or remove it (`--retire`, `--lost`)"
         )
     ours = prints(bundle.trusted(which))
     strangers = [
@@ -187,8 +186,8 @@ def _insist(context: Context, machines: Sequence[Machine], bundle: SecretsBundle
     ]
     if strangers:
         raise CannotPlan(
-            f"{', '.join(strangers)}: there is an authority that the strongbox does not know. Somebody else changes"
-            " it now (`talosctl rotate-ca`), or did: let that end; `meshlab import --live` takes over what is good then"
+            f"{', '.join(strangers)}: found a CA that is not in the secret store. Let any other rotation (`talosctl"
+            " rotate-ca`) finish, then import the current CAs with `meshlab import --live`"
         )
 
 
@@ -211,15 +210,15 @@ def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str
         BOX,
         *before,
         settings={"authority": OF[of], "turn": turn},
-        natural_key="the strongbox",
+        natural_key="secret store",
     )
     machines = [*draft.topology.control_plane, *draft.topology.workers]
     if turn == "alone":  # a worker's kubelet may have a certificate of the former one until its own turn
         machines = [*draft.topology.workers, *draft.topology.control_plane]
     why = (
-        "Nothing stops: the machine only shows, and takes, other certificates."
+        "Changes the certificates that the node presents and trusts, without downtime."
         if of == "talos"
-        else "Its kubelet starts anew, on a master the API server too; pods run on, and clients go to another master."
+        else "Restarts the node's kubelet and any API server. Pods keep running; clients use another API server."
     )
     for machine in machines:
         last = draft.add(
@@ -235,7 +234,7 @@ def _turned(draft: Draft, of: Of, turn: Turn, before: Sequence[str]) -> list[str
                 "node": machine.name,
                 "master": machine.role == "control-plane",
             },
-            natural_key=f"configuration of {machine.address}",
+            natural_key=f"machine config of {machine.address}",
         )
     return [last]
 
@@ -251,8 +250,8 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
             draft.add(
                 f"vault/sign-in-{turn}",
                 "vault.kubernetes-auth",
-                "Tell Vault which authorities of Kubernetes count now",
-                "Pods sign in at Vault, which asks the API whether they are themselves, and has to know it.",
+                "Update the Kubernetes CAs that Vault trusts",
+                "Vault must trust the API server's certificate to validate pod logins.",
                 CALL,
                 *ends,
                 settings=sign_in(pods),
@@ -264,9 +263,9 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
         draft.add(
             "kubernetes/system-pods",
             "kubernetes.system-pods",
-            "Start the pods of Kubernetes itself anew",
-            "Network, proxy and names follow the API, and know its authority from when they started. Your own pods that"
-            " ask the API need the same: `kubectl rollout restart`.",
+            "Restart the kube-system pods",
+            "CNI, kube-proxy and DNS pods load the CA only at startup. Restart your own pods that use the Kubernetes"
+            " API with `kubectl rollout restart`.",
             ROLLED,
             *ends,
         )
@@ -277,8 +276,8 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
         restarted = draft.add(
             f"vault/restart-{pod}",
             "vault.restart",
-            f"Start {pod} anew",
-            "It tells Kubernetes which pod leads, and knows the API's authority from when it started.",
+            f"Restart {pod}",
+            "Vault loads the Kubernetes CA only at startup and needs it to label the active pod.",
             PODS,
             *ends,
             settings={"pods": [pod]},
@@ -287,7 +286,7 @@ def _told(draft: Draft, turn: Turn, last: Sequence[str], machines: Mapping[str, 
             else (),  # fewer pause anyway
             only="hashicorp",
         )
-        opened_again = unseal_again(draft, [pod], "It comes back sealed.", restarted)
+        opened_again = unseal_again(draft, [pod], "Vault is sealed after a restart.", restarted)
         ends = [_voters(draft, pods, f"after-{pod}", opened_again)]
     return ends
 
@@ -297,7 +296,7 @@ def _voters(draft: Draft, pods: list[str], when: str, needs: Sequence[str]) -> s
         f"vault/voters-{when}",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
-        "A pod starts anew only when all others vote.",
+        "A Vault pod is restarted only when all others are healthy voters.",
         VOTERS,
         *needs,
         settings={"pods": pods},

@@ -32,7 +32,7 @@ def plan_jwt(topology: Topology, target: Target) -> Plan:
         There is no such secret of ours.
     """
     return planned(
-        topology, target, f"A new engine secret for Ethereum of {topology.name}", _write, same=renews_jwt
+        topology, target, f"Rotate the Ethereum JWT secret of {topology.name}", _write, same=renews_jwt
     )
 
 
@@ -50,15 +50,15 @@ def _write(draft: Draft, situation: Situation) -> None:
         for node in names(chain).items()
     ]
     if not nodes or JWT not in box:
-        raise CannotPlan(f"{draft.topology.name} has no Ethereum node whose secret was made here")
+        raise CannotPlan(f"{draft.topology.name} has no Ethereum node with a JWT secret managed by meshlab")
     last = draft.add(
         "strongbox/jwt",
         "chains.new-jwt",
-        "Make a new engine secret",
-        "Who has the former one can tell the execution client which blocks count.",
+        "Generate a new Engine API JWT secret",
+        "Anyone with the old secret can control which chain the execution client follows.",
         BOX,
         settings={"former": mark(box)},
-        natural_key="the strongbox",
+        natural_key="secret store",
     )
     (last,) = secret_steps(draft, "ethereum", "ethereum", last)
     for chain, name, machine in nodes:
@@ -66,15 +66,15 @@ def _write(draft: Draft, situation: Situation) -> None:
         last = draft.add(
             f"chains/end-{name}",
             "chains.end-pod",
-            f"Start {pod} anew",
-            "Its two clients read the secret as they start, and start together.",
+            f"Restart {pod}",
+            "The execution and consensus clients restart together to load the new secret.",
             END,
             last,
             settings={"pod": pod, "uid": insisted(partial(uid_of, situation.context, pod)) or "none"},
             effects=(Effect(chain.role, during=State.DOWN),),
         )
-        why, settings = "It comes back on its own disk, and catches up.", {"pods": {pod: machine}}
-        title = f"Wait until {name} serves again"
+        why, settings = "The node restarts with its existing data and catches up.", {"pods": {pod: machine}}
+        title = f"Wait for {name} to serve RPC again"
         last = draft.add(
             f"chains/{name}", "chains.serves", title, why, SERVES[chain.role], last, settings=settings
         )

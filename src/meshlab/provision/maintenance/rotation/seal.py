@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 ANEW = Takes(40.0, 0.4, 8.0)
 _GOES_ON = (Outcome.PENDING, Outcome.RUNNING, Outcome.HELD)
-_PAUSE = "Who leads steps down first: Vault answers nobody until another pod has taken over, for some seconds"
+_PAUSE = "The leader steps down first: Vault is unavailable for a few seconds until another pod takes over"
 
 
 @dataclass(frozen=True)
@@ -76,14 +76,14 @@ def plan_reseal(topology: Topology, target: Target) -> Plan:
         assert workload is not None
         if keys.INIT_REPLY not in box:
             raise CannotPlan(
-                f"{topology.name} has no Vault yet: `meshlab apply` founds it with the seal {wanted}"
+                f"{topology.name} has no Vault yet: `meshlab apply` initialises it with the {wanted} seal"
             )
         if keys.TO_COME in box:
-            raise CannotPlan("Vault's shares are being changed: let `meshlab apply --rekey` end first")
+            raise CannotPlan("a Vault rekey is unfinished: complete it with `meshlab apply --rekey` first")
         pods = [_looked_at(situation, name) for name in names]
         steps(draft, workload, pods, half_way=keys.SEAL_TO_COME in box)
 
-    return planned(topology, target, f"The seal {wanted} for Vault of {topology.name}", write, same=same)
+    return planned(topology, target, f"Migrate Vault in {topology.name} to {wanted}", write, same=same)
 
 
 def reseals(plan: Plan) -> str:
@@ -117,8 +117,8 @@ def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bo
     mark = draft.add(
         "vault/under-way",
         "vault.under-way",
-        "Note in the strongbox that Vault is between two seals",
-        "Until that is over no other plan changes its configuration or its keys.",
+        "Record the start of the seal migration",
+        "Blocks other plans from changing Vault's configuration or keys during the migration.",
         CALL,
         *last,
     )
@@ -131,8 +131,8 @@ def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bo
             draft.add(
                 "vault/migrated",
                 "vault.migrated",
-                f"See that every pod has the seal {wanted}",
-                "Only then may they start without knowing the former one.",
+                f"Verify that every Vault pod uses the {wanted} seal",
+                "The old seal configuration can be removed only after every pod has migrated.",
                 CALL,
                 through,
                 settings={"pods": names, "seal": wanted},
@@ -141,20 +141,20 @@ def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bo
     end = draft.add(
         "vault/shares",
         "vault.shares",
-        f"Keep the shares as {'unseal' if wanted == 'shamir' else 'recovery'} keys",
-        "They are the same shares: who holds one keeps it.",
+        f"Store the key shares as {'unseal' if wanted == 'shamir' else 'recovery'} keys",
+        "The key shares themselves do not change and need no redistribution.",
         CALL,
         _round(draft, workload, order, "", last),
         settings={"seal": wanted},
-        natural_key="the strongbox",
+        natural_key="secret store",
     )
     end = save_vault(draft, names, end, name="vault/save-after")
     end = access_removal(draft, end) if wanted == "shamir" and draft.cloud else end
     draft.add(
         "vault/arrived",
         "vault.under-way",
-        "Note in the strongbox that it is over",
-        "Other plans may work on Vault again.",
+        "Record the end of the seal migration",
+        "Allows other plans to change Vault again.",
         CALL,
         end,
         intent="remove",
@@ -165,32 +165,29 @@ def _insist(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: 
     wanted = workload.seal or "shamir"
     if other := sorted({pod.image for pod in pods} - {workload.image}):
         raise CannotPlan(
-            f"pods run {', '.join(other)}, and the spec names {workload.image}: change one thing after the other"
+            f"Vault pods run {', '.join(other)}, but the spec has {workload.image}: change the image and seal"
+            " separately"
         )
     if wanted == "awskms" and (why := lacks_kms(workload)):
         raise CannotPlan(why)
     racked = sorted({pod.machine for pod in pods} - {machine.name for machine in draft.cloud})
     if wanted == "awskms" and racked:
-        raise CannotPlan(
-            f"{', '.join(racked)}: only an EC2 instance has a role by which its Vault may use a key"
-        )
+        raise CannotPlan(f"{', '.join(racked)}: the awskms seal needs an EC2 instance with an IAM role")
     if all(pod.seal is None for pod in pods):
-        raise CannotPlan(
-            f"no pod of Vault says which seal it has: `kubectl -n {vault.NAMESPACE} logs` says why"
-        )
+        raise CannotPlan(f"no Vault pod reports its seal type: check `kubectl -n {vault.NAMESPACE} logs`")
     if half_way:
         return
     if not any(pod.lacks(wanted) for pod in pods):
-        raise CannotPlan(
-            f"Vault has the seal {wanted}: write the other one into the spec (`seal:`) to migrate to it"
-        )
+        raise CannotPlan(f"Vault already uses the {wanted} seal: to migrate, change `seal:` in the spec")
     if away := [pod.name for pod in pods if not pod.serves]:
         raise CannotPlan(
-            f"{', '.join(away)}: sealed or silent. A migration begins with all pods open: `meshlab apply`, with the"
-            " seal that Vault has in the spec"
+            f"{', '.join(away)}: sealed or unreachable. Before migrating, unseal all pods by running `meshlab apply`"
+            " with the current seal in the spec"
         )
     if len(pods) < 3:
-        raise CannotPlan(f"a Vault of {len(pods)} has no quorum while one pod starts anew")
+        raise CannotPlan(
+            f"seal migration needs 3 Vault pods to keep quorum during restarts, found {len(pods)}"
+        )
 
 
 def _round(
@@ -198,19 +195,19 @@ def _round(
 ) -> str:
     """Adds one start of every pod: to take the seal that it `migrates` to, or, without one, as pods usually run."""
     usual, when = pod_set(draft, workload), "migrating" if migrates else "usual"
-    how = f"to take the seal {migrates}" if migrates else "as usual"
+    how = f"for migration to the {migrates} seal" if migrates else "for normal operation"
     last = list(needs)
     # In this order: a pod that says that it migrates has the configuration for it.
     for manifest, why in (
-        (configured(draft, workload, leaves_kms=migrates == "shamir"), "A server reads it as it starts."),
-        (vault.migrating(usual, migrates) if migrates else usual, "No pod starts anew by that."),
+        (configured(draft, workload, leaves_kms=migrates == "shamir"), "Vault reads this file at startup."),
+        (vault.migrating(usual, migrates) if migrates else usual, "This does not restart any pod."),
     ):
         kind, name = manifest["kind"], manifest["metadata"]["name"]
         last = [
             draft.add(
                 f"kubernetes/vault-{kind.lower()}-{when}",
                 "kubernetes.apply",
-                f"Apply the {kind} for pods that start {how}",
+                f"Apply Vault's {kind} {how}",
                 why,
                 APPLY,
                 *last,
@@ -224,14 +221,14 @@ def _round(
             draft.add(
                 f"vault/{when}-{pod.name}",
                 "vault.start-anew",
-                f"Start {pod.name} anew, {how}",
-                "It is given the shares, with the word to migrate; the first such pod that leads does it."
+                f"Restart {pod.name} {how}",
+                "Unseals the pod with -migrate; the first such pod to become leader migrates the seal."
                 if migrates
-                else "That proves that it opens under its seal, and Kubernetes watches over it again.",
+                else "Confirms that the pod unseals with the new seal, and restores its Kubernetes health probes.",
                 ANEW,
                 *last,
                 settings={"pods": names, "pod": pod.name, "migrates": migrates},
-                preconditions=("all other pods vote, and have what the leader has",),
+                preconditions=("all other Vault pods are voters and caught up with the leader",),
                 effects=(Effect(pod.machine, during=State.SEALED, after=State.UP),),
                 only="hashicorp",
                 caution=_PAUSE if pod.leads and migrates else "",

@@ -41,17 +41,17 @@ def plan_rekey(topology: Topology, target: Target, shares: str) -> Plan:
     def write(draft: Draft, situation: Situation) -> None:
         _steps(draft, insist_on_token(draft, situation), threshold, number)
 
-    return planned(topology, target, f"New unseal shares for Vault of {topology.name}", write)
+    return planned(topology, target, f"Rekey Vault in {topology.name}", write)
 
 
 def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
-    why = "A pod that is away while the keys change asks for the old ones when it is back."
+    why = "A Vault pod that is down during the rekey would still need the old keys."
     unsealed = unseal_again(draft, pods, why)
     whole = draft.add(
         "vault/voters",
         "vault.voters",
         f"Wait for {len(pods)} Vault voters",
-        "All of them are to have the new keys.",
+        "Every Vault pod must receive the new keys.",
         VOTERS,
         *unsealed,
         settings={"pods": pods},
@@ -59,13 +59,13 @@ def _steps(draft: Draft, pods: list[str], threshold: int, number: int) -> None:
     draft.add(
         "vault/rekey",
         "vault.rekey",
-        f"Make {number} new shares of Vault's key, any {threshold} of which are enough",
-        "They are in the strongbox before the old ones end; these then open nothing that is up to date.",
+        f"Rekey Vault to {number} key shares with a threshold of {threshold}",
+        "Invalidates the old key shares (except for older snapshots) once the new ones are in the secret store.",
         REKEY,
         whole,
         settings={"pods": pods, "shares": number, "threshold": threshold},
-        natural_key="the strongbox",
-        preconditions=("the strongbox can be written", "nobody else is changing the keys"),
+        natural_key="secret store",
+        preconditions=("the secret store is writable", "no other rekey is in progress"),
     )
 
 
@@ -83,7 +83,7 @@ def _read(shares: str) -> tuple[int, int]:
     if not (2 <= threshold <= number <= MOST or threshold == number == 1):
         raise InputError.single(
             "--rekey",
-            f"{shares} says no shares: it takes how many are enough, and how many there are",
-            "3/5: any 3 of 5 shares open Vault",
+            f"expected THRESHOLD/SHARES with 2 <= THRESHOLD <= SHARES <= {MOST}, or 1/1; got {shares}",
+            "for example, 3/5 means that any 3 of 5 key shares unseal Vault",
         )
     return threshold, number

@@ -28,8 +28,8 @@ def address_step(draft: Draft, machine: Machine, *needs: str) -> str:
     return draft.add(
         f"aws/address-{machine.name}",
         ElasticAddress.name,
-        f"Give {machine.name} a fixed public address",
-        "It stays when the instance is stopped or replaced: peers and people's firewalls need not learn another.",
+        f"Allocate the Elastic IP for {machine.name}",
+        "The address survives stopping or replacing the instance, so peers and firewalls need no update.",
         CALL,
         *needs,
         reads=(f"aws/{machine.name}",),
@@ -57,15 +57,15 @@ def endpoint_step(draft: Draft, name: str, vpc: str, *needs: str) -> str:
     return draft.add(
         ENDPOINT,
         PrivateName.name,
-        f"Make the private zone {name or 'of the endpoint'}",
-        "In the VPC, and for whoever asks its resolver, the endpoint's name leads to every master: a client tries one"
-        " after the other. The zone has this one name, and hides no other.",
+        f"Create the private DNS zone {name or 'of the endpoint'}",
+        "Resolves the API endpoint to every control-plane node for users of the VPC resolver, so clients can fail"
+        " over. Other DNS names are unaffected.",
         CALL,
         vpc,
         *needs,
         reads=(vpc,),
         settings={"part": "endpoint", "name": name, "addresses": sorted(draft.control_plane)},
-        natural_key="VPC and name; the zone's comment",
+        natural_key="VPC, zone name and zone comment",
         cost=Cost(per_month=row.mid, source=row.source),
     )
 
@@ -75,12 +75,12 @@ def leaves_name_step(draft: Draft, machine: Machine, others: Iterable[str], *nee
     return draft.add(
         f"{ENDPOINT}-without-{machine.name}",
         LeavesName.name,
-        f"Take {machine.name} out of {own_name(draft)}",
-        "Who asks for the endpoint would go on trying its address, and wait.",
+        f"Remove {machine.name} from the DNS record {own_name(draft)}",
+        "Otherwise API clients keep trying the removed node's address and time out.",
         CALL,
         *needs,
         settings={"name": own_name(draft), "addresses": sorted(others)},
-        natural_key="VPC and name; the zone's comment",
+        natural_key="VPC, zone name and zone comment",
     )
 
 
@@ -100,9 +100,7 @@ class ElasticAddress(AwsOperation):
     def probe(self, context: Context) -> Probe:
         found, has = super().probe(context), context.known(self._launch, "public_ip")
         if isinstance(found, Absent) and has and self.step.intent != "remove":
-            return Absent(
-                f"it loses {has}, and its tunnels to other sites until they have learnt the new one"
-            )
+            return Absent(f"replaces public IP {has}; cross-site tunnels drop until peers learn the new IP")
         return found
 
     def describe(self, thing: Any) -> Result:
@@ -112,8 +110,8 @@ class ElasticAddress(AwsOperation):
         wanted = context.known(self._launch, "id")
         if not thing.instance or self._launch in context.absent or wanted not in (None, thing.instance):
             there = thing.instance or "no instance"
-            words = f"{thing.public_ip} leads to {there}"
-            yield Edit("its instance", thing.instance or None, wanted or self.settings["machine"], words)
+            words = f"{thing.public_ip} is associated with {there}"
+            yield Edit("instance", thing.instance or None, wanted or self.settings["machine"], words)
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import allocate_address, associate_address
@@ -126,7 +124,9 @@ class ElasticAddress(AwsOperation):
         from meshlab.live.aws.network import release_address
 
         if thing.association:  # a terminated instance lets go of it by itself; from another it is not taken
-            raise StepFailed(f"{thing.public_ip} still leads to {thing.instance or 'an interface'}", "retry")
+            raise StepFailed(
+                f"{thing.public_ip} is still used by {thing.instance or 'an interface'}", "retry"
+            )
         release_address(aws, thing.id)
 
 
@@ -190,13 +190,15 @@ class PrivateName(AwsOperation):
 
         if thing.name != self.settings["name"]:
             raise StepFailed(
-                f"the zone {thing.id} is {thing.name}, the spec's endpoint {self.settings['name']}; a zone cannot be"
-                " renamed: remove it when nobody asks for that name any more",
+                f"hosted zone {thing.id} is named {thing.name}, but the spec's endpoint is {self.settings['name']};"
+                " zones cannot be renamed, so delete it once no client uses the old name",
                 "needs-you",
             )
         aws, vpc = context.connections.aws, context.known("aws/vpc", "id")
         if "aws/vpc" in context.absent or (vpc and vpc not in names.networks_of(aws, thing.id)):
-            yield Edit("its VPC", None, vpc or "ours", "it does not resolve in our VPC")
+            yield Edit(
+                "VPC", None, vpc or "cluster VPC", "the DNS zone is not associated with the cluster VPC"
+            )
         yield from self._elsewhere(thing, aws)
 
     def _elsewhere(self, zone: PrivateZone, aws: AwsSession) -> Iterator[Edit]:
@@ -205,9 +207,7 @@ class PrivateName(AwsOperation):
         own = (one for one in records(aws, zone.id) if (one.name, one.type) == (zone.name, "A"))
         there = sorted(value for one in own for value in one.values)
         if there != list(self.settings["addresses"]):
-            yield Edit(
-                "where the name leads", ", ".join(there) or None, ", ".join(self.settings["addresses"])
-            )
+            yield Edit("DNS A record", ", ".join(there) or None, ", ".join(self.settings["addresses"]))
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import names
@@ -228,7 +228,8 @@ class PrivateName(AwsOperation):
         held = names.records(aws, thing.id)
         if others := [f"{one.type} {one.name}" for one in held if (one.name, one.type) != (thing.name, "A")]:
             raise StepFailed(
-                f"the zone {thing.id} has records that are not ours: {', '.join(others)}; remove them first",
+                f"hosted zone {thing.id} has records that meshlab did not create: {', '.join(others)}; delete them"
+                " first",
                 "needs-you",
             )
         for one in held:

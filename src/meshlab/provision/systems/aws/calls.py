@@ -29,15 +29,15 @@ PART = "meshlab:part"
 MACHINE = "meshlab:machine"
 REMOVE = "remove/"
 """What the id of a removal begins with; the rest is the step that made the thing."""
-_BEGUN = "a run was cut off while it made this"
+_BEGUN = "a run was interrupted while creating this resource"
 
 
-_NONE = "there are no AWS credentials here: sign in (`aws sso login`, AWS_PROFILE), or name a profile in the target"
-_OLD = "the AWS credentials have expired: sign in again, and the same command goes on"
+_NONE = "no AWS credentials found: run `aws sso login`, set AWS_PROFILE, or name a profile in the target"
+_OLD = "the AWS credentials have expired: sign in again, then repeat the command to resume"
 SIGN_IN = {
     "NoCredentialsError": _NONE,
     "PartialCredentialsError": _NONE,
-    "ProfileNotFound": "there is no such AWS profile here: the target names one that ~/.aws does not have",
+    "ProfileNotFound": "the target's AWS profile was not found in ~/.aws",
     "UnauthorizedSSOTokenError": _OLD,
     "SSOTokenLoadError": _OLD,
     "TokenRetrievalError": _OLD,
@@ -167,7 +167,7 @@ class AwsOperation(Operation):
                 return used[0]
             names = ", ".join(thing.id for thing in found)
             raise StepFailed(
-                f"there are {len(found)} of {self.step.title!r} with our tags: {names}; remove all but one",
+                f"{self.step.title!r}: {len(found)} resources have the same meshlab tags: {names}; delete all but one",
                 "needs-you",
             )
         return found[0] if found else None
@@ -246,7 +246,7 @@ class AwsOperation(Operation):
             found = self.find_all(context)
         if found:
             return Found(self.describe(found[0]))
-        return Unclear(f"{_BEGUN}, and it may still show up") if self._begun(context) else Absent()
+        return Unclear(f"{_BEGUN}; AWS may not list it yet") if self._begun(context) else Absent()
 
     def _begun(self, context: Context) -> bool:
         """Whether some run, in whatever life, began to make what this step removes, and nothing says how that ended."""
@@ -281,12 +281,10 @@ class AwsOperation(Operation):
                 if error.kind is not ErrorKind.DEPENDENCY:
                     raise
                 if time.monotonic() >= until:
-                    held = (
-                        f"still held after {patience.deletion:g} s: {error}; remove what is in it, and go on"
-                    )
+                    held = f"still in use after {patience.deletion:g} s: {error}; delete its dependents and resume"
                     raise StepFailed(f"{self.step.title}: {held}", "needs-you", error.request_id) from None
                 if not said:
-                    context.say(f"something still holds it: {error}")
+                    context.say(f"the resource is still in use: {error}")
                 said = True
             self._wait(context, patience.poll)
 

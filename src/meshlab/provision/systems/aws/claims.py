@@ -13,7 +13,7 @@ _ANYWHERE = {"0.0.0.0/0", "::/0"}
 
 
 def not_public(context: Context, subject: Subject) -> Iterator[Claim]:
-    """6443 and 50000 are not open to the world, UDP 51820 is."""
+    """Ports 6443 and 50000 are closed to the internet, and UDP 51820 is open."""
     from meshlab.live.aws.sweep import find_by_tag
 
     if not subject.parts["aws"]:
@@ -26,16 +26,16 @@ def not_public(context: Context, subject: Subject) -> Iterator[Claim]:
         port for port in (6443, 50000) if any(p in ("tcp", "-1") and a <= port <= b for p, a, b in public)
     ]
     yield Claim(
-        "neither the Kubernetes API (6443) nor the Talos API (50000) is open to the world",
-        f"open to the world: {', '.join(f'{p} {a}' for p, a, _ in sorted(public)) or 'nothing'}",
+        "the Kubernetes API (6443) and Talos API (50000) are closed to the internet",
+        f"open to the internet: {', '.join((f'{p} {a}' for p, a, _ in sorted(public))) or 'nothing'}",
         bool(groups) and not wide,
     )
     mesh = [r for r in rules if r[0] == "udp" and r[1] <= 51820 <= r[2]]
-    yield Claim("UDP 51820 is open for KubeSpan", f"{len(mesh)} UDP rules let it in", bool(mesh))
+    yield Claim("UDP 51820 is open for KubeSpan", f"allowed by {len(mesh)} UDP rules", bool(mesh))
 
 
 def instances(context: Context, subject: Subject) -> Iterator[Claim]:
-    """Machines on AWS are instances of their own, each in its zone, with encrypted disks."""
+    """Machines on AWS are standalone instances in their specified zones, with encrypted disks."""
     from meshlab.live.aws.sweep import find_by_tag
 
     if not subject.parts["aws"]:
@@ -46,16 +46,16 @@ def instances(context: Context, subject: Subject) -> Iterator[Claim]:
         volumes = find_by_tag(aws, "volume", tags)
     grouped = [i.id for i in found if any(key.startswith("aws:autoscaling") for key in i.tags)]
     zones, wanted = sorted(i.zone for i in found), subject.places(subject.parts["aws"])
-    spread = "in a zone of its own" if len(set(wanted)) == len(wanted) else "where the design has it"
+    spread = "in a separate zone" if len(set(wanted)) == len(wanted) else "in its specified zone"
     yield Claim(
-        f"no Auto Scaling group holds an etcd voter, and each is {spread}",
-        f"{len(found)} instances in {len(set(zones))} zones, {len(grouped)} in a group",
+        f"no etcd voter is in an Auto Scaling group, and each is {spread}",
+        f"{len(found)} instances in {len(set(zones))} zones, {len(grouped)} in an Auto Scaling group",
         zones == wanted and not grouped,
     )
     clear = [v["VolumeId"] for v in volumes if not v.get("Encrypted")]
     yield Claim(
-        "every disk of a master is encrypted",
-        f"{len(volumes)} volumes, {len(clear)} in clear",
+        "all control-plane disks are encrypted",
+        f"{len(volumes)} volumes, {len(clear)} unencrypted",
         len(volumes) >= len(subject.parts["aws"]) and not clear,
     )
 

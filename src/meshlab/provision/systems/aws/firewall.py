@@ -31,7 +31,7 @@ def security_rules(draft: Draft) -> list[dict[str, Any]]:
     for port, what in NEVER_PUBLIC.items():
         if any(_opens(rule, "tcp", port) and set(rule["peers"]) & set(_ANYWHERE) for rule in rules):
             raise CannotPlan(
-                f"{firewall.name} opens {what} (tcp {port}) to the world; name the operators' ranges instead"
+                f"{firewall.name} opens {what} (tcp {port}) to the internet; allow only your operators' CIDRs"
             )
     return rules
 
@@ -54,7 +54,7 @@ def egress_rules(draft: Draft) -> list[dict[str, Any]]:
         if not any(_opens(rule, protocol, port) for rule in rules)
     ]
     if lacking:
-        raise CannotPlan(f"{firewall.name} does not let out {', '.join(lacking)}: add that to its `egress`")
+        raise CannotPlan(f"{firewall.name} blocks outbound {', '.join(lacking)}: add `egress` rules")
     return rules
 
 
@@ -66,7 +66,7 @@ def _going_out(topology: Topology) -> Iterator[tuple[str, int, str]]:
     else:
         yield from (("tcp", 2380, "etcd"), ("tcp", 10250, "kubelets"), ("tcp", 50000, "the Talos API"))
     if set(topology.networks.time_servers) - {_AWS_TIME}:
-        yield "udp", 123, "the time servers"
+        yield "udp", 123, "NTP"
 
 
 def rules_are_assumed(draft: Draft) -> bool:
@@ -141,5 +141,5 @@ def _peer(topology: Topology, firewall: Firewall, source: str) -> str:
         return str(ipaddress.ip_network(source))
     except ValueError:
         raise CannotPlan(
-            f"{firewall.name}: {source!r} is neither a network, a site nor the firewall's own name"
+            f"{firewall.name}: source {source!r} must be a CIDR, a site name or this firewall's name"
         ) from None

@@ -29,7 +29,7 @@ def living(context: Context) -> dict[str, str]:
     StepFailed
         AWS did not answer, or refused.
     """
-    with aws_errors("looking for instances"):
+    with aws_errors("listing EC2 instances"):
         found = ours(context, Instance.kind)
     return {one.private_ip: one.id for one in found if one.state != "shutting-down"}
 
@@ -47,7 +47,7 @@ def terminated(context: Context, ids: Collection[str]) -> set[str]:
     made = _made(context).intersection(ids)
     if not made:
         return set()
-    with aws_errors("looking for instances"):
+    with aws_errors("listing EC2 instances"):
         return made - set(existing(context.connections.aws, made))
 
 
@@ -81,7 +81,7 @@ class LaunchTemplate(AwsOperation):
         from meshlab.live.aws.compute import template_data
 
         image, group = context.known("aws/preflight", "image"), context.known("aws/security-group", "id")
-        key = "the cluster's own" if DISK_KEY in context.absent else context.known(DISK_KEY, "arn")
+        key = "the cluster's KMS key" if DISK_KEY in context.absent else context.known(DISK_KEY, "arn")
         wanted = self._spec(image, group, key).data()
         unknown = [name for name, known in (("ImageId", image), ("SecurityGroupIds", group)) if not known]
         there = template_data(context.connections.aws, thing.id)
@@ -153,13 +153,13 @@ class Instance(AwsOperation):
         from meshlab.live.aws.compute import is_protected
 
         if thing.state in ("stopping", "stopped"):
-            yield Edit("the state", thing.state, "running")
+            yield Edit("state", thing.state, "running")
         if thing.type != self.settings["instance_type"]:
-            yield Edit("the type", thing.type, self.settings["instance_type"])
+            yield Edit("instance type", thing.type, self.settings["instance_type"])
         if thing.private_ip != self.settings["address"]:
             raise StepFailed(
-                f"{thing.id} has the address {thing.private_ip}, the spec says {self.settings['address']}; an etcd"
-                " member cannot change its address",
+                f"{thing.id} has address {thing.private_ip}, but the spec has {self.settings['address']}; an etcd"
+                " member's address cannot be changed",
                 "needs-you",
             )
         disk = self._disk(thing, context)
@@ -167,9 +167,7 @@ class Instance(AwsOperation):
             for name, value in disk[1].changes(volume_of(self.settings)).items():
                 yield Edit(_DISK[name], getattr(disk[1], name), value)
         if not is_protected(context.connections.aws, thing.id):
-            yield Edit(
-                _NAMES["DisableApiTermination"], False, True, "it is not protected against termination"
-            )
+            yield Edit(_NAMES["DisableApiTermination"], False, True, "termination protection is off")
 
     def _disk(self, thing: Any, context: Context) -> tuple[str, Volume] | None:
         """Gives the machine's disk; None where it has none yet, or was planned before disks were compared."""
@@ -218,7 +216,7 @@ class Instance(AwsOperation):
                 now = self._disk(thing, context)
             # Asked again too soon, AWS would refuse: the next change of a volume is taken after six hours.
             late = now[1].changes(volume_of(self.settings)) if now else {}
-            return Absent(f"{thing.id}'s disk is still changed") if late else Found()
+            return Absent(f"the volume of {thing.id} is still being modified") if late else Found()
 
         set_termination_protection(aws, thing.id, True)
         disk = self._disk(thing, context)
@@ -272,7 +270,7 @@ class InstancesRunning(AwsLook):
             with aws_errors(self.step.title):
                 now = listed.get(launched) or instance(context.connections.aws, launched)
             if now.state in ("shutting-down", "terminated", "stopping", "stopped"):
-                why = now.state_reason or "AWS gives no reason"
+                why = now.state_reason or "no reason reported by AWS"
                 return self.lasting(context, StepFailed(f"{now.id} is {now.state}: {why}"))
             if now.state != "running":
                 return Absent(f"{now.id} is {now.state}")
@@ -326,46 +324,48 @@ class NothingLeft(AwsLook):
                 ),
             )
             kept = keys.key(aws, self.settings["kept"]) if "kept" in self.settings else None
-            zones = [f"the zone {zone.name}" for zone in zones_of(context)]
+            zones = [f"hosted zone {zone.name}" for zone in zones_of(context)]
             there = [one for one in left.resources if kept is None or one != kept.arn]
             if there := [*there, *left.interfaces, *left.roles, *zones]:
-                return Absent(f"still there: {', '.join(there)}")
+                return Absent(f"not deleted yet: {', '.join(there)}")
             untagged = existing(aws, made)
             theirs = ((f"kubernetes.io/cluster/{name}", "owned"), ("elbv2.k8s.aws/cluster", name))
             of_kubernetes = sorted({arn for tag in theirs for arn in leftovers(aws, tag).resources})
         if of_kubernetes:
             text = (
-                f"Kubernetes has made {', '.join(of_kubernetes)}, which goes on costing and may hold data: remove it by"
-                " hand, or take the cluster's tag from what is to stay"
+                f"AWS resources created by Kubernetes remain: {', '.join(of_kubernetes)}. They are still billed and"
+                " may hold data; delete them manually, or remove their cluster tag to keep them"
             )
             return self.lasting(context, StepFailed(text, "needs-you"))
         if untagged:
-            text = f"{', '.join(untagged)}: made for this cluster, but our tag {TAG} is gone from it: remove it by hand"
+            text = (
+                f"{', '.join(untagged)}: created for this cluster but no longer tagged {TAG}; delete manually"
+            )
             return self.lasting(context, StepFailed(text, "needs-you"))
-        said = "nothing with our tag is left, and nothing that the journal knows"
-        return Found({"holds": True, "said": f"{said}, but the key {kept.arn}" if kept else said})
+        said = "no AWS resource with the cluster's tag or in its journal remains"
+        return Found({"holds": True, "said": f"{said}, except KMS key {kept.arn}" if kept else said})
 
 
 _DISK = {
-    "gib": "the disk's size in GiB",
-    "type": "the disk's type",
-    "iops": "the disk's IOPS",
-    "throughput": "the disk's MiB/s",
+    "gib": "volume size (GiB)",
+    "type": "volume type",
+    "iops": "volume IOPS",
+    "throughput": "volume throughput (MiB/s)",
 }
 _NAMES = {
-    "ImageId": "the image",
-    "InstanceType": "the type",
-    "SecurityGroupIds": "the security groups",
+    "ImageId": "AMI",
+    "InstanceType": "instance type",
+    "SecurityGroupIds": "security group list",
     "VolumeSize": _DISK["gib"],
     "VolumeType": _DISK["type"],
     "Iops": _DISK["iops"],
     "Throughput": _DISK["throughput"],
-    "Encrypted": "the disk's encryption",
-    "KmsKeyId": "the disk's key",
-    "HttpTokens": "the metadata service's tokens",
-    "HttpPutResponseHopLimit": "the metadata service's hops",
-    "DisableApiTermination": "the protection against termination",
-    "Name": "the instance profile",
+    "Encrypted": "volume encryption",
+    "KmsKeyId": "volume KMS key",
+    "HttpTokens": "metadata token setting",
+    "HttpPutResponseHopLimit": "metadata hop limit",
+    "DisableApiTermination": "termination protection",
+    "Name": "instance profile",
 }
 
 

@@ -29,8 +29,8 @@ class Vpc(AwsOperation):
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         if thing.cidr != self.settings["cidr"]:
             raise StepFailed(
-                f"the VPC {thing.id} has {thing.cidr}, the spec says {self.settings['cidr']};"
-                " a VPC's range cannot be changed",
+                f"VPC {thing.id} has CIDR {thing.cidr}, but the spec has {self.settings['cidr']}; a VPC's CIDR cannot"
+                " be changed",
                 "needs-you",
             )
         yield from ()
@@ -94,12 +94,12 @@ class Subnet(AwsOperation):
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         if (thing.cidr, thing.zone) != (self.settings["cidr"], self.settings["zone"]):
             raise StepFailed(
-                f"the subnet {thing.id} is {thing.cidr} in {thing.zone}, the spec says {self.settings['cidr']} in"
-                f" {self.settings['zone']}; neither can be changed",
+                f"subnet {thing.id} is {thing.cidr} in {thing.zone}, but the spec has {self.settings['cidr']} in"
+                f" {self.settings['zone']}; a subnet's CIDR and zone cannot be changed",
                 "needs-you",
             )
         if thing.public != bool(self.settings["public"]):
-            yield Edit("public addresses for its machines", thing.public, bool(self.settings["public"]))
+            yield Edit("auto-assign public IP", thing.public, bool(self.settings["public"]))
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import create_subnet, set_public_addresses
@@ -130,7 +130,7 @@ class InternetGateway(AwsOperation):
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         vpc = context.known("aws/vpc", "id")
         if vpc and thing.vpc != vpc:
-            yield Edit("the VPC that it is attached to", thing.vpc or None, vpc)
+            yield Edit("attached VPC", thing.vpc or None, vpc)
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws.network import attach_internet_gateway, create_internet_gateway
@@ -161,14 +161,14 @@ class RouteTable(AwsOperation):
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         gateway, default = context.known("aws/gateway", "id"), dict(thing.routes).get("0.0.0.0/0")
         if gateway is None or default != gateway:
-            yield Edit("the default route", default, gateway or "our gateway")
+            yield Edit("default route", default, gateway or "the cluster's internet gateway")
         using = {subnet for _, subnet in thing.associations}
         without = [name for name in self.settings["subnets"] if context.known(name, "id") not in using]
         if without:
             yield Edit(
                 "subnets",
                 wanted=", ".join(without),
-                words=f"{len(without)} subnet{' does' if len(without) == 1 else 's do'} not use it",
+                words=f"{len(without)} subnet{' does' if len(without) == 1 else 's do'} not use the route table",
             )
 
     def _subnets(self, context: Context) -> set[str]:
@@ -223,9 +223,9 @@ class SecurityGroup(AwsOperation):
         for way, rules, held in self._ways(thing):
             wanted, there = single_rules(rules), single_rules(held)
             for rule in (_rule(one, way) for one in sorted(wanted - there)):
-                yield Edit(f"lets {way}", wanted=rule, words=f"it does not let {way} {rule}")
+                yield Edit(f"{way}bound rule", wanted=rule, words=f"missing {way}bound rule: {rule}")
             for rule in (_rule(one, way) for one in sorted(there - wanted)):
-                yield Edit(f"lets {way}", there=rule, words=f"it lets {way} {rule}, which the spec does not")
+                yield Edit(f"{way}bound rule", there=rule, words=f"{way}bound rule not in the spec: {rule}")
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         """New rules come before old ones go: nothing that both allow is ever cut."""
@@ -270,7 +270,7 @@ def _rules(said: Iterable[Mapping[str, Any]]) -> tuple[GroupRule, ...]:
 def _rule(rule: tuple[str, int, int, str], way: str) -> str:
     protocol, first, last, peer = rule
     ports = str(first) if first == last else f"{first}-{last}"
-    return f"{'everything' if protocol == '-1' else f'{protocol} {ports}'} {'from' if way == 'in' else 'to'} {peer}"
+    return f"{'all traffic' if protocol == '-1' else f'{protocol} {ports}'} {'from' if way == 'in' else 'to'} {peer}"
 
 
 OPERATIONS = (

@@ -36,8 +36,8 @@ _ASSUMED_RULES = (
     " A real target needs `firewalls` in the spec."
 )
 _NOT_A_GROUP = (
-    "One RunInstances call of its own, not an Auto Scaling group: a group replaces by terminating first, may end a"
-    " healthy voter to balance zones, gives no fixed address, and knows nothing of etcd's quorum."
+    "Uses a standalone instance: an Auto Scaling group terminates before replacing, may terminate a healthy voter to"
+    " rebalance zones, has no fixed addresses and ignores etcd quorum."
 )
 
 
@@ -74,8 +74,8 @@ def _preflight(draft: Draft) -> str:
     return draft.add(
         "aws/preflight",
         "aws.preflight",
-        "Look at the account",
-        "Zones, image, instance type, quotas and rights are checked before anything is made.",
+        "Check the AWS account",
+        "Checks zones, AMI, instance type, quotas and permissions before creating anything.",
         CALL,
         settings={
             "zones": {z.name: z.zone_id for z in _zones(draft)},
@@ -94,8 +94,8 @@ def _network(draft: Draft, checked: str) -> None:
     vpc = draft.add(
         "aws/vpc",
         "aws.vpc",
-        f"Make the VPC {site.network}",
-        "A network of our own for the control plane, which overlaps neither pods nor services.",
+        f"Create the VPC {site.network}",
+        "A dedicated control-plane network that does not overlap the pod or service CIDRs.",
         CALL,
         checked,
         settings={"part": "vpc", "cidr": site.network},
@@ -104,8 +104,8 @@ def _network(draft: Draft, checked: str) -> None:
     resolving = draft.add(
         "aws/vpc-dns",
         "aws.vpc-dns",
-        "Turn name resolution on in the VPC",
-        "Talos resolves registries and time servers by name; one attribute per call is all AWS takes.",
+        "Enable DNS in the VPC",
+        "Talos needs DNS to reach registries and time servers. AWS sets one VPC attribute per call.",
         CALL,
         vpc,
         reads=(vpc,),
@@ -117,8 +117,8 @@ def _network(draft: Draft, checked: str) -> None:
         draft.add(
             f"aws/subnet-{zone.name}",
             "aws.subnet",
-            f"Make the subnet {zone.subnet} in {zone.name}",
-            "One zone, one subnet, one voter: a zone that fails takes one vote with it and not more.",
+            f"Create the subnet {zone.subnet} in {zone.name}",
+            "With one subnet and one etcd voter per zone, a zone outage costs only one vote.",
             CALL,
             vpc,
             settings={
@@ -134,8 +134,8 @@ def _network(draft: Draft, checked: str) -> None:
     gateway = draft.add(
         "aws/gateway",
         "aws.gateway",
-        "Make the internet gateway and attach it",
-        "Without a NAT in between, the WireGuard port of each master can be reached: a NAT would hide it.",
+        "Create and attach the internet gateway",
+        "Keeps each control-plane node's WireGuard port reachable, which a NAT gateway would not.",
         CALL,
         vpc,
         reads=(vpc,),
@@ -145,8 +145,8 @@ def _network(draft: Draft, checked: str) -> None:
     draft.add(
         "aws/routes",
         "aws.route-table",
-        "Make the route table: default route to the gateway",
-        "Subnets use it instead of the VPC's main table, so that nothing later changes them unseen.",
+        "Create the route table with the default route",
+        "A dedicated table keeps changes to the VPC's main route table from affecting the subnets.",
         CALL,
         gateway,
         *subnets,
@@ -157,9 +157,9 @@ def _network(draft: Draft, checked: str) -> None:
     draft.add(
         "aws/security-group",
         "aws.security-group",
-        "Make the security group",
-        "UDP 51820 is open for KubeSpan (UDP: the vendor's guide says TCP by mistake); 6443 and 50000 are open to our"
-        " own machines and the operators' ranges only, never to the world.",
+        "Create the security group",
+        "Opens UDP 51820 for KubeSpan (the vendor's guide mistakenly has TCP). Ports 6443 and 50000 are open only to"
+        " cluster nodes and operator CIDRs.",
         CALL,
         vpc,
         settings={
@@ -181,9 +181,9 @@ def _machines(draft: Draft) -> None:
     template = draft.add(
         "aws/launch-template",
         "aws.launch-template",
-        "Make the launch template",
-        "Image pinned by its full name, encrypted gp3 disk, metadata service with tokens and one hop (pods cannot reach"
-        " it), protected against termination.",
+        "Create the launch template",
+        "Sets a pinned AMI, an encrypted gp3 volume, termination protection and IMDSv2 (unreachable from pods unless"
+        " Vault uses KMS auto-unseal).",
         CALL,
         group,
         checked,
@@ -198,7 +198,7 @@ def _machines(draft: Draft) -> None:
             "hop_limit": 2 if sealed else 1,
             "profile": seal_name(draft) if sealed else None,
         },
-        natural_key="client token; its name",
+        natural_key="client token; template name",
     )
     launched = [
         draft.add(
@@ -230,8 +230,8 @@ def _machines(draft: Draft) -> None:
     running = draft.add(
         "aws/running",
         "aws.running",
-        "Wait for the instances",
-        "A launch can still fail after it was accepted (capacity, disk key); then the reason is read, not guessed.",
+        "Wait for the EC2 instances to start",
+        "An accepted launch can still fail (capacity, KMS key); this step reports the reason from AWS.",
         INSTANCES,
         *launched,
         reads=tuple(launched),
@@ -245,10 +245,10 @@ def _machines(draft: Draft) -> None:
 def _check(machines: tuple[Machine, ...]) -> None:
     kinds = {m.instance_type for m in machines}
     if len(kinds) != 1 or not all(kinds):
-        raise CannotPlan(f"the EC2 machines need one instance type, the spec names: {sorted(kinds)}")
+        raise CannotPlan(f"all EC2 machines need the same instance type, but the spec has {sorted(kinds)}")
     lost = [m.name for m in machines if not m.zone]
     if lost:
-        raise CannotPlan(f"{', '.join(lost)}: no zone in the spec")
+        raise CannotPlan(f"{', '.join(lost)}: set `zone` in the spec")
 
 
 def _what_may_be_there(draft: Draft) -> dict[str, Step]:
@@ -296,16 +296,17 @@ def aws_gone(draft: Draft) -> None:
         return
     key = _what_may_be_there(draft).get("aws/vault-key") if draft.copies else None
     kept = (
-        f"The key {key.settings['alias']} stays, and goes on costing: copies of Vault open only with it"
-        f" ({', '.join(draft.copies)}). Delete them in the cluster's folder `copies`, and destroy again, to give it up"
+        f"KMS key {key.settings['alias']} is kept and still billed because Vault snapshots need it"
+        f" ({', '.join(draft.copies)}). To delete it, remove them from the cluster's `copies` folder and destroy"
+        " again"
         if key
         else ""
     )
     draft.add(
         "verify/nothing-left",
         "aws.nothing-left",
-        "Prove that nothing is left",
-        "Reads that do not depend on each other: what has our tag, what the journal knows, what Kubernetes has made.",
+        "Verify that no AWS resources remain",
+        "Searches separately for tagged resources, those in the journal and those created by Kubernetes.",
         CALL,
         *draft.ends,
         system="verify",
@@ -315,14 +316,8 @@ def aws_gone(draft: Draft) -> None:
     )
 
 
-_OPPOSITE = {
-    "Make": "Remove",
-    "Launch": "Terminate",
-    " and attach it": "",
-    "Give": "Release",
-    " a fixed": "'s fixed",
-}
-_LOST_WITH = {DISK_KEY: "Snapshots of the masters' disks", "aws/vault-key": "Copies of Vault"}
+_OPPOSITE = {"Create and attach": "Delete", "Create": "Delete", "Launch": "Terminate", "Allocate": "Release"}
+_LOST_WITH = {DISK_KEY: "Snapshots of control-plane disks", "aws/vault-key": "Vault snapshots"}
 _UNDONE = re.compile("|".join(_OPPOSITE))
 
 
@@ -331,8 +326,10 @@ def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
     draft.add(
         f"{REMOVE}{step.id}",
         step.operation,
-        _UNDONE.sub(lambda made: _OPPOSITE[made[0]], step.title),
-        "Taken away in the order in which AWS lets go of things.",
+        _UNDONE.sub(lambda made: _OPPOSITE[made[0]], step.title, count=1),
+        "Destroys the instance and all data on its disks, including any etcd and Vault data."
+        if step.operation == "aws.instance"
+        else "Permanently removes this AWS resource, after those that depend on it.",
         takes,
         *needs,
         system="aws",
@@ -341,7 +338,7 @@ def _remove(draft: Draft, step: Step, takes: Takes, *needs: str) -> str:
         natural_key=step.natural_key,
         effects=effects,
         cost=replace(step.cost),
-        caution=f"{_LOST_WITH[step.id]} are lost with this key, in {DAYS} days; `aws kms cancel-key-deletion` keeps it"
+        caution=f"{_LOST_WITH[step.id]} become unreadable in {DAYS} days, unless you run `aws kms cancel-key-deletion`"
         if step.id in _LOST_WITH
         else "",
     )
@@ -355,7 +352,7 @@ def _cost(machine: Machine, region: str, volume: Volume) -> Cost:
     stored = monthly(volume, region)
     row = table.get(priced_in(kind, region), table.get(kind))
     if row is None:
-        return Cost(hourly, stored, "the rest of it", f"{kind}: add it to data/prices.csv")
+        return Cost(hourly, stored, "storage and IP only", f"{kind}: add its price to data/prices.csv")
     other = priced_in(kind, region) not in table
-    source = f"{row.source}; {PRICED_REGION} stands for {region}" if other else row.source
+    source = f"{row.source}; {PRICED_REGION} price used for {region}" if other else row.source
     return Cost(hourly + row.mid, stored, source)

@@ -49,7 +49,7 @@ class Preflight(AwsLook):
             if not _completed(context, "aws/vpc"):  # creating the VPC proved the permissions
                 wrong += self._rights(aws, identity, context)
             if wrong:
-                raise StepFailed(f"account {identity.account}: {'; '.join(wrong)}")
+                raise StepFailed(f"AWS account {identity.account}: {'; '.join(wrong)}")
             architecture = compute.architecture(aws, kind)
             image = compute.talos_image(aws, str(self.settings["talos"]), architecture)
         return Found({"account": identity.account, "image": image.id, "image_name": image.name})
@@ -71,15 +71,15 @@ class Preflight(AwsLook):
         offering = compute.zones_offering(aws, kind) if launches else tuple(here)
         for name, wanted in dict(self.settings["zones"]).items():
             if name not in here:
-                yield f"it has no zone {name} in {aws.region}"
+                yield f"zone {name} does not exist in {aws.region}"
             elif wanted and here[name] != wanted and not _completed(context, f"aws/subnet-{name}"):
-                called = next((one for one, place in here.items() if place == wanted), "no zone")
+                called = next((one for one, place in here.items() if place == wanted), "not available")
                 yield (
-                    f"{name} is {here[name]} here, the spec says {wanted}, which is {called}: zones are called"
-                    " differently in each account. Write the name that this one has, or leave zone-id out"
+                    f"{name} has zone ID {here[name]}, but the spec has {wanted}, which is {called} in this account."
+                    " Zone names differ between accounts: correct the name or remove `zone-id`"
                 )
             elif name not in offering:
-                yield f"{kind} cannot be had in {name}; choose another instance type or zone"
+                yield f"{kind} is not offered in {name}; choose another instance type or zone"
 
     def _cores(self, aws: AwsSession, context: Context) -> Iterator[str]:
         from meshlab.live.aws import compute
@@ -88,8 +88,8 @@ class Preflight(AwsLook):
         used = compute.vcpus_in_use(aws, but=(TAG, context.cluster))
         if quota < used + need:
             yield (
-                f"it may run {quota:.0f} standard vCPUs and runs {used:.0f} for others, {need:.0f} are needed: raise"
-                " the quota L-1216C47A"
+                f"{need:.0f} standard vCPUs are needed, but other instances use {used:.0f} of the {quota:.0f}"
+                " allowed: raise the quota L-1216C47A"
             )
 
     def _addresses(self, aws: AwsSession, context: Context) -> Iterator[str]:
@@ -103,8 +103,8 @@ class Preflight(AwsLook):
         need = wanted - sum(one.tags.get(TAG) == context.cluster for one in there)
         if need > 0 and quota < len(there) + need:
             yield (
-                f"it may have {quota:.0f} elastic IPs and has {len(there)}, {need} more are needed: raise the quota"
-                f" {compute.ADDRESS_QUOTA}, or say `elastic-ip: false` in the spec"
+                f"{need} more Elastic IPs are needed, but {len(there)} of {quota:.0f} are in use: raise the quota"
+                f" {compute.ADDRESS_QUOTA}, or set `elastic-ip: false` in the spec"
             )
 
     def _rights(self, aws: AwsSession, identity: Identity, context: Context) -> Iterator[str]:
@@ -118,7 +118,7 @@ class Preflight(AwsLook):
         ]
         lacking += self._simulated(aws, identity, context)
         if lacking:
-            yield f"these credentials may not {', '.join(dict.fromkeys(lacking))} (`meshlab plan --policy` has all)"
+            yield f"missing IAM permissions: {', '.join(dict.fromkeys(lacking))} (see `meshlab plan --policy`)"
 
     def _simulated(self, aws: AwsSession, identity: Identity, context: Context) -> list[str]:
         """Gives the rights without a dry run that are sure to lack; none where IAM does not tell these credentials."""

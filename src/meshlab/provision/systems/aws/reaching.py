@@ -25,12 +25,10 @@ def insist_on_a_way(draft: Draft, plan: Plan) -> None:
     network = next(site.network for site in draft.topology.sites if site.name == draft.cloud[0].site)
     if not said:
         raise CannotPlan(
-            f"from here I would reach 0 of {len(draft.cloud)} machines on AWS ({names}): they get private addresses in"
-            f" a network that this plan makes. Say in the target file what leads there, for {network}:"
-            ' {"source": "'
+            f"the {len(draft.cloud)} machines on AWS ({names}) would be unreachable from here: they get private"
+            f' addresses in a new VPC. Add a rule for {network} to `reach` in the target file: {{"source": "'
             + network
-            + '", "by": "public"}, "jump" through an SSH host, or "private" where a VPN will'
-            " (docs/how-to.md, A target of your own)"
+            + '", "by": "public"}; or use "jump" for an SSH bastion, "private" for a VPN (docs/bring-up.md)'
         )
     if any(rule.by == "public" for rule in said):
         _insist_on_an_open_door(draft)
@@ -47,7 +45,7 @@ def _insist_on_an_open_door(draft: Draft) -> None:
         ]
         if all(ipaddress.ip_network(peer).is_private for peer in peers):
             raise CannotPlan(
-                f"machines are reached at their public addresses, but the firewall lets {what} (tcp {port}) in from"
-                f" {', '.join(peers) or 'nowhere'} only: add the address that you come from, as 198.51.100.7/32, to the"
-                " sources of that rule"
+                f"the target connects over public IPs, but the firewall allows {what} (tcp {port}) only from"
+                f" {', '.join(peers) or 'nowhere'}: add your public IP (such as 198.51.100.7/32) to that rule's"
+                " sources"
             )

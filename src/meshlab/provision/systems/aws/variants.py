@@ -18,15 +18,15 @@ def insist_on_what_is_made(draft: Draft) -> None:
     """
     if hidden := [machine.name for machine in draft.cloud if not machine.public_address]:
         raise CannotPlan(
-            f"a plan makes no NAT gateway, and without a public address no image and no peer is reached by"
-            f" {names(hidden)}; behind one, KubeSpan does not meet racks that are behind a NAT too. Say"
-            " `public-address: true`: the firewall keeps the APIs closed"
+            f"{names(hidden)} cannot reach registries or peers without a public IP: meshlab creates no NAT gateway,"
+            " and KubeSpan cannot connect two sites that are both behind NAT. Set `public-address: true`; the"
+            " firewall keeps the APIs closed"
         )
     if len(groups := scaling_groups(draft.topology)) > 1:
         raise CannotPlan(
-            f"a plan makes no Auto Scaling group for each zone ({names(groups)}): each would end its instance by EC2's"
-            " idea of health, and the next one has neither its disk nor its address. Take the groups out of the spec"
-            " (`meshlab review` says more); `apply` replaces an instance that is gone"
+            f"per-zone Auto Scaling groups ({names(groups)}) cannot be provisioned: they replace an instance on EC2"
+            " health checks, losing its disk and address. Remove them from the spec (see `meshlab review`); `meshlab"
+            " apply` replaces lost instances"
         )
 
 

@@ -29,7 +29,7 @@ def system_volume(machine: Machine) -> dict[str, Any]:
     more = [disk.name for disk in machine.disks if disk is not system and disk.medium in SOLD]
     if more:
         raise CannotPlan(
-            f"{machine.name}: a plan gives an instance one EBS volume, and not {', '.join(more)} too"
+            f"{machine.name}: only one EBS volume per instance is supported; remove {', '.join(more)}"
         )
     kind, iops = system.medium if system.medium in SOLD else "gp3", system.iops
     if kind == "io2" and not iops:  # it is sold by them, and none can be made without

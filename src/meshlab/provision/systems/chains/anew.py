@@ -9,9 +9,9 @@ from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems.chains.pods import names
 
 _WAYS = {
-    "solana": ("solana.resync", "from a snapshot that it fetches by itself"),
-    "ethereum": ("ethereum.resync", "by the snap sync of its client"),
-    "tron": ("tron.first-sync", "from the first block on; a snapshot of its network spares that"),
+    "solana": ("solana.resync", "from a snapshot that it downloads"),
+    "ethereum": ("ethereum.resync", "using snap sync"),
+    "tron": ("tron.first-sync", "from genesis (a database snapshot avoids this)"),
 }
 """By role: how long it takes from an empty disk to the tip, and the way that it takes."""
 
@@ -32,8 +32,8 @@ def begun_anew(plan: Plan, topology: Topology) -> list[str]:
                     f"{duration(found.value.quantile(0.5))} ({duration(found.low)} to {duration(found.high)})"
                 )
                 told.append(
-                    f"{name} has its data where the disk that held it is in {machine} now; else it begins anew, and"
-                    f" is in step with its network after about {took}, {way}"
+                    f"{name} keeps its data only if its old disk is now in {machine}; otherwise it resyncs in about"
+                    f" {took}, {way}"
                 )
     return told
 

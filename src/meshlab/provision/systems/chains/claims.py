@@ -15,7 +15,7 @@ from meshlab.provision.systems.rights import Right, on_kubernetes
 
 
 def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
-    """Each chain node serves on its worker, with its data on that worker's disk; how far behind it is, is told."""
+    """Each chain node is serving on its worker, with its data on a local disk."""
     if not subject.parts["chains"]:
         return
     kube = context.connections.kubernetes
@@ -27,7 +27,7 @@ def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
     for chain in subject.parts["chains"]:
         pod = chain["pod"]
         yield Claim(
-            f"{chain['role']} serves on {chain['machine']}",
+            f"{chain['role']} is serving on {chain['machine']}",
             wrong[pod] or f"{pod} {stand[pod].told()}",
             not wrong[pod],
         )
@@ -35,7 +35,7 @@ def chain_nodes(context: Context, subject: Subject) -> Iterator[Claim]:
         volume = volumes.get(claim.get("spec", {}).get("volumeName", ""), {})
         path = volume.get("spec", {}).get("local", {}).get("path", "")
         yield Claim(
-            f"{chain['role']} keeps its data on {chain['machine']}'s own disk",
+            f"{chain['role']} stores its data on a local disk of {chain['machine']}",
             f"{path or 'no local volume'} on {', '.join(_hosts(volume)) or '?'}",
             bool(path) and _hosts(volume) == [chain["machine"]],
         )

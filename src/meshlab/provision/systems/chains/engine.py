@@ -47,7 +47,7 @@ class Ended(Operation):
 
     def probe(self, context: Context) -> Probe:
         there = uid_of(context, self.settings["pod"]) == self.settings["uid"]
-        return Absent(f"{self.settings['pod']} has not ended yet") if there else Found()
+        return Absent(f"{self.settings['pod']} has not terminated yet") if there else Found()
 
     def perform(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):
@@ -58,7 +58,7 @@ class Ended(Operation):
 
 def uid_of(context: Context, pod: str) -> str:
     """Gives which pod has a name now; nothing where none has."""
-    with kubernetes_errors(f"looking at {pod}"):
+    with kubernetes_errors(f"reading pod {pod}"):
         there = context.connections.kubernetes.find("v1", "Pod", pod, NAMESPACE)
     return str(there["metadata"]["uid"]) if there else ""
 

@@ -41,11 +41,11 @@ class Following:
     def told(self) -> str:
         """Gives it in words."""
         if self.behind is None:
-            return "does not say how far it is"
+            return "sync status unknown"
         if self.in_step:
-            return "in step with its network"
+            return "in sync"
         when = f"about {duration(self.left)} left" if self.left is not None else "no estimate yet"
-        return f"{duration(self.behind)} behind its network, {when}"
+        return f"{duration(self.behind)} behind the chain head, {when}"
 
 
 def following(

@@ -29,16 +29,16 @@ def chain_steps(draft: Draft) -> None:
     """
     if not draft.chains():
         return
-    why = "Chain nodes keep to themselves; their peers come in at ports of the machines, so these are allowed here."
+    why = "A separate namespace for blockchain nodes, which allows the host ports that their peers use."
     space = apply(draft, "chains-namespace", chains.namespace(), why, ANSWERS)
     synced = State.SYNCING if draft.target.real else State.UP
     for workload in draft.chains():
         _insist(workload)
         role, sizes = workload.role, size(workload)
         service = apply(
-            draft, f"{workload.name}-service", chains.service(role), "A stable name for its calls.", space
+            draft, f"{workload.name}-service", chains.service(role), "Gives RPC a stable DNS name.", space
         )
-        reached = "Its calls and its peers come in; what else it listens to nobody reaches."
+        reached = "Allows inbound RPC and peer traffic and blocks all other ports."
         fenced = fence(draft, workload.name, policies.of_chain(role), reached, space)
         for name, machine in names(workload).items():
             volume = storage.volume(
@@ -56,7 +56,7 @@ def chain_steps(draft: Draft) -> None:
                     draft,
                     f"{name}-volume",
                     volume,
-                    "The worker's own NVMe; promised to this one claim.",
+                    "A volume on the worker's local NVMe disk, reserved for one PersistentVolumeClaim.",
                     STORAGE,
                 ),
             ]
@@ -64,15 +64,15 @@ def chain_steps(draft: Draft) -> None:
                 draft,
                 f"{name}-statefulset",
                 chains.stateful_set(role, name=name, machine=machine, **sizes),
-                "One replica: two nodes with one identity could be punished by their network. It never moves."
+                "Runs one replica, pinned to its node: two with the same identity risk slashing."
                 + _reached(draft, role, machine),
                 *needs,
             )
             draft.add(
                 f"chains/{name}",
                 "chains.serves",
-                f"Wait until {name} on {machine} serves",
-                "It runs and answers. Its first sync takes days and goes on by itself: `meshlab status` says how far.",
+                f"Wait for {name} to serve RPC on {machine}",
+                "Does not wait for the initial sync, which takes days; follow that with `meshlab status`.",
                 SERVES[role],
                 applied,
                 settings={"pods": {f"{name}-0": machine}},
@@ -86,15 +86,15 @@ def secret_steps(draft: Draft, role: str, name: str, before: str) -> list[str]:
         "ethereum": (
             chains.JWT_SECRET,
             "kubernetes.jwt",
-            "Make the engine secret and apply it",
-            "Made for this cluster: a well-known chart ships the same one to everybody.",
+            "Create the Ethereum Engine API JWT Secret",
+            "The JWT secret is generated for this cluster instead of using a chart's public default.",
             "ethereum jwt",
         ),
         "solana": (
             chains.identity(name),
             "kubernetes.solana-identity",
-            f"Make the identity of {name} and apply it",
-            "Its network knows the node by this key pair; it is made here, once, and kept in the strongbox.",
+            f"Create the identity Secret for {name}",
+            "This key pair identifies the Solana node. It is generated once and kept in the secret store.",
             f"solana identity {name}",
         ),
     }.get(role)
@@ -111,13 +111,12 @@ def _insist(workload: Workload) -> None:
     known = chains.CHAINS[workload.role].images
     if name and name not in known:
         raise CannotPlan(
-            f"{workload.name}: how a {workload.role} node of image {workload.image} is started is not known here; "
-            f"known are images called {' or '.join(known)}"
+            f"{workload.name}: unsupported {workload.role} image {workload.image}; use an image named"
+            f" {' or '.join(known)}"
         )
     if workload.mode not in ("", own := chains.CHAINS[workload.role].mode):
         raise CannotPlan(
-            f"{workload.name}: a plan runs {workload.role} nodes in the mode {own}; {workload.mode} needs other"
-            " options of its client"
+            f"{workload.name}: {workload.role} nodes can only be provisioned in mode {own}, not {workload.mode}"
         )
 
 
@@ -125,6 +124,4 @@ def _reached(draft: Draft, role: str, machine: str) -> str:
     """Says what must be open for a Solana node: it asks its network at its start whether it is reached, or ends."""
     if role != "solana" or not draft.topology.machine(machine).nat:
         return ""
-    return (
-        f" {machine} is behind a NAT: forward TCP and UDP 8000-8030 to it, else the node ends at its start."
-    )
+    return f" {machine} is behind NAT: forward TCP and UDP 8000-8030 to it, or Solana exits at startup."

@@ -50,14 +50,14 @@ def _trouble(name: str, pod: Mapping[str, Any] | None, machine: str, up: Collect
     if pod is None or phase(pod) != "Running":
         return f"{name} is {phase(pod)}{unplaced(pod)}{_waiting(pod)}"
     if "deletionTimestamp" in pod["metadata"] and pod["spec"].get("nodeName") in up:
-        return f"{name} is ending"
+        return f"{name} is terminating"
     place = str(pod["spec"].get("nodeName", ""))
     if place != machine:
         return f"{name} is on {place}, not {machine}"
     if place not in up:
-        return f"{name} is on {place}, which does not answer"
+        return f"{name} is on {place}, which is not Ready"
     said = _waiting(pod)
-    return f"{name} does not serve yet{said}" if said else ""
+    return f"{name} is not serving yet{said}" if said else ""
 
 
 def _waiting(pod: Mapping[str, Any] | None) -> str:
@@ -66,6 +66,6 @@ def _waiting(pod: Mapping[str, Any] | None) -> str:
     for status in (pod or {}).get("status", {}).get("containerStatuses") or ():
         if not status.get("started"):
             waiting = (status.get("state") or {}).get("waiting") or {}
-            why = waiting.get("message") or waiting.get("reason") or "no answer yet"
+            why = waiting.get("message") or waiting.get("reason") or "not started yet"
             said.append(f"; {status['name']}: {why}")
     return "".join(said)

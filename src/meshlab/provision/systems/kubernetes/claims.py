@@ -11,17 +11,17 @@ from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_error
 
 
 def api_servers(context: Context, subject: Subject) -> Iterator[Claim]:
-    """The Kubernetes API is ready on every master."""
+    """The Kubernetes API is ready on every control-plane node."""
     ready = [m["name"] for m in subject.masters if context.connections.api_ready(m["address"])]
     yield Claim(
-        "the Kubernetes API is ready on every master",
+        "the Kubernetes API is ready on every control-plane node",
         f"ready on {', '.join(ready)}",
         len(ready) == len(subject.masters),
     )
 
 
 def nodes(context: Context, subject: Subject) -> Iterator[Claim]:
-    """Every machine is a Ready node, says its zone, and runs the Kubernetes of the spec."""
+    """Every machine is a Ready node with the spec's zone label and Kubernetes version."""
     with kubernetes_errors("reading the nodes"):
         found = {n["metadata"]["name"]: n for n in context.connections.kubernetes.list("v1", "Node")}
     ready = [m["name"] for m in subject.machines if m["name"] in found and is_true(found[m["name"]], "Ready")]
@@ -33,7 +33,7 @@ def nodes(context: Context, subject: Subject) -> Iterator[Claim]:
     zone = "topology.kubernetes.io/zone"
     right = [m["name"] for m in subject.machines if _label(found.get(m["name"]), zone) == m["place"]]
     yield Claim(
-        "every node carries its zone",
+        "every node has the correct zone label",
         f"{len(right)} of {len(subject.machines)}",
         len(right) == len(subject.machines),
     )

@@ -34,11 +34,11 @@ class Drain(Operation):
             api = context.connections.kubernetes
             node = api.find("v1", "Node", str(self.settings["node"]))
             if node is None:
-                return Found({"said": "it is no node of the cluster"})
+                return Found({"said": "the node is not in the cluster"})
             left = _leaving(api, str(self.settings["node"]))
         if not node["spec"].get("unschedulable"):
-            return Absent("pods may still come")
-        return Absent(f"still there: {', '.join(pod['name'] for pod in left)}") if left else Found()
+            return Absent("the node is not cordoned")
+        return Absent(f"pods to evict: {', '.join(pod['name'] for pod in left)}") if left else Found()
 
     def perform(self, context: Context) -> Result:
         name = str(self.settings["node"])
@@ -47,8 +47,8 @@ class Drain(Operation):
             alone = [pod["name"] for pod in _leaving(api, name) if not pod.get("ownerReferences")]
             if alone:
                 raise StepFailed(
-                    f"{self.step.title}: nothing would make {', '.join(alone)} anew. Delete what may go, or give it a"
-                    " Deployment; then go on",
+                    f"{self.step.title}: no controller would recreate these pods: {', '.join(alone)}. Delete them or"
+                    " move them to a Deployment, then resume",
                     "needs-you",
                 )
             api.cordon(name)
@@ -60,8 +60,8 @@ class Drain(Operation):
                 staying = [pod for pod in left if "deletionTimestamp" not in pod]
                 kept = [pod["name"] for pod in staying if not _evicted(api, pod["namespace"], pod["name"])]
             if kept:
-                return Absent(f"their disruption budget keeps {', '.join(kept)}")
-            return Absent(f"still ending: {', '.join(pod['name'] for pod in left)}") if left else Found()
+                return Absent(f"a PodDisruptionBudget blocks eviction of {', '.join(kept)}")
+            return Absent(f"terminating: {', '.join(pod['name'] for pod in left)}") if left else Found()
 
         return context.wait_until(
             lambda: patiently(empty), context.target.patience.pods_running, self.step.title
@@ -85,7 +85,7 @@ class Uncordon(Operation):
     def probe(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
             node = context.connections.kubernetes.get("v1", "Node", str(self.settings["node"]))
-        return Absent("it is cordoned") if node["spec"].get("unschedulable") else Found()
+        return Absent("the node is cordoned") if node["spec"].get("unschedulable") else Found()
 
     def perform(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):
@@ -107,7 +107,7 @@ class Node(Operation):
         return Found() if found is not None else Absent()
 
     def perform(self, context: Context) -> Result:
-        raise StepFailed(f"{self.step.title}: a machine's kubelet makes its node")
+        raise StepFailed(f"{self.step.title}: only the kubelet can register a Node")
 
     def undo(self, context: Context) -> Result:
         with kubernetes_errors(self.step.title):

@@ -23,7 +23,7 @@ class LoadBalancers(Operation):
     def probe(self, context: Context) -> Probe:
         found = self._services(context)
         names = [f"{s['metadata']['namespace']}/{s['metadata']['name']}" for s in found]
-        return Found({"services": names}) if found else Absent("there is none, or no API to ask")
+        return Found({"services": names}) if found else Absent("no LoadBalancer Services, or the API is down")
 
     def perform(self, context: Context) -> Result:
         return {}
@@ -35,7 +35,7 @@ class LoadBalancers(Operation):
 
         def gone() -> Probe:
             left = self._services(context)
-            return Absent(f"{len(left)} are still there") if left else Found()
+            return Absent(f"{len(left)} LoadBalancer Services remain") if left else Found()
 
         return context.wait_until(gone, context.target.patience.deletion, self.step.title)
 
@@ -50,7 +50,7 @@ class LoadBalancers(Operation):
             services = context.connections.kubernetes.list("v1", "Service")
         except KubernetesError as error:
             if error.status == 403:
-                raise StepFailed(f"looking for load balancers: {error}") from None
+                raise StepFailed(f"listing LoadBalancer Services: {error}") from None
             # No API: nobody can make or remove them; the proof at the end finds what they left.
             return []
         return [s for s in services if s.get("spec", {}).get("type") == "LoadBalancer"]

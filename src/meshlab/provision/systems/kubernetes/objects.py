@@ -21,7 +21,7 @@ from meshlab.provision.systems.talos.group import patiently
 _CONTENT = ("data", "stringData")
 _FREE = re.compile(r"^(data|stringData)\.|\.(env\[\d+\]\.value|args\[\d+\]|command\[\d+\])$")
 """Where people put whatever they like, passwords too: what is there is never shown, what a manifest says is."""
-_NOT_TAKEN_UP = "no controller has seen its last change yet"
+_NOT_TAKEN_UP = "the controller has not observed the latest generation yet"
 APPLYING = "get patch create"
 """The verbs of a look and a server-side apply: that is a patch, and takes `create` too where it makes the object."""
 _WRITTEN = {
@@ -58,8 +58,8 @@ class Apply(Operation):
         edits = _with_author(tuple(differences(wanted, there)), there) or self._not_followed(context, there)
         if fixed := [edit for edit in edits if edit.place.startswith("spec.volumeClaimTemplates")]:
             raise StepFailed(
-                f"{self.step.title}: {fixed[0]}. Kubernetes changes no volumes of a StatefulSet, so nothing is changed:"
-                " write into the spec the sizes that it was made with",
+                f"{self.step.title}: {fixed[0]}. A StatefulSet's volumeClaimTemplates are immutable, so nothing was"
+                " changed: restore the original sizes in the spec",
                 "needs-you",
             )
         return Found({"name": wanted["metadata"]["name"]}, edits)
@@ -71,7 +71,7 @@ class Apply(Operation):
             return (Edit("status.observedGeneration", words=_NOT_TAKEN_UP),)
         with kubernetes_errors(self.step.title):
             pods = left_behind(context.connections.kubernetes, there)
-        why = "is of an earlier template and not Ready: Kubernetes leaves it so, it is started anew"
+        why = "is not Ready and is stuck on an old pod template; it will be recreated"
         return tuple(Edit(f"pod {pod}", words=f"{pod} {why}") for pod in pods)
 
     def perform(self, context: Context) -> Result:
@@ -103,7 +103,7 @@ class Apply(Operation):
         def gone() -> Probe:
             with kubernetes_errors(self.step.title):
                 there = context.connections.kubernetes.read(wanted)
-            return Absent("it is still there") if there is not None else Found()
+            return Absent("the object is not deleted yet") if there is not None else Found()
 
         with kubernetes_errors(self.step.title):
             context.connections.kubernetes.remove(wanted)
@@ -118,7 +118,7 @@ def _with_author(edits: tuple[Edit, ...], there: Mapping[str, Any]) -> tuple[Edi
         return edits
     return (
         *edits[:-1],
-        replace(edits[-1], words=f"{edits[-1]}: {last['manager']} wrote it at {last.get('time')}"),
+        replace(edits[-1], words=f"{edits[-1]}: changed by {last['manager']} at {last.get('time')}"),
     )
 
 
@@ -163,7 +163,7 @@ def _differences(wanted: Any, there: Any, path: str, *, secret: bool) -> Iterato
             yield from _differences(mine, theirs, f"{path}[{number}]", secret=secret)
     elif wanted != there and _FREE.search(path):
         now = _hidden(wanted) if secret else _new(wanted, str(there))
-        yield Edit(path, _hidden(there), now, words=f"{path} is another")
+        yield Edit(path, _hidden(there), now, words=f"{path} differs")
     elif wanted != there and (quantity(wanted) is None or quantity(wanted) != quantity(there)):
         yield Edit(path, _hidden(there) if isinstance(there, (Mapping, list)) else there, wanted)
 

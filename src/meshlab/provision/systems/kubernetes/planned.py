@@ -28,7 +28,7 @@ def kubernetes_steps(draft: Draft) -> None:
         ANSWERS,
         "kubernetes.api",
         "Wait for the Kubernetes API",
-        "What follows goes through it; one master that answers is enough for that.",
+        "Later steps need at least one ready API server.",
         API,
         "talos/kubeconfig" if draft.mode == "direct" else "omni/kubeconfig",
         settings={"control_plane": draft.control_plane, "enough": 1},
@@ -37,8 +37,8 @@ def kubernetes_steps(draft: Draft) -> None:
     draft.add(
         "kubernetes/api-servers",
         "kubernetes.api",
-        "Wait for the Kubernetes API on every master",
-        "One that answers alone would be a single point of failure unseen.",
+        "Wait for all Kubernetes API servers",
+        "A single working API server would be a hidden single point of failure.",
         API,
         ANSWERS,
         "talos/etcd-voters",
@@ -49,7 +49,7 @@ def kubernetes_steps(draft: Draft) -> None:
         "kubernetes/nodes",
         "kubernetes.nodes",
         "Wait for all nodes to be Ready",
-        "A node is Ready when its kubelet reports, its network works and its pods may come.",
+        "Pods can be scheduled once each node's kubelet and pod network are working.",
         NODES_READY,
         ANSWERS,
         *network,
@@ -59,7 +59,7 @@ def kubernetes_steps(draft: Draft) -> None:
         draft,
         "storage-class",
         storage.storage_class(),
-        "Data stays on the machine's own disk; binding waits for the pod, so that the scheduler knows the machine.",
+        "Volumes are on local disks, so binding waits until the pod is scheduled.",
         ANSWERS,
         *network,
     )
@@ -70,13 +70,13 @@ def _pod_network(draft: Draft) -> list[str]:
     cni = draft.topology.versions.cni
     if cni == "flannel":
         return []
-    plugin = cni if cni in ("cilium", "calico") else "a network plugin"
+    plugin = cni if cni in ("cilium", "calico") else "a CNI plugin"
     return [
         draft.add(
             "kubernetes/pod-network",
             "kubernetes.pod-network",
-            f"Wait until you have installed {plugin}",
-            "Talos brings flannel and no other. Without a plugin no node is Ready, and no pod gets an address.",
+            f"Wait for you to install {plugin}",
+            "Talos includes only flannel. Without a CNI plugin, nodes stay NotReady and pods get no IP.",
             BY_HAND,
             ANSWERS,
             settings={"plugin": plugin},
@@ -122,8 +122,8 @@ def kubernetes_removal(draft: Draft) -> None:
     draft.add(
         "remove/kubernetes/load-balancers",
         "kubernetes.load-balancers",
-        "Remove what Kubernetes made on AWS",
-        "A load balancer of a Service holds network interfaces in our VPC, and the VPC would not go.",
+        "Delete all LoadBalancer Services",
+        "Deletes their AWS load balancers, whose network interfaces would block deleting the VPC.",
         REMOVE,
         system="kubernetes",
         intent="remove",

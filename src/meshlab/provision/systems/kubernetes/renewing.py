@@ -59,7 +59,7 @@ class SystemPods(Operation):
         late = [
             one["metadata"]["name"] for one in self._all(context) if _mark(one) != own or not rolled_out(one)
         ]
-        return Absent(f"pods of before: {', '.join(sorted(late))}") if late else Found()
+        return Absent(f"rollout pending: {', '.join(sorted(late))}") if late else Found()
 
     def perform(self, context: Context) -> Result:
         patience = context.target.patience.pods_running
@@ -76,7 +76,7 @@ class SystemPods(Operation):
         """Whether Kubernetes gives pods the present authority: its controllers learn of it last."""
         if self._print(context) in told_to_pods(context, self.step.title):
             return Found()
-        return Absent("Kubernetes does not give its pods the new authority yet")
+        return Absent("kube-root-ca.crt does not contain the new CA yet")
 
 
 class Told(Waiting):
@@ -90,7 +90,7 @@ class Told(Waiting):
 
     def look(self, context: Context) -> Probe:
         late = told_to_pods(context, self.step.title) & set(self.settings["former"])
-        return Absent("Kubernetes still gives its pods the former authority") if late else Found()
+        return Absent("kube-root-ca.crt still contains the old CA") if late else Found()
 
 
 def told_to_pods(context: Context, what: str) -> set[str]:

@@ -51,8 +51,10 @@ class _SecretObject(Operation):
         if there is None:
             return Absent()
         if not self.kept(context):
-            lost = Secret("", name="what it holds")
-            return Found({}, (Edit("data", lost, lost, "what it holds is not in the strongbox"),))
+            lost = Secret("", name="Secret data")
+            return Found(
+                {}, (Edit("data", lost, lost, "the Secret's data is not in meshlab's secret store"),)
+            )
         return Found({"name": self.settings["name"]}, tuple(differences(self._filled(context), there)))
 
     def perform(self, context: Context) -> Result:
@@ -129,7 +131,7 @@ def due(certificate: str) -> tuple[Edit, ...]:
     if datetime.now(UTC) < renewed_from(certificate):
         return ()
     end = f"{expiry(certificate):%Y-%m-%d}"
-    return (Edit("the certificate", f"ends on {end}", "a new one", f"it expires on {end}"),)
+    return (Edit("certificate", f"expires on {end}", "renewed", f"the certificate expires on {end}"),)
 
 
 def _joined(pair: CertificateAndKey) -> Secret[str]:

@@ -76,7 +76,7 @@ class ProgramVersion(ImageVersion):
             with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
                 runs, ready = own_pods(client).get(program, ""), True
         if runs != wanted:
-            return Absent(f"{program} on {node} " + (f"is {runs}" if runs else "does not run"))
+            return Absent(f"{program} on {node} " + (f"is {runs}" if runs else "is not running"))
         return Found({"version": runs}) if ready else Absent(f"{program} {runs} on {node} is not ready yet")
 
 
@@ -115,10 +115,10 @@ def proxy_runs(step: Step, context: Context) -> Probe:
         found = context.connections.kubernetes.find("apps/v1", "DaemonSet", PROXY, "kube-system")
     wanted = str(step.settings["version"])
     if found is None:
-        return Found({"said": "this cluster runs none"})
+        return Found({"said": "this cluster does not run kube-proxy"})
     if _image(found) != retagged(_image(found), wanted):
-        return Absent(f"the DaemonSet has {_image(found)}")
-    return Found({"version": wanted}) if rolled_out(found) else Absent("not every node runs it yet")
+        return Absent(f"the DaemonSet uses image {_image(found)}")
+    return Found({"version": wanted}) if rolled_out(found) else Absent("kube-proxy is still rolling out")
 
 
 def own_containers(client: Any) -> dict[str, Mapping[str, Any]]:

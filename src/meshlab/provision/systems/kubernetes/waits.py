@@ -24,7 +24,7 @@ class ApiReady(Waiting):
         late = [a for a in masters if not context.connections.api_ready(a)]
         if len(masters) - len(late) >= enough:
             return Found()
-        return Absent(f"/readyz does not say ok on {', '.join(late)}")
+        return Absent(f"the API server is not ready (/readyz) on {', '.join(late)}")
 
 
 class NodesReady(Waiting):
@@ -42,11 +42,11 @@ class NodesReady(Waiting):
         missing = [name for name in self.settings["machines"] if name not in nodes]
         if missing:
             return Absent(
-                f"not registered yet: {', '.join(missing)}",
+                f"nodes not registered yet: {', '.join(missing)}",
                 "If a Node object was deleted, reboot its machine with `meshlab apply --reboot`",
             )
         late = [name for name in self.settings["machines"] if not is_true(nodes[name], "Ready")]
-        return Absent(f"not ready yet: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
+        return Absent(f"nodes not Ready: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
 
 
 class PodNetwork(Waiting):
@@ -64,7 +64,7 @@ class PodNetwork(Waiting):
         if any(is_true(node, "Ready") for node in nodes):
             return Found()
         return Absent(
-            f"no node is Ready: install {self.settings['plugin']} now; `meshlab credentials` gives the kubeconfig"
+            f"no node is Ready: install {self.settings['plugin']} now; get the kubeconfig with `meshlab credentials`"
         )
 
 
@@ -104,7 +104,7 @@ class PodsRunning(Waiting):
 
 def phase(pod: Mapping[str, Any] | None) -> str:
     """Gives a pod's phase, also of one that is not there."""
-    return "not there" if pod is None else str(pod.get("status", {}).get("phase", "Pending"))
+    return "missing" if pod is None else str(pod.get("status", {}).get("phase", "Pending"))
 
 
 def unplaced(pod: Mapping[str, Any] | None) -> str:

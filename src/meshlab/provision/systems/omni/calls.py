@@ -71,8 +71,8 @@ def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: st
     if len(found) > 1:
         names = ", ".join(machine.id for machine in found)
         raise StepFailed(
-            f"Omni has {len(found)} machines at {settings['address']}: {names}; remove the ones that are gone there,"
-            f" or give the right one the label {CLUSTER} with the name of the cluster",
+            f"Omni has {len(found)} machines at {settings['address']}: {names}; delete the stale ones in Omni, or set"
+            f" the label {CLUSTER} to the cluster name on the correct one",
             "needs-you",
         )
     return found[0] if found else None

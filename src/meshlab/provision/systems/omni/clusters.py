@@ -25,12 +25,13 @@ ADMINISTRATORS = "system:masters"
 
 
 _OTHER_EXTENSIONS = (
-    "the spec names other extensions than Omni has, which would install machine after machine anew while nobody unseals"
-    " Vault. Change them in Omni, with `meshlab apply` after each master, or write into the spec what is there"
+    "system extensions differ between the spec and Omni; applying them would reinstall every node and leave Vault"
+    " sealed. Change them in Omni, running `meshlab apply` after each control-plane node, or make the spec match"
+    " Omni"
 )
 _MOVED = (
-    "the spec moves {} into or out of a machine class, and Omni wipes a machine that changes its set. `--retire` it"
-    " first, which lets its pods end in order, or leave its group as it was"
+    "the spec moves {} into or out of a machine class, which makes Omni wipe it. Drain and remove it with `--retire`"
+    " first, or keep its previous group"
 )
 
 
@@ -124,9 +125,8 @@ class Cluster(Operation):
             if runs
         ]
         return tuple(
-            f"{name} {runs} runs there, the spec says {says}, and Omni would upgrade machine after machine while nobody"
-            f" unseals Vault. Upgrade first (`meshlab apply` with --upgrade {name.lower()}), or write {runs} into the"
-            " spec"
+            f"the cluster runs {name} {runs}, but the spec has {says}; an unattended Omni upgrade could leave Vault"
+            f" sealed. Run `meshlab apply --upgrade {name.lower()}` first, or set {runs} in the spec"
             for name, runs, says in found
             if runs != says
         )
@@ -171,7 +171,7 @@ class Cluster(Operation):
         def wait(still: Callable[[], list[str]]) -> None:
             def gone() -> Probe:
                 left = still()
-                return Absent(f"Omni still cleans up {', '.join(left[:3])}{silent()}") if left else Found()
+                return Absent(f"Omni is still removing {', '.join(left[:3])}{silent()}") if left else Found()
 
             context.wait_until(gone, context.target.patience.deletion, self.step.title)
 
@@ -186,8 +186,8 @@ class Cluster(Operation):
             ]
             if not names:
                 return ""
-            hint = ", or leave it out of the destroy with --leave-out" if self.step.intent == "remove" else ""
-            return f" and waits for {', '.join(names)}, not connected: give it power{hint}"
+            hint = ", or skip it with --leave-out" if self.step.intent == "remove" else ""
+            return f" and is waiting for {', '.join(names)} (disconnected): power it on{hint}"
 
         return wait
 
@@ -198,14 +198,14 @@ def _no_backups(omni: OmniClient) -> str:
 
     found = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
     if found is None or found.spec.configuration_name == "disabled":
-        why = "its store is switched off"
+        why = "backup storage is disabled"
     elif found.spec.configuration_error:
         why = f"{found.spec.configuration_name}: {found.spec.configuration_error}"
     else:
         return ""
     return (
-        f"the spec asks Omni for backups of etcd, and it has nowhere to keep them ({why}). Give it a bucket (Settings,"
-        " Backups), or leave `backup-every` out and take them with `meshlab apply --save etcd`"
+        f"the spec enables etcd backups, but Omni cannot store them ({why}). Configure a bucket in Omni (Settings >"
+        " Backups), or remove `backup-every` and use `meshlab apply --snapshot etcd`"
     )
 
 
@@ -215,9 +215,7 @@ def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> 
         name = f"{change.kind.plural} {change.id}"
         there = _hidden(change)
         wanted = _text(change.wanted) if change.wanted else None
-        words = {"create": "is not there", "update": "is another", "delete": "is not in the plan"}[
-            change.verb
-        ]
+        words = {"create": "is missing", "update": "differs", "delete": "is not in the plan"}[change.verb]
         by = authors.get((change.kind.name, change.id))
         yield Edit(name, there, wanted, f"{name} {words}" + (f": {by}" if by else ""))
 
@@ -261,16 +259,14 @@ class Running(Waiting):
             if m.spec.last_config_error
         ]
         if wrong:
-            raise StepFailed(f"{self.step.title}: a configuration is refused: {'; '.join(wrong)}", "retry")
+            raise StepFailed(f"{self.step.title}: machine config rejected: {'; '.join(wrong)}", "retry")
         stages = [f"{names.get(m.id, m.id)} {_stage(m.spec)}" for m in machines if not m.spec.ready]
-        return Absent(
-            f"not ready: {', '.join(stages)}" if stages else "Omni does not call the cluster ready yet"
-        )
+        return Absent(f"not ready: {', '.join(stages)}" if stages else "the cluster is not ready in Omni yet")
 
 
 def _stage(spec: Any) -> str:
     if not spec.config_up_to_date:
-        return "has not taken its configuration yet"
+        return "has not applied its machine config yet"
     word = spec.DESCRIPTOR.fields_by_name["stage"].enum_type.values_by_number[spec.stage].name
     return str(word).lower().replace("_", " ")
 
@@ -309,9 +305,9 @@ class Kubeconfig(Operation):
             return Absent()
         end = Credentials.read(kept).token_ends
         soon = end is not None and end - datetime.now(UTC) < RENEWAL
-        said = f"ends on {end:%Y-%m-%d}" if end else ""
+        said = f"expires on {end:%Y-%m-%d}" if end else ""
         return Found(
-            {"kept": KUBECONFIG}, (Edit("the token", said, "a new one", f"it {said}"),) if soon else ()
+            {"kept": KUBECONFIG}, (Edit("token", said, "renewed", f"the token {said}"),) if soon else ()
         )
 
     def perform(self, context: Context) -> Result:

@@ -34,12 +34,14 @@ class Account(Waiting):
             may = omni.get(types.PERMISSIONS, "permissions").spec
             offered = omni.find(types.TALOS_VERSION, talos.removeprefix("v"))
         wrong = (
-            [] if may.can_create_clusters else ["this service account may not make clusters (role Operator)"]
+            []
+            if may.can_create_clusters
+            else ["the service account needs the Operator role to create clusters"]
         )
         if offered is None:
-            wrong.append(f"it does not offer Talos {talos}")
+            wrong.append(f"Talos {talos} is not available")
         elif kubernetes.removeprefix("v") not in offered.spec.compatible_kubernetes_versions:
-            wrong.append(f"it does not offer Kubernetes {kubernetes} with Talos {talos}")
+            wrong.append(f"Kubernetes {kubernetes} is not available with Talos {talos}")
         if wrong:
             raise StepFailed(f"Omni {version}: {'; '.join(wrong)}")
         return Found({"version": version})
@@ -60,7 +62,7 @@ class JoinToken(Operation):
                 return Found({"tokens": len(valid)}) if valid else Absent()
             if kept is not None and (kept.reveal_text() in valid or self._all_in(context, omni)):
                 return Found({"kept": JOIN_TOKEN})
-        return Found({"kept": JOIN_TOKEN}, (Edit("the join token", "has ended", "a new one"),))
+        return Found({"kept": JOIN_TOKEN}, (Edit("join token", "expired", "renewed"),))
 
     def _all_in(self, context: Context, omni: OmniClient) -> bool:
         """Whether nobody is still to join. An instance that is gone has to be replaced by one that is."""
@@ -98,7 +100,7 @@ class TokenRevoked(Operation):
     def probe(self, context: Context) -> Probe:
         context.result("omni/join-token")  # before there is one, none lets machines in, and that says nothing
         with asking_omni(context, self.step.title) as omni:
-            return Absent("it still lets machines in") if valid_tokens(omni, context.cluster) else Found()
+            return Absent("the join token is still valid") if valid_tokens(omni, context.cluster) else Found()
 
     def perform(self, context: Context) -> Result:
         with asking_omni(context, self.step.title, changing=True) as omni:
@@ -145,16 +147,16 @@ class Joined(Waiting):
         with asking_omni(context, self.step.title) as omni:
             machine = known_as(to_be_had(context, omni), self.settings, instance)
         if machine is None:
-            boots = "" if made_by else ": boot it from Omni's media (`meshlab media` says how)"
+            boots = "" if made_by else ": boot it from Omni installation media (see `meshlab media`)"
             return Absent(f"no machine at {self.settings['address']} has joined Omni{boots}")
         if not machine.spec.connected:
-            return Absent(f"{machine.id} has joined, and is not connected now")
+            return Absent(f"{machine.id} has joined Omni but is disconnected")
         disk = str(self.settings["disk"])
         disks = [one.linux_name for one in machine.spec.hardware.blockdevices]
         if disk and disks and disk not in disks:
             raise StepFailed(
-                f"{machine.id} at {self.settings['address']} has no disk {disk}, to which the spec installs it; it has"
-                f" {', '.join(disks)}",
+                f"{machine.id} at {self.settings['address']} has no disk {disk} (the spec's install disk); available"
+                f" disks: {', '.join(disks)}",
                 "needs-you",
             )
         return Found({"uuid": machine.id})

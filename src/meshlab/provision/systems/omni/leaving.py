@@ -27,7 +27,7 @@ class Member(Operation):
         return [one.id for one in machines if one.spec.cluster == context.cluster and is_at(one, address)]
 
     def perform(self, context: Context) -> Result:
-        raise StepFailed(f"{self.step.title}: bring-up brings machines into the cluster")
+        raise StepFailed(f"{self.step.title}: only a bring-up plan can add machines")
 
     def undo(self, context: Context) -> Result:
         from meshlab.live.omni import clusters
@@ -44,8 +44,10 @@ class Member(Operation):
                 # Of a machine that it forgets this is there longest.
                 held = any(omni.find(types.CLUSTER_MACHINE_STATUS, id) for id in ids)
             if left:
-                return Absent(f"Omni still cleans up {', '.join(left)}")
-            return Absent("Omni still wipes it") if held or self._ids(context) else Found({"machines": ids})
+                return Absent(f"Omni is still removing {', '.join(left)}")
+            return (
+                Absent("Omni is wiping the node") if held or self._ids(context) else Found({"machines": ids})
+            )
 
         return context.wait_until(free, context.target.patience.deletion, self.step.title)
 
@@ -83,7 +85,7 @@ class Forgotten(Operation):
             still = self._gone(context)
             with asking_omni(context, self.step.title, changing=True) as omni:
                 still = [id for id in still if not omni.remove(types.LINK, id)]
-            return Absent(f"Omni still knows {', '.join(still)}") if still else Found()
+            return Absent(f"Omni still lists {', '.join(still)}") if still else Found()
 
         return context.wait_until(left, context.target.patience.deletion, self.step.title)
 

@@ -31,42 +31,41 @@ def omni_steps(draft: Draft) -> None:
     account = draft.add(
         "omni/account",
         "omni.account",
-        "Look at Omni",
-        "Whether it answers, lets us make clusters and offers these versions is known before anything is made.",
+        "Check the Omni account",
+        "Checks connectivity, permission to create clusters and available versions before creating anything.",
         CALL,
         settings={"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes},
     )
     draft.add(
         JOIN_TOKEN,
         "omni.join-token",
-        "Make a join token for this cluster",
-        "It stands in the instances' user data, for anybody who may read that. So it is no token of the whole account,"
-        " ends after two days, and is revoked as soon as all machines are in.",
+        "Create an Omni join token for this cluster",
+        "The token is readable in EC2 user data, so it is separate from the account's default token, expires after"
+        " two days and is revoked once all machines have joined.",
         CALL,
         account,
         settings={
             "cloud": [m.address for m in draft.cloud],
             "racked": [m.address for m in topology.machines if m not in draft.cloud],
         },
-        natural_key="strongbox; its name in Omni",
+        natural_key="secret store; token name in Omni",
     )
     joined = {machine.name: _joined(draft, machine) for machine in topology.machines}
     draft.add(
         "omni/token-revoked",
         "omni.token-revoked",
         "Revoke the join token",
-        "Each machine that is in has a proof of its own by now, and needs it no more.",
+        "Joined machines have their own credentials and no longer need the token.",
         CALL,
         *joined.values(),
         reads=(JOIN_TOKEN,),
-        natural_key="its name in Omni",
+        natural_key="token name in Omni",
     )
     cluster = draft.add(
         "omni/cluster",
         "omni.cluster",
-        f"Ask Omni for the cluster {topology.name}",
-        "By a cluster template. Omni makes the authorities, configures the machines, and founds etcd on one of them,"
-        " once.",
+        f"Create the cluster {topology.name} in Omni",
+        "Applies a cluster template. Omni generates the CAs, configures the machines and bootstraps etcd.",
         CALL,
         *joined.values(),
         reads=tuple(joined.values()),
@@ -85,8 +84,8 @@ def omni_steps(draft: Draft) -> None:
     ready = draft.add(
         "omni/running",
         "omni.running",
-        "Wait until Omni calls the cluster ready",
-        "Machines install, boot and join etcd one after the other; Omni says which of them is how far.",
+        "Wait for the cluster to be ready in Omni",
+        "Machines install Talos, boot and join etcd one at a time; Omni reports their progress.",
         READY,
         cluster,
         reads=tuple(joined.values()),
@@ -97,19 +96,19 @@ def omni_steps(draft: Draft) -> None:
         "omni/talosconfig",
         "omni.talosconfig",
         "Fetch the talosconfig",
-        "The Talos API is reached through Omni, each call signed by our service account; no key is in it.",
+        "Talos API calls go through Omni, signed by the service account; the talosconfig holds no key.",
         CALL,
         cluster,
-        natural_key="strongbox",
+        natural_key="secret store",
     )
     draft.add(
         KUBECONFIG,
         "omni.kubeconfig",
         "Fetch the kubeconfig",
-        "An administrator's token for the Kubernetes API through Omni, into the strongbox.",
+        "Saves an admin token for Omni's Kubernetes API proxy in the secret store.",
         CALL,
         cluster,
-        natural_key="strongbox",
+        natural_key="secret store",
     )
     _group(draft, ready, talosconfig)
 
@@ -146,10 +145,10 @@ def _joined(draft: Draft, machine: Machine) -> str:
     return draft.add(
         f"omni/{machine.name}-joined",
         "omni.joined",
-        f"Wait until {machine.name} joins Omni",
-        "Its user data tells it to."
+        f"Wait for {machine.name} to join Omni",
+        "The instance joins through its user data."
         if made_by
-        else "Somebody boots it from Omni's media: `meshlab media` says how.",
+        else "Boot it from Omni media; see `meshlab media`.",
         BOOT if made_by else INSTALL,
         JOIN_TOKEN,
         *draft.started(machine),
@@ -159,7 +158,7 @@ def _joined(draft: Draft, machine: Machine) -> str:
             "made_by": list(made_by),
             "disk": _node(draft, machine)["install_disk"],
         },
-        natural_key=f"its instance in Omni's list; {machine.address}" if made_by else machine.address,
+        natural_key=f"instance ID in Omni; {machine.address}" if made_by else machine.address,
         effects=() if made_by else (Effect(machine.name, after=State.BOOTING),),
     )
 
@@ -171,7 +170,7 @@ def _group(draft: Draft, *after: str) -> None:
         "talos/etcd-voters",
         "talos.etcd-voters",
         f"Wait for {len(draft.control_plane)} etcd voters",
-        "The others join as learners, one at a time; until each is promoted, losing the first one loses everything.",
+        "Members join as learners, one at a time. Until they are promoted, etcd depends on the first member.",
         VOTERS,
         *after,
         reads=("omni/talosconfig",),
@@ -182,7 +181,7 @@ def _group(draft: Draft, *after: str) -> None:
         "talos/mesh",
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
-        f"Each machine must have an established tunnel to each of the other {len(machines) - 1}.",
+        f"Each node needs a WireGuard tunnel to the other {len(machines) - 1}.",
         MESH,
         *after,
         reads=("omni/talosconfig",),
@@ -200,9 +199,8 @@ def omni_removal(draft: Draft) -> None:
     draft.add(
         "remove/omni/cluster",
         "omni.cluster",
-        f"Give the cluster {draft.topology.name} up in Omni",
-        "Omni resets every machine: keys and the system's own data go. What is on user volumes (the chains' data, weeks"
-        " of syncing) stays on the disk.",
+        f"Delete the cluster {draft.topology.name} in Omni and wipe its nodes",
+        "Destroys etcd data, cluster keys and system data on every node. User volumes (blockchain data) are kept.",
         RESET,
         *before,
         system="omni",
@@ -225,20 +223,20 @@ def omni_gone(draft: Draft) -> None:
     draft.add(
         "remove/omni/join-token",
         "omni.join-token",
-        "Revoke what is left of join tokens",
-        "A bring-up that was given up half-way may have left one.",
+        "Revoke remaining join tokens",
+        "An interrupted bring-up may have left a valid join token.",
         CALL,
         *before,
         system="omni",
         intent="remove",
-        natural_key="its name in Omni",
+        natural_key="token name in Omni",
     )
     if draft.cloud:
         draft.add(
             "remove/omni/machines",
             "omni.forgotten",
-            "Let Omni forget the instances",
-            "They are terminated, and would stay in its list as disconnected. Machines in a rack stay joined.",
+            "Remove the terminated instances from Omni",
+            "Omni would otherwise list them as disconnected. Bare-metal machines stay registered.",
             CALL,
             *before,
             system="omni",

@@ -33,7 +33,7 @@ def _status(omni: OmniClient, cluster: str, what: str) -> Resource:
 
     found = omni.find(types.ROTATION_STATUS, cluster)
     if found is None:
-        raise StepFailed(f"{what}: Omni has no authorities of {cluster} that it could rotate")
+        raise StepFailed(f"{what}: Omni has no CAs to rotate for {cluster}")
     return found
 
 
@@ -48,7 +48,7 @@ class Authority(Operation):
     def probe(self, context: Context) -> Probe:
         version = last_request(context, self.step.title, self.settings["of"])
         return (
-            Absent("it was not asked yet")
+            Absent("CA rotation not requested yet")
             if version == self.settings["after"]
             else Found({"request": version})
         )
@@ -61,9 +61,11 @@ class Authority(Operation):
             rotation = _status(omni, context.cluster, self.step.title).spec
             cluster = omni.find(types.CLUSTER_STATUS, context.cluster)
         if rotation.phase:
-            return (f"Omni rotates an authority already ({rotation.status}): let that end",)
+            return (f"Omni is already rotating a CA ({rotation.status}): wait for it to finish",)
         if cluster is None or not cluster.spec.ready:
-            return ("Omni does not call the cluster ready, and would pause half-way: `meshlab apply` first",)
+            return (
+                "the cluster is not ready in Omni, so the rotation would stall: run `meshlab apply` first",
+            )
         return ()
 
     def perform(self, context: Context) -> Result:
@@ -94,7 +96,7 @@ class Rotated(Waiting):
         with asking_omni(context, self.step.title) as omni:
             status = _status(omni, context.cluster, self.step.title)
         if asked == self.settings["after"] or status.annotations.get(types.ROTATED[of]) != asked:
-            return Absent("Omni has not begun yet")
+            return Absent("Omni has not started the CA rotation yet")
         said = ", ".join(filter(None, (status.spec.status, status.spec.step, status.spec.error)))
         return Absent(f"Omni: {said}") if status.spec.phase else Found({"request": asked})
 

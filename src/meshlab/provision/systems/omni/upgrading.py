@@ -41,7 +41,7 @@ class Version(Operation):
     def probe(self, context: Context) -> Probe:
         there = getattr(self._cluster(context).spec, self._field)
         asked = f"v{there}" == self.settings["version"]
-        return Found({"version": f"v{there}"}) if asked else Absent(f"it is v{there} there")
+        return Found({"version": f"v{there}"}) if asked else Absent(f"the version in Omni is v{there}")
 
     def _cluster(self, context: Context) -> Any:
         from meshlab.live.omni import resources as types
@@ -63,7 +63,7 @@ class Version(Operation):
         most = max((spec.upgrade_strategy_config.rolling.max_parallelism for spec in rolling), default=0)
         if most < 2:
             return ()
-        return (f"Omni may upgrade {most} masters at once (`upgradeStrategy`): let it take one at a time",)
+        return (f"Omni may upgrade {most} control-plane nodes at once: limit its `upgradeStrategy` to one",)
 
     def perform(self, context: Context) -> Result:
         there = self._cluster(context)
@@ -188,9 +188,9 @@ class Following:
         for name, count in self._in_vain.items():
             if count >= TRIES and runs.get(name, wanted) != wanted:
                 raise StepFailed(
-                    f"{self.step.title}: {name} came back with Talos {runs[name]} {count} times, so {wanted} does not"
-                    " boot there, and Omni tries it again and again. To end that, give the cluster in Omni the former"
-                    " version; the machine's console says what is wrong",
+                    f"{self.step.title}: {name} rolled back to Talos {runs[name]} {count} times because {wanted}"
+                    " fails to boot. To stop Omni's retries, restore the previous version in Omni; check the node's"
+                    " console for the cause",
                     "needs-you",
                 )
 

@@ -36,7 +36,7 @@ class AdminTalosconfig(Operation):
         if kept is None:
             return Absent()
         there, wanted = sorted(kept.endpoints), sorted(self.settings["endpoints"])
-        moved = (Edit("the masters that it names", there, wanted),) if there != wanted else ()
+        moved = (Edit("talosconfig endpoint list", there, wanted),) if there != wanted else ()
         return Found({"kept": TALOSCONFIG}, (*renewal(kept.certificate), *moved))
 
     def perform(self, context: Context) -> Result:
@@ -57,7 +57,7 @@ class RetireSecrets(Operation):
 
     def probe(self, context: Context) -> Probe:
         names = self._names(context)
-        return Found({"names": list(names)}) if names else Absent("none are left")
+        return Found({"names": list(names)}) if names else Absent("no secrets left to archive")
 
     def perform(self, context: Context) -> Result:
         return {}

@@ -15,20 +15,20 @@ def strongbox_steps(draft: Draft) -> None:
     secrets = draft.add(
         "strongbox/talos-secrets",
         "strongbox.talos-secrets",
-        "Make the cluster's authorities and tokens",
-        "All certificates of the cluster come from here; they rest in the strongbox and nowhere else.",
+        "Generate the cluster's CAs and tokens",
+        "These CAs issue all cluster certificates. meshlab keeps them only in its encrypted secret store.",
         STRONGBOX,
-        natural_key="strongbox",
+        natural_key="secret store",
     )
     draft.add(
         "strongbox/talosconfig",
         "strongbox.talosconfig",
-        "Issue our own credentials for the machines",
-        "Machines that have their configuration answer only to a certificate of this authority.",
+        "Issue an admin talosconfig",
+        "Configured nodes accept only client certificates signed by the cluster's Talos CA.",
         STRONGBOX,
         secrets,
         settings={"endpoints": draft.control_plane},
-        natural_key="strongbox",
+        natural_key="secret store",
     )
 
 
@@ -37,8 +37,8 @@ def strongbox_retired(draft: Draft) -> None:
     draft.add(
         "remove/strongbox",
         "strongbox.retire",
-        "Put the cluster's secrets aside",
-        "They open nothing any more; they are kept under the number of this life, and the next one gets new ones.",
+        "Archive the cluster's secrets",
+        "The destroyed cluster's secrets stay archived in the secret store; the next bring-up generates new ones.",
         STRONGBOX,
         *draft.ends,
         system="strongbox",

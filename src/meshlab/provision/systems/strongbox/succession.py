@@ -42,7 +42,7 @@ class Turned(Operation):
 
     def probe(self, context: Context) -> Probe:
         now = turn_of(context.connections.talos_secrets, self.settings["authority"])
-        return Found({"turn": now}) if now == self.settings["turn"] else Absent(f"the newest one is {now}")
+        return Found({"turn": now}) if now == self.settings["turn"] else Absent(f"CA rotation stage: {now}")
 
     def perform(self, context: Context) -> Result:
         which, turn = self.settings["authority"], self.settings["turn"]
@@ -106,7 +106,7 @@ class Followed(Operation):
 
     def probe(self, context: Context) -> Probe:
         if self._wanted(context, self._configuration(context)) is not None:
-            return Absent("its configuration names other authorities")
+            return Absent("the CAs in the machine config are not updated yet")
         return self._speaks(context, {})
 
     def perform(self, context: Context) -> Result:
@@ -150,11 +150,11 @@ class Followed(Operation):
         programs = ("kubelet", "kube-apiserver") if self.settings["master"] else ("kubelet",)
         late = [program for program in programs if now.get(program, "") in ("", before.get(program))]
         if late:
-            return Absent(f"{' and '.join(late)} did not start anew yet")
+            return Absent(f"waiting for {' and '.join(late)} to restart")
         with kubernetes_errors(self.step.title):
             node = context.connections.kubernetes.get("v1", "Node", str(self.settings["node"]))
         if not is_true(node, "Ready"):
-            return Absent("the node is not ready yet")
+            return Absent("the node is not Ready yet")
         return self._api_speaks(context) if self.settings["master"] else Found()
 
     def _talos_speaks(self, context: Context) -> Probe:
@@ -177,7 +177,7 @@ class Followed(Operation):
                 return Found({"version": client.talos_version()})
         except TalosError as error:
             if error.distrust:
-                return Absent("it does not speak by the new certificates yet")
+                return Absent("the Talos API is not using the new certificates yet")
             return Absent(str(error))
 
     def _processes(self, context: Context) -> dict[str, str]:
@@ -200,14 +200,14 @@ class Followed(Operation):
             return (
                 Found()
                 if context.connections.api_ready(address)
-                else Absent("its API server is not ready yet")
+                else Absent("the API server is not ready yet")
             )
         own = _admin(context, bundle, newest(bundle, "kubernetes"), bundle.kubernetes.certificate, _TRIAL)
         try:
             with connect(own, dial=reach.dial, timeouts=Timeouts(3.0, LOOK_S), endpoints=servers) as api:
                 api.get("v1", "Namespace", "kube-system")  # what anybody may ask proves nothing
         except KubernetesError as error:
-            return Absent(f"its API server does not speak by the new certificates yet: {error}")
+            return Absent(f"the API server is not using the new certificates yet: {error}")
         return Found()
 
 

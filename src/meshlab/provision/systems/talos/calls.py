@@ -35,7 +35,7 @@ def talos_errors(what: str, *, changing: bool = False) -> Iterator[None]:
         elif error.code in ("FAILED_PRECONDITION", "RESOURCE_EXHAUSTED", "ABORTED"):
             reaction = "retry"
         silent = error.code in SILENCE
-        said = f"no answer from {error.node}" if silent and not changing else f"{what}: {error}"
+        said = f"no response from {error.node}" if silent and not changing else f"{what}: {error}"
         raise StepFailed(said, reaction, silent=silent) from None
 
 
@@ -73,9 +73,9 @@ def not_heard(context: Context, address: str, known: Answer, fresh: Answer) -> U
     Only one that refuses both is there and not ours; one that refuses the first alone has no configuration yet.
     """
     if not (known.refusal and fresh.refusal):
-        return Unreachable(f"no answer from {address}")
+        return Unreachable(f"no response from {address}")
     return Unreachable(
-        f"{address} is there and does not take the cluster's credentials ({known.refusal}): {_why_refused(context)}"
+        f"{address} rejects the cluster's credentials ({known.refusal}): {_why_refused(context)}"
     )
 
 
@@ -88,10 +88,10 @@ def _why_refused(context: Context) -> str:
         return "the machine belongs to another cluster"
     end = expiry(config.certificate)
     if end < datetime.now(UTC):
-        return f"they ended on {end:%Y-%m-%d}. `meshlab apply` issues new ones, without asking the machines"
+        return f"the credentials expired on {end:%Y-%m-%d}; `meshlab apply` renews them without node access"
     return (
-        f"they are good until {end:%Y-%m-%d}, so the machine belongs to another cluster, or its clock or the one here"
-        " is off"
+        f"the credentials are valid until {end:%Y-%m-%d}, so the machine belongs to another cluster, or its clock or"
+        " yours is wrong"
     )
 
 
@@ -108,7 +108,7 @@ def etcd_state(context: Context, address: str) -> str:
     StepFailed
         The machine does not answer.
     """
-    with talos_errors("looking at etcd"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with talos_errors("checking etcd"), context.connections.talos(address, timeout_s=LOOK_S) as client:
         service = client.service_list().get("etcd")
         return "none" if service is None else str(service.state)
 
@@ -130,7 +130,7 @@ def etcd_members(context: Context, address: str, *, insist: bool = False) -> lis
         raise StepFailed(str(error), "retry", silent=True) from None
     except TalosError as error:
         if insist and error.code in SILENCE:
-            raise StepFailed(f"no answer from {address}", "retry", silent=True) from None
+            raise StepFailed(f"no response from {address}", "retry", silent=True) from None
         return []
 
 
@@ -194,7 +194,7 @@ def peers_up(context: Context, address: str) -> tuple[int, float]:
     """Gives how many KubeSpan peers of a machine are up, and the Unix time of the newest handshake."""
     from meshlab.live.talos.resources import KUBESPAN_PEER_STATUS
 
-    with talos_errors("looking at the mesh"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+    with talos_errors("checking KubeSpan"), context.connections.talos(address, timeout_s=LOOK_S) as client:
         peers = client.list(KUBESPAN_PEER_STATUS)
     up = [peer for peer in peers if str(peer.data.get("state", "")) == "up"]
     return len(up), max((_handshake(peer) for peer in up), default=0.0)

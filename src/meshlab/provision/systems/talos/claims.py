@@ -10,12 +10,12 @@ from meshlab.provision.systems.talos.calls import LOOK_S, answers, etcd_members,
 
 
 def etcd_quorum(context: Context, subject: Subject) -> Iterator[Claim]:
-    """etcd has its voters where the design has them, and a leader."""
+    """etcd has a leader and the voters in the spec."""
     wanted = sorted(m["name"] for m in subject.masters)
     members = etcd_members(context, subject.masters[0]["address"])
     voters = sorted(m.hostname for m in members if not m.is_learner)
     places = subject.places(wanted)
-    spread = ", one per zone" if len(set(places)) == len(places) else " where the design has them"
+    spread = ", one per zone" if len(set(places)) == len(places) else " in their specified zones"
     yield Claim(
         f"etcd has {len(wanted)} voters{spread}",
         f"voters {', '.join(voters)} in {', '.join(dict.fromkeys(subject.places(voters)))}",
@@ -30,19 +30,19 @@ def etcd_quorum(context: Context, subject: Subject) -> Iterator[Claim]:
             leaders.add(int(client.etcd_status().leader))
     yield Claim(
         "all etcd members follow one leader",
-        f"leaders named: {len(leaders)}",
+        f"distinct leaders reported: {len(leaders)}",
         len(leaders) == 1 and 0 not in leaders,
     )
 
 
 def talos_api(context: Context, subject: Subject) -> Iterator[Claim]:
-    """The Talos API answers only to our certificate, and every machine runs the Talos of the spec."""
+    """The Talos API requires a client certificate, and every node runs the spec's Talos version."""
     asked = {m["name"]: answers(context, m["address"], maintenance=False) for m in subject.machines}
     known = [name for name, answer in asked.items() if answer]
     if context.connections.through_omni:  # from here nobody reaches the machines themselves
         yield Claim(
-            "the Talos API answers through Omni",
-            f"{len(known)} of {len(subject.machines)} answer",
+            "the Talos API is reachable through Omni",
+            f"{len(known)} of {len(subject.machines)} nodes respond",
             len(known) == len(subject.machines),
         )
     else:
@@ -54,8 +54,8 @@ def talos_api(context: Context, subject: Subject) -> Iterator[Claim]:
 def _closed_to_others(context: Context, subject: Subject, known: list[str]) -> Claim:
     open_to_all = [m["name"] for m in subject.machines if answers(context, m["address"], maintenance=True)]
     return Claim(
-        "the Talos API answers with our certificate, and not without one",
-        f"{len(known)} of {len(subject.machines)} answer with it, {len(open_to_all)} without",
+        "the Talos API requires the cluster's client certificate",
+        f"{len(known)} of {len(subject.machines)} nodes respond with the certificate, {len(open_to_all)} without",
         not open_to_all and len(known) == len(subject.machines),
     )
 

@@ -21,11 +21,11 @@ def config_drift(wanted: Secret[str], live: Secret[str]) -> tuple[Edit, ...]:
     found: list[Edit] = []
     for name in sorted(ours.keys() | theirs.keys()):
         if name not in theirs:
-            words = f"the document {name} is not there"
-            found.append(Edit(f"the document {name}", None, _wanted(ours[name]), words))
+            words = f"config document {name} is missing"
+            found.append(Edit(f"document {name}", None, _wanted(ours[name]), words))
         elif name not in ours:
-            words = f"the document {name} is not in the plan"
-            found.append(Edit(f"the document {name}", _hidden(theirs[name]), None, words))
+            words = f"config document {name} is not in the plan"
+            found.append(Edit(f"document {name}", _hidden(theirs[name]), None, words))
         else:
             found += _differences(ours[name], theirs[name], "" if name == "v1alpha1" else f"{name}:")
     return tuple(found)

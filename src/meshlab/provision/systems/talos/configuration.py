@@ -57,7 +57,7 @@ class ApplyConfiguration(Operation):
                     raise
                 return Unreachable(str(error))  # it went away between two questions
         if fresh := answers(context, address, maintenance=True):
-            return Absent("it does not know our certificates yet")
+            return Absent("the node is in maintenance mode")
         return not_heard(context, address, known, fresh)
 
     def perform(self, context: Context) -> Result:
@@ -72,7 +72,7 @@ class ApplyConfiguration(Operation):
         elif changed := config_differences(context, self.settings):
             self._send(context, maintenance=False)
             if any(edit.place.startswith("cluster.etcd.") for edit in changed):
-                said = {"said": "etcd takes its new settings when the machine boots next: `apply --reboot`"}
+                said = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
         back = context.wait_until(
             lambda: patiently(lambda: self.probe(context)), patience.machine_running, self.step.title
         )
@@ -93,7 +93,7 @@ class ApplyConfiguration(Operation):
             return Found({"configured": False})
         if known.refusal and fresh.refusal:
             raise StepFailed(not_heard(context, address, known, fresh).reason, "needs-you")
-        return Absent(f"{address} does not answer on the Talos API (it may be rebooting)")
+        return Absent(f"the Talos API on {address} is unreachable (the node may be rebooting)")
 
     def _send(self, context: Context, *, maintenance: bool) -> None:
         address = str(self.settings["address"])
@@ -147,7 +147,7 @@ def config_differences(context: Context, settings: Any) -> tuple[Edit, ...]:
     from meshlab.provision.systems.talos.config_drift import config_drift
 
     address = str(settings["address"])
-    with talos_errors("reading its configuration"), context.connections.talos(address) as client:
+    with talos_errors("reading the machine config"), context.connections.talos(address) as client:
         live = client.machine_configuration()
     return config_drift(wanted_config(context, settings), live)
 

@@ -21,7 +21,7 @@ from meshlab.provision.systems.talos.calls import (
     unconfigured,
 )
 
-_REPAIR = "To repair etcd membership, run `meshlab apply --mend-members`"
+_REPAIR = "To repair etcd membership, run `meshlab apply --repair-members`"
 
 
 class ReadyToBootstrap(Waiting):
@@ -32,12 +32,12 @@ class ReadyToBootstrap(Waiting):
 
     def look(self, context: Context) -> Probe:
         if late := unconfigured(context, self.settings):
-            return Absent(f"{', '.join(late)}: no configuration yet")
+            return Absent(f"{', '.join(late)}: not configured yet")
         states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
         waiting = [a for a, state in states.items() if state not in ("Preparing", "Running")]
         if waiting:
             return Absent(
-                f"etcd of {', '.join(waiting)} is not ready: " + ", ".join(states[a] for a in waiting)
+                f"etcd on {', '.join(waiting)} is not ready: " + ", ".join(states[a] for a in waiting)
             )
         return Found({"etcd": states})
 
@@ -61,9 +61,9 @@ class Bootstrap(Operation):
         clusters = {frozenset(member.id for member in members) for members in lists.values() if members}
         if len(clusters) > 1 and not frozenset.intersection(*clusters):
             raise StepFailed(
-                "there are two etcd clusters: "
+                "found two separate etcd clusters: "
                 + "; ".join(f"{a} lists {len(m)} members" for a, m in lists.items() if m)
-                + ". Reset the machines of the wrong one before going on",
+                + ". Reset the nodes of the unwanted cluster, then resume",
                 "needs-you",
             )
         if clusters:
@@ -71,7 +71,7 @@ class Bootstrap(Operation):
         states = {address: etcd_state(context, address) for address in addresses}
         if all(state == "Preparing" for state in states.values()):
             return Absent("etcd is not bootstrapped yet")
-        raise StepFailed("etcd is neither waiting nor running everywhere: " + str(states), "retry")
+        raise StepFailed("etcd lists no members but is not awaiting bootstrap: " + str(states), "retry")
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         return ()
@@ -87,7 +87,7 @@ class Bootstrap(Operation):
                 if error.code != "ALREADY_EXISTS":
                     raise
         return context.wait_until(
-            lambda: self._founded(context), context.target.patience.etcd_voters, "the first etcd member"
+            lambda: self._founded(context), context.target.patience.etcd_voters, "waiting for etcd to start"
         )
 
     def _founded(self, context: Context) -> Probe:
@@ -112,7 +112,7 @@ class EtcdVoters(Waiting):
     def look(self, context: Context) -> Probe:
         context.insist(*self.settings.get("reached_by", ()))
         if late := unconfigured(context, self.settings):
-            return Absent(f"{', '.join(late)}: no configuration yet")
+            return Absent(f"{', '.join(late)}: not configured yet")
         wanted = len(self.settings["control_plane"])
         seen: dict[str, frozenset[int]] = {}
         for address in self.settings["control_plane"]:
@@ -125,16 +125,16 @@ class EtcdVoters(Waiting):
             if len(members) < wanted:
                 return Absent(f"{address} lists {len(members)} of {wanted} etcd members", _REPAIR)
             if learners:
-                return Absent(f"{', '.join(learners)} is still a learner", _REPAIR)
+                return Absent(f"{', '.join(learners)} is still an etcd learner", _REPAIR)
             seen[address] = frozenset(member.id for member in members)
         if len(set(seen.values())) > 1:
-            return Absent("the control planes list different members")
+            return Absent("the control-plane nodes disagree on etcd membership")
         with (
             talos_errors(self.step.title),
             context.connections.talos(next(iter(seen)), timeout_s=LOOK_S) as client,
         ):
             leader = int(client.etcd_status().leader)
-        return Found({"voters": wanted}) if leader else Absent("no leader yet")
+        return Found({"voters": wanted}) if leader else Absent("etcd has no leader yet")
 
 
 def renewal(certificate: str) -> tuple[Edit, ...]:
@@ -142,7 +142,9 @@ def renewal(certificate: str) -> tuple[Edit, ...]:
     from meshlab.live.talos.pki import ends_soon
 
     end = ends_soon(certificate)
-    return (Edit("the certificate", f"ends on {end}", "a new one", f"it expires on {end}"),) if end else ()
+    return (
+        (Edit("certificate", f"expires on {end}", "renewed", f"certificate expires on {end}"),) if end else ()
+    )
 
 
 class Member(Operation):
@@ -155,7 +157,7 @@ class Member(Operation):
 
     def probe(self, context: Context) -> Probe:
         _, found = self._member(context)
-        return Found({"member": id_of(found)}) if found is not None else Absent("it is no member")
+        return Found({"member": id_of(found)}) if found is not None else Absent("not an etcd member")
 
     def _member(self, context: Context) -> tuple[str, Any]:
         """Gives a master that knows the members, and the one that is meant; None where it lists none.
@@ -171,11 +173,11 @@ class Member(Operation):
                     return other, next((one for one in members if id_of(one) == meant), None)
                 return other, member_of(members, self.settings.get("machine"), self.settings["address"])
         raise StepFailed(
-            f"{self.step.title}: etcd does not tell its members; has it a quorum?", "retry", silent=True
+            f"{self.step.title}: cannot list etcd members; quorum may be lost", "retry", silent=True
         )
 
     def perform(self, context: Context) -> Result:
-        raise StepFailed(f"{self.step.title}: a machine becomes a member by itself")
+        raise StepFailed(f"{self.step.title}: this step can only remove etcd members")
 
     def undo(self, context: Context) -> Result:
         return self._removed(context, *self._member(context))
@@ -197,7 +199,7 @@ class Rejoin(Member):
     def probe(self, context: Context) -> Probe:
         _, found = self._member(context)
         if found is None or found.is_learner:
-            return Absent("it is no member" if found is None else "it is a learner")
+            return Absent("not an etcd member" if found is None else "still an etcd learner")
         return Found({"member": id_of(found)})
 
     def perform(self, context: Context) -> Result:
@@ -259,7 +261,7 @@ class Mesh(Waiting):
     def look(self, context: Context) -> Probe:
         context.insist(*self.settings.get("reached_by", ()))
         if late := unconfigured(context, self.settings):
-            return Absent(f"{', '.join(late)}: no configuration yet")
+            return Absent(f"{', '.join(late)}: not configured yet")
         machines: dict[str, str] = dict(self.settings["machines"])
         short: list[str] = []
         handshakes: list[float] = []
@@ -269,7 +271,7 @@ class Mesh(Waiting):
                 short.append(f"{name} {up}/{len(machines) - 1}")
             handshakes.append(newest)
         if short:
-            return Absent("peers up: " + ", ".join(short))
+            return Absent("KubeSpan peers up: " + ", ".join(short))
         return Found({"tunnels": len(machines) * (len(machines) - 1)})
 
 

@@ -40,18 +40,18 @@ def _on_console(context: Context, instance: str, address: str) -> Probe:
     from meshlab.live.aws.errors import AwsError, ErrorKind
     from meshlab.live.talos.fingerprint import on_console
 
-    way_out = f"`fingerprints` in the target file can name that of {address}"
+    way_out = f"you can set the certificate fingerprint of {address} under `fingerprints` in the target file"
     try:
         text = console(context.connections.aws, instance)
     except AwsError as error:
         if error.kind in (ErrorKind.DENIED, ErrorKind.INVALID):
             raise StepFailed(
-                f"the console of {instance} cannot be read ({error}); {way_out}", "needs-you"
+                f"cannot read the EC2 console of {instance} ({error}); {way_out}", "needs-you"
             ) from None
-        return Absent(f"the console of {instance} cannot be read now: {error}")
+        return Absent(f"cannot read the EC2 console of {instance} yet: {error}")
     found = on_console(text)
     if not found:
-        return Absent(f"the console of {instance} names no fingerprint yet; {way_out}")
+        return Absent(f"the EC2 console of {instance} shows no fingerprint yet; {way_out}")
     return Found({"fingerprint": found})
 
 
@@ -83,7 +83,7 @@ def insist_on_an_empty_disk(context: Context, settings: Mapping[str, Any], what:
     if there:
         name = disk.removeprefix("/dev/")
         raise StepFailed(
-            f"{what}: {disk} is not empty ({', '.join(there)}), and Talos wipes it as it is installed. Where nobody"
-            f" needs that any more, say so: `talosctl wipe disk {name} --insecure --nodes {address}`; then go on",
+            f"{what}: {disk} is not empty ({', '.join(there)}), and installing Talos would erase it. To destroy that"
+            f" data, run `talosctl wipe disk {name} --insecure --nodes {address}`, then resume",
             "needs-you",
         )

@@ -30,7 +30,7 @@ class ImageVersion(Operation):
             image = text_at(client, str(self.settings["place"]))
         wanted = retagged(image, str(self.settings["version"]))
         if not image:
-            return Absent(f"the configuration does not name {self.settings['place']}")
+            return Absent(f"the machine config does not set {self.settings['place']}")
         return Found(
             {"image": image}, () if image == wanted else (Edit(str(self.settings["place"]), image, wanted),)
         )
@@ -47,7 +47,7 @@ class ImageVersion(Operation):
             config = client.machine_configuration()
             image = text_at(client, place, config)
             if not image:
-                raise StepFailed(f"{self.step.title}: the machine's configuration names no image at {place}")
+                raise StepFailed(f"{self.step.title}: the machine config has no image at {place}")
             wanted = retagged(image, str(self.settings["version"]))
             if image != wanted:
                 self.before(client, wanted, context)

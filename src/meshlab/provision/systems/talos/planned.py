@@ -40,8 +40,8 @@ def talos_steps(draft: Draft) -> None:
     ready = draft.add(
         "talos/ready",
         "talos.ready-to-bootstrap",
-        "Wait until etcd on every master waits to be founded",
-        "Only when all of them wait, and none lists a member, is it sure that no cluster was founded before.",
+        "Wait for etcd to be ready for bootstrap",
+        "Confirms on every control-plane node that no etcd cluster exists yet.",
         BOOT,
         *of_masters,
         reads=tuple(of_masters),
@@ -51,22 +51,22 @@ def talos_steps(draft: Draft) -> None:
     bootstrap = draft.add(
         "talos/bootstrap",
         "talos.bootstrap",
-        f"Found etcd on {first.name}",
-        "Once in the cluster's life, on this one machine: a second machine would found a second cluster with the same"
-        " name, and nothing in Talos prevents that.",
+        f"Bootstrap etcd on {first.name}",
+        "Must run exactly once, on one node. Bootstrapping a second node would create a separate etcd cluster, and"
+        " Talos does not prevent that.",
         BOOTSTRAP,
         ready,
         reads=tuple(of_masters),
         settings={"node": first.address, **group},
-        natural_key=f"etcd's member list; the machine {first.name}",
-        preconditions=("every master shows etcd waiting (Preparing)", "no master lists an etcd member"),
+        natural_key=f"etcd member list on {first.name}",
+        preconditions=("etcd is Preparing on every control-plane node", "no node lists an etcd member"),
         irreversible=True,
     )
     draft.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
         f"Wait for {len(masters)} etcd voters",
-        "The others join as learners, one at a time; until each is promoted, losing the first one loses everything.",
+        "Members join as learners, one at a time. Until they are promoted, etcd depends on the first member.",
         VOTERS,
         bootstrap,
         reads=tuple(of_masters),
@@ -77,7 +77,7 @@ def talos_steps(draft: Draft) -> None:
         "talos/kubeconfig",
         "talos.kubeconfig",
         "Fetch the kubeconfig",
-        "An administrator's certificate for the Kubernetes API, into the strongbox.",
+        "Saves an admin client certificate for the Kubernetes API in the secret store.",
         FETCH,
         bootstrap,
         settings={"node": first.address},
@@ -86,7 +86,7 @@ def talos_steps(draft: Draft) -> None:
         "talos/mesh",
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
-        f"Each machine must have an established tunnel to each of the other {len(topology.machines) - 1}.",
+        f"Each node needs a WireGuard tunnel to the other {len(topology.machines) - 1}.",
         MESH,
         *configured,
         reads=tuple(configured),
@@ -100,16 +100,18 @@ def talos_steps(draft: Draft) -> None:
 
 def _check(topology: Topology) -> None:
     if not topology.control_plane:
-        raise CannotPlan("the topology has no control-plane machine")
+        raise CannotPlan("the spec has no control-plane node")
     without = [m.name for m in topology.machines if not m.address]
     if without:
-        raise CannotPlan(f"{', '.join(without)}: no address in the spec; etcd and KubeSpan need fixed ones")
+        raise CannotPlan(
+            f"{', '.join(without)}: set `address` in the spec; etcd and KubeSpan need static IPs"
+        )
     try:
         minor(topology.versions.talos)
     except UnknownTalos as error:
         raise CannotPlan(str(error)) from None
     if why := mismatch(topology.versions.talos, topology.versions.kubernetes):
-        raise CannotPlan(f"{why}: name one of them in the spec (versions: kubernetes)")
+        raise CannotPlan(f"{why}: set `versions.kubernetes` to a supported version")
 
 
 def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) -> str:
@@ -118,8 +120,8 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
     waits = draft.add(
         f"talos/{machine.name}-waits",
         "talos.waits-for-config",
-        f"Wait until {machine.name} asks for its configuration",
-        "A machine without one boots into maintenance mode and answers on port 50000.",
+        f"Wait for {machine.name} to enter maintenance mode",
+        "An unconfigured Talos node boots into maintenance mode and listens on port 50000.",
         BOOT,
         *draft.started(machine),
         reads=made_by,
@@ -130,8 +132,8 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         f"talos/{machine.name}-config",
         "talos.config",
         f"Configure {machine.name}",
-        "Sent over the Talos API and not as user data: user data would hold the cluster's private keys, for anybody who"
-        " may read the instance's attributes.",
+        "The machine config contains private keys, so it is sent over the Talos API; user data is visible to anyone"
+        " who can read the instance's attributes.",
         BOOT if in_cloud else INSTALL,
         waits,
         credentials,
@@ -143,11 +145,11 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
             "cluster": cluster_settings(draft),
             "node": node_settings(draft, machine),
         },
-        natural_key=f"{machine.address} answers to our certificate",
+        natural_key=f"{machine.address} accepts the cluster's client certificate",
         preconditions=(
-            "it shows the certificate that its console on EC2 names"
+            "the node's certificate matches the fingerprint on its EC2 console"
             if in_cloud
-            else "it shows the certificate that the target file names, if that names one",
+            else "the node's certificate matches the fingerprint in the target file, if set",
         ),
         effects=(Effect(machine.name, during=State.BOOTING, after=State.UP),),
     )
@@ -166,21 +168,21 @@ def talos_removal(draft: Draft) -> None:
     for name in draft.left_out:
         if name not in [m.name for m in kept]:
             known = ", ".join(m.name for m in kept) or "none"
-            raise CannotPlan(f"{name} cannot be left out: only machines that are wiped can ({known})")
+            raise CannotPlan(f"cannot skip {name}: --leave-out applies only to non-EC2 machines ({known})")
     if draft.mode == "omni":
         return
     for machine in (m for m in kept if m.name not in draft.left_out):
         draft.add(
             f"remove/talos/{machine.name}",
             "talos.config",
-            f"Wipe {machine.name} and let it come back in maintenance mode",
-            "Its keys and the system's own data go. What is on its user volumes (the chain's data, weeks of syncing)"
-            " stays on the disk; `talosctl wipe disk` removes that too.",
+            f"Wipe {machine.name} and reboot it into maintenance mode",
+            "Destroys STATE and EPHEMERAL: machine config, keys, images, logs and any etcd data. User volumes"
+            " (blockchain data) are kept; `talosctl wipe disk` erases them.",
             RESET,
             *before,
             system="talos",
             intent="remove",
             settings={"address": machine.address},
-            natural_key=f"{machine.address} answers to our certificate",
+            natural_key=f"{machine.address} accepts the cluster's client certificate",
             effects=(Effect(machine.name, during=State.BOOTING, after=State.DOWN),),
         )

@@ -20,15 +20,16 @@ class Reboot(Operation):
 
     name = "talos.reboot"
 
+    # Read back from the journals of earlier releases: do not reword.
     NOTE = "its boot id before: "
     OVER = "it came back with the Talos that it had"
 
     def probe(self, context: Context) -> Probe:
         before = self._noted(context)
         if not before:
-            return Absent("it has not been rebooted in this run")
+            return Absent("the node has not been rebooted in this run")
         now = self._boot_id(context)
-        return Found({"boot_id": now}) if now != before else Absent("it has not gone down")
+        return Found({"boot_id": now}) if now != before else Absent("the node has not rebooted yet")
 
     def _noted(self, context: Context) -> str:
         """Gives the boot id that the last unfinished attempt noted; empty where there was none."""
@@ -63,7 +64,7 @@ class Reboot(Operation):
 
         def back() -> Probe:
             now = self._boot_id(context)
-            return Found({"boot_id": now}) if now != before else Absent("it has not gone down yet")
+            return Found({"boot_id": now}) if now != before else Absent("the node has not rebooted yet")
 
         patience = context.target.patience.machine_running
         result = context.wait_until(lambda: patiently(back), patience, self.step.title)
@@ -87,10 +88,10 @@ class Upgrade(Reboot):
         if isinstance(super().probe(context), Found):
             context.say(self.OVER)  # whoever asks for it again means it
             raise StepFailed(
-                f"{self.step.title}: it came back with Talos {runs}, so {wanted} did not boot and the machine took the"
-                " former one again. Its console and `talosctl dmesg` say why; the run stops, nothing else is upgraded"
+                f"{self.step.title}: Talos {wanted} failed to boot and the node rolled back to {runs}. The upgrade"
+                " has stopped; check the node's console and `talosctl dmesg`"
             )
-        return Absent(f"Talos {runs} runs")
+        return Absent(f"the node runs Talos {runs}")
 
     def go_down(self, client: Any) -> None:
         if installs_beside(client.talos_version()):
@@ -116,8 +117,8 @@ class Install(Operation):
         if runs == self.settings["version"]:
             return Found({"version": runs})
         if not installs_beside(runs):
-            return Found({"version": runs, "said": f"Talos {runs} installs another one only as it reboots"})
-        return Absent(f"Talos {runs} runs")
+            return Found({"version": runs, "said": f"Talos {runs} installs upgrades during the reboot"})
+        return Absent(f"the node runs Talos {runs}")
 
     def perform(self, context: Context) -> Result:
         with (
@@ -138,7 +139,7 @@ class Forfeit(Operation):
     def probe(self, context: Context) -> Probe:
         with talos_errors(self.step.title), self._talos(context, timeout_s=LOOK_S) as client:
             status = client.etcd_status()
-        return Absent("it leads") if status.leader == status.member_id else Found()
+        return Absent("the node is the etcd leader") if status.leader == status.member_id else Found()
 
     def _talos(self, context: Context, **how: Any) -> Any:
         return context.connections.talos(str(self.settings["address"]), **how)

@@ -20,9 +20,7 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
     endpoint = topology.networks.endpoint or f"https://{addresses[0]}:6443"
     names = [urlsplit(endpoint).hostname or "", *addresses, *(draft.target.dial(a) for a in addresses)]
     if overlay and overlay.port != KUBESPAN_PORT:
-        raise CannotPlan(
-            f"{overlay.name}: KubeSpan listens at {KUBESPAN_PORT} and nowhere else, not at {overlay.port}"
-        )
+        raise CannotPlan(f"{overlay.name}: the KubeSpan port must be {KUBESPAN_PORT}, got {overlay.port}")
     filters = overlay.endpoint_filters if overlay else ()
     said = {
         "allow_scheduling_on_control_planes": topology.settings.allow_scheduling,
@@ -55,7 +53,7 @@ def _flannel_policies(versions: Versions) -> bool:
     from meshlab.live.talos.accepted.minors import POLICIES, minor
 
     if versions.flannel_policies and versions.cni != "flannel":
-        raise CannotPlan(f"versions: flannel-policies is for flannel, and the cni is {versions.cni}")
+        raise CannotPlan(f"versions: flannel-policies requires cni: flannel, got {versions.cni}")
     if versions.flannel_policies and POLICIES in minor(versions.talos).lacking_keys:
         raise CannotPlan(f"versions: flannel-policies needs Talos 1.13 or later, not {versions.talos}")
     return versions.flannel_policies
@@ -67,10 +65,10 @@ def _etcd_flags(topology: Topology) -> dict[str, str]:
     if group is None:
         return {}
     if sorted(group.voters) != sorted(machine.name for machine in topology.control_plane):
-        raise CannotPlan(f"{group.name}: on Talos each control-plane machine votes, and nobody else does")
+        raise CannotPlan(f"{group.name}: on Talos, the etcd voters must be exactly the control-plane nodes")
     if not group.check_quorum:
         raise CannotPlan(
-            f"{group.name}: check-quorum: false can be simulated only; etcd always checks its quorum"
+            f"{group.name}: `check-quorum: false` is for simulation only; etcd always enables it"
         )
     flags = {
         "heartbeat-interval": (f"{group.heartbeat * 1000:.0f}", "100"),

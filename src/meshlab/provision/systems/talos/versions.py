@@ -28,8 +28,8 @@ def kubernetes_upgrades(edits: Iterable[Edit]) -> Iterator[str]:
     for there, wanted in sorted(found):
         if there != wanted:
             yield (
-                f"Kubernetes {there} runs there, the spec says {wanted}, and a configuration would change all machines"
-                f" at once. Upgrade first (`meshlab apply` with --upgrade kubernetes), or write {there} into the spec"
+                f"the node runs Kubernetes {there}, but the spec has {wanted}; applying it would upgrade all nodes at"
+                f" once. Run `meshlab apply --upgrade kubernetes` first, or set {there} in the spec"
             )
 
 

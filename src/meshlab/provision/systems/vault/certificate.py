@@ -39,12 +39,12 @@ class Certificate(OnVault):
 
         wanted, served = _newest(context), self._served(context)
         if not served:
-            return Absent(f"{self.pods[0]} does not run yet")
+            return Absent(f"{self.pods[0]} is not running yet")
         if _same(served, wanted):
             return Found({"until": f"{expiry(served):%Y-%m-%d}"}, due(wanted))
         end = f"{expiry(served):%Y-%m-%d}"
-        words = f"{self.pods[0]} serves another certificate, which ends on {end}"
-        return Found({}, (Edit("the certificate that it serves", f"ends on {end}", "the newest", words),))
+        words = f"{self.pods[0]} serves an outdated certificate, which expires on {end}"
+        return Found({}, (Edit("served certificate", f"expires on {end}", "latest certificate", words),))
 
     def _served(self, context: Context) -> str:
         """Gives the certificate that the pod shows; nothing where there is no pod, or one that does not run yet."""
@@ -79,12 +79,12 @@ class Certificate(OnVault):
             if _same(served, wanted):
                 return Found({"until": f"{expiry(wanted):%Y-%m-%d}"})
             if not served:
-                return Absent(f"{pod} does not run yet")
+                return Absent(f"{pod} is not running yet")
             with kubernetes_errors(self.step.title):
                 if not _same(run(api, manifests.NAMESPACE, pod, CONTAINER, ["cat", FILE]).decode(), wanted):
-                    return Absent(f"the kubelet has not brought {pod} its new certificate yet")
+                    return Absent(f"the kubelet has not updated the certificate file in {pod} yet")
                 run(api, manifests.NAMESPACE, pod, CONTAINER, ["sh", "-c", "kill -HUP 1"])
-            return Absent(f"{pod} was told to read its certificate anew")
+            return Absent(f"sent SIGHUP to {pod} to reload its certificate")
 
         patience = context.target.patience.pods_running
         return context.wait_until(lambda: patiently(serves), patience, self.step.title)

@@ -29,9 +29,9 @@ def changed_since(client: VaultClient, made: datetime) -> tuple[Edit, ...]:
         if isinstance(mount, dict) and mount.get("type") not in (None, *_VAULTS_OWN)
     }
     versioned = [path for path, mount in mounts.items() if (mount.get("options") or {}).get("version") == "2"]
-    as_then = f"as it was {made:%Y-%m-%d %H:%M:%S} UTC"
+    as_then = f"contents as of {made:%Y-%m-%d %H:%M:%S} UTC"
     edits = [
-        Edit(path, f"a {mount['type']} engine: it does not say when it was written to", as_then)
+        Edit(path, f"{mount['type']} secrets engine (modification times unknown)", as_then)
         for path, mount in mounts.items()
         if path not in versioned
     ]
@@ -42,10 +42,10 @@ def changed_since(client: VaultClient, made: datetime) -> tuple[Edit, ...]:
         if written > made:
             first = datetime.fromisoformat(str(told["created_time"])) > made
             there = f"version {told['current_version']}, written {written:%Y-%m-%d %H:%M:%S} UTC"
-            then = "nothing: it is younger" if first else as_then
+            then = "deleted (created after the snapshot)" if first else as_then
             edits.append(Edit(path.replace("metadata/", "", 1), there, then))
     if next(paths, None) is not None:
-        edits.append(Edit("further secrets", f"more than {MOST}: not looked at", "as they were then"))
+        edits.append(Edit("other secrets", f"not checked beyond the first {MOST}", "as in the snapshot"))
     return tuple(edits)
 
 

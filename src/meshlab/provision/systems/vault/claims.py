@@ -27,7 +27,7 @@ _NOBODYS = Secret("", name="no token")
 
 
 def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
-    """Vault has three unsealed voters, one per master."""
+    """Vault has one unsealed voter per control-plane node."""
     if not subject.parts["vault"]:
         return
     states = {pod: health(context, pod) for pod in subject.parts["vault"]}
@@ -44,7 +44,7 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
     }
     masters = {m["name"] for m in subject.masters}
     yield Claim(
-        "each Vault pod is on a master of its own",
+        "each Vault pod is on a separate control-plane node",
         ", ".join(f"{pod} on {node}" for pod, node in sorted(places.items())),
         len(places) == len(states) == len(set(places.values())) and set(places.values()) <= masters,
     )
@@ -52,44 +52,44 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
         return
     state = autopilot(context, subject.parts["vault"])
     yield Claim(
-        f"Vault: {len(states)} voters, one of which may be lost",
+        f"Vault has {len(states)} voters and tolerates losing one",
         f"voters {', '.join(state.voters)}; failure tolerance {state.failure_tolerance}",
         len(state.voters) == len(states) and state.failure_tolerance >= 1 and state.healthy,
     )
     with active(context, subject.parts["vault"]) as client:
         devices = client.audit_devices()
-    yield Claim("Vault's requests are audited", f"devices {', '.join(devices) or 'none'}", bool(devices))
+    yield Claim("Vault audit logging is enabled", f"devices: {', '.join(devices) or 'none'}", bool(devices))
 
 
 def vault_budget(context: Context, subject: Subject) -> Iterator[Claim]:
-    """A drain can take one Vault pod at a time, and never two."""
+    """A drain evicts one Vault pod at a time."""
     if not subject.parts["vault"]:
         return
     with kubernetes_errors("reading the disruption budget"):
         budget = context.connections.kubernetes.find("policy/v1", "PodDisruptionBudget", "vault", VAULT)
     allowed = (budget or {}).get("spec", {}).get("maxUnavailable")
-    yield Claim("a drain takes one Vault pod at a time", f"maxUnavailable {allowed}", str(allowed) == "1")
+    yield Claim("a drain evicts one Vault pod at a time", f"maxUnavailable {allowed}", str(allowed) == "1")
 
 
 def vault_service(context: Context, subject: Subject) -> Iterator[Claim]:
-    """The Service of the active Vault pod leads to it."""
+    """The Service vault-active points to the Vault leader."""
     if not subject.parts["vault"]:
         return
-    with kubernetes_errors("reading where the Service leads"):
+    with kubernetes_errors("reading the vault-active endpoints"):
         slices = context.connections.kubernetes.list(
             "discovery.k8s.io/v1", "EndpointSlice", VAULT, labels="kubernetes.io/service-name=vault-active"
         )
     ends = [one for part in slices for one in part.get("endpoints") or ()]
     pods = sorted(one["targetRef"]["name"] for one in ends if one["conditions"].get("ready"))
     yield Claim(
-        "the Service vault-active leads to the pod that leads",
-        f"to {', '.join(pods) or 'no pod'}",
+        "the Service vault-active points to the Vault leader",
+        f"endpoints: {', '.join(pods) or 'no pod'}",
         len(pods) == 1 and health(context, pods[0]).active,
     )
 
 
 def vault_sign_in(context: Context, subject: Subject) -> Iterator[Claim]:
-    """A chain node's service account signs in at Vault."""
+    """A chain node's service account can log in to Vault."""
     if not subject.parts["vault"] or not subject.parts["chains"]:
         return
     api = context.connections.kubernetes
@@ -98,10 +98,10 @@ def vault_sign_in(context: Context, subject: Subject) -> Iterator[Claim]:
         "kind": "TokenRequest",
         "spec": {"expirationSeconds": 600},
     }
-    with kubernetes_errors("asking for a token of the account"):
+    with kubernetes_errors("requesting a service account token"):
         made = api.request("POST", api.path("v1", "ServiceAccount", CHAINS, "default") + "/token", body=asked)
     # With no token of ours: it is the pod's own that is tried.
-    with active(context, subject.parts["vault"], _NOBODYS) as client, vault_errors("signing in"):
+    with active(context, subject.parts["vault"], _NOBODYS) as client, vault_errors("Vault login"):
         told = client.answer(
             "POST", "auth/kubernetes/login", {"role": "chains", "jwt": made["status"]["token"]}
         )
@@ -110,8 +110,8 @@ def vault_sign_in(context: Context, subject: Subject) -> Iterator[Claim]:
             signed_in.revoke_self()
     policies = sorted(given["policies"])
     yield Claim(
-        "a chain node's account signs in at Vault, and gets its policy",
-        f"policies {', '.join(policies)}",
+        "a chain node's service account can log in to Vault and gets its policy",
+        f"policies: {', '.join(policies)}",
         policies == ["chains", "default"],
     )
 

@@ -43,7 +43,7 @@ class Configure(OnVault):
 
     def probe(self, context: Context) -> Probe:
         if not keys.has_token(context.target, context.strongbox):
-            return Found({"note": "not looked at: the root token is revoked"})
+            return Found({"note": "not checked: the root token is revoked"})
         with active(context, self.pods) as client, vault_errors(self.step.title):
             return Found({}, tuple(self.differences(client, context))) if self.there(client) else Absent()
 
@@ -62,7 +62,7 @@ def of_policy(client: VaultClient, name: str, wanted: str) -> Iterator[Edit]:
     """Gives the edit of a policy that says something else than it is to."""
     there = str(client.read(f"sys/policy/{name}")["rules"])
     if there.split() != wanted.split():
-        yield Edit(f"the policy {name}", there, wanted, f"the policy {name} says something else")
+        yield Edit(f"policy {name}", there, wanted, f"Vault policy {name} differs from the plan")
 
 
 def enabling_auth(path: str) -> set[Right]:
@@ -195,8 +195,8 @@ class KubernetesAuth(Configure):
 
         known = prints(str(client.read("auth/kubernetes/config").get("kubernetes_ca_cert") or ""))
         if known and known != prints(self._authority(context)):
-            words = "Vault trusts another authority of Kubernetes than there is: no pod can sign in"
-            yield Edit("the authority of Kubernetes", "another one", "that of the cluster", words)
+            words = "Vault trusts the wrong Kubernetes CA, so pods cannot log in"
+            yield Edit("Kubernetes CA", "a different CA", "the cluster's CA", words)
 
     def _authority(self, context: Context) -> str:
         """Gives the authorities of Kubernetes that count: ours; else what Kubernetes puts into each namespace."""
@@ -224,7 +224,7 @@ class RevokeRoot(OnVault):
     name = "vault.revoke-root"
 
     def probe(self, context: Context) -> Probe:
-        return Found() if ROOT_REVOKED in context.strongbox else Absent("the root token is still good")
+        return Found() if ROOT_REVOKED in context.strongbox else Absent("the root token is still valid")
 
     def perform(self, context: Context) -> Result:
         root = keys.good(context.strongbox).root_token

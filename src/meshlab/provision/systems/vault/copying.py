@@ -55,7 +55,11 @@ class Save(OnVault):
             examined(copies(context).read(name))
         except NotASnapshot as error:
             raise StepFailed(f"{self.step.title}: {error}", "retry") from None
-        return {"copy": name, "bytes": size, "said": f"{size / 1e6:.1f} MB, kept sealed as {name}"}
+        return {
+            "copy": name,
+            "bytes": size,
+            "said": f"saved encrypted snapshot {name} ({size / 1000000.0:.1f} MB)",
+        }
 
 
 class Restore(OnVault):
@@ -118,7 +122,7 @@ class Restore(OnVault):
                     if error.kind == "invalid":
                         return Found()
                     raise
-                return Found() if client.health().active else Absent(f"{pod} does not lead yet")
+                return Found() if client.health().active else Absent(f"{pod} is not the leader yet")
 
         context.wait_until(lambda: patiently(leads), context.target.patience.vault_voters, self.step.title)
         with vault_errors(self.step.title), context.connections.vault(pod, passing.root_token) as client:
@@ -135,7 +139,7 @@ class Restore(OnVault):
         path = Path(str(self.settings["file"]))
         with path.open("rb") as file:
             if hashlib.file_digest(file, "sha256").hexdigest() != self.settings["sha256"]:
-                raise StepFailed(f"{self.step.title}: {path} is not what it was when the plan was made")
+                raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
         return pieces_of(path)
 
 
@@ -152,7 +156,7 @@ class Known(OnVault):
         with active(context, self.pods) as client, vault_errors(self.step.title):
             found = str(client.find(KNOWN).get("rules", "")).removeprefix("# ")
             found = found or str(client.find(KNOWN_EARLIER).get("copy", ""))
-        said = f"Vault has the mark that was written before the copy: {found or 'none'}"
+        said = f"snapshot name recorded in the restored Vault: {found or 'none'}"
         return {"holds": found == wanted, "said": said}
 
 

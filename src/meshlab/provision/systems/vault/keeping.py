@@ -50,7 +50,7 @@ class MaySave(Configure):
     def differences(self, client: VaultClient, context: Context) -> Iterator[Edit]:
         yield from of_policy(client, "snapshots", POLICY)
         if client.read(ROLE)["certificate"].strip() != _authority(context).strip():
-            yield Edit("the authority that it trusts", "another one", "that of Vault's pods")
+            yield Edit("trusted CA", "a different CA", "Vault's CA")
 
     def configure(self, client: VaultClient, context: Context) -> None:
         client.write_policy("snapshots", POLICY)
@@ -80,7 +80,7 @@ class Saved(Waiting):
             if not made.isdigit():
                 return Absent(f"{pod} has no snapshot yet")
             if (age := time.time() - int(made)) > self.settings["every_s"] + LATE_S:
-                return Absent(f"the newest snapshot of {pod} is {age / 3600:.1f} h old; its log says why")
+                return Absent(f"the latest snapshot of {pod} is {age / 3600:.1f} h old; check the pod's log")
         return Found({"newest": newest})
 
     def _newest(self, context: Context, pod: str) -> str:

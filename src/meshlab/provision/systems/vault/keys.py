@@ -45,9 +45,7 @@ def token(target: Target, box: Strongbox) -> Secret[str]:
     root = good(box).root_token  # before there is that one, there is no Vault to ask
     if not target.vault_token_file:
         return root
-    hint = (
-        "the target names it as vault_token_file; `meshlab plan --policy` says what the token must be allowed"
-    )
+    hint = "check vault_token_file in the target; `meshlab plan --policy` lists the token's permissions"
     try:
         return Secret(read_text(target.vault_token_file, hint=hint).strip(), name="Vault token")
     except InputError as error:

@@ -23,7 +23,7 @@ class KeptUnsealed(OnVault):
         if not isinstance(going_on, Found):
             return going_on
         sealed = [pod for pod in self.pods if self._sealed(context, pod)]
-        return Absent(f"sealed or silent: {', '.join(sealed)}") if sealed else Found()
+        return Absent(f"sealed or unreachable: {', '.join(sealed)}") if sealed else Found()
 
     def _sealed(self, context: Context, pod: str) -> bool:
         """Whether a pod does not serve yet; one that is still starting does not answer."""
@@ -43,12 +43,12 @@ class KeptUnsealed(OnVault):
                         with vault_errors(self.step.title), context.connections.vault(pod) as client:
                             opened = offer(client, shamir)
                         if opened:
-                            context.say(f"{pod} was sealed, and is unsealed")
+                            context.say(f"unsealed {pod}")
                             unsealed.append(pod)
                 except StepFailed:
                     continue  # it is still starting, or on its way out
             away = [pod for pod in self.pods if self._sealed(context, pod)]
-            return f"{', '.join(away)} sealed or away" if away else ""
+            return f"{', '.join(away)} sealed or unreachable" if away else ""
 
         follow(self.step, context, unseal)
         return {"unsealed": unsealed}

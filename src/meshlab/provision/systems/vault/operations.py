@@ -33,16 +33,17 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot, Health, VaultClient
 
-HALF_WAY = "Vault is on its way to another seal: `meshlab apply --reseal` brings it to that of the spec"
+HALF_WAY = "a Vault seal migration is unfinished: complete it with `meshlab apply --reseal`"
+# Read back from the journals of earlier releases: do not reword.
 _ANSWER_LOST = "the answer of an init was lost, and the keys with it: Vault begins anew"
 _NOT_OURS = (
-    "Vault is initialised, but its keys are not in the strongbox, and the journal tells of no init of ours whose answer"
-    " was lost: who did it has the keys"
+    "Vault was initialised outside meshlab, so its keys are not in the secret store; get them from whoever"
+    " initialised it"
 )
 
 
-_STUCK = "a pod that was given a wrong key while it joined answers only after it was started anew"
-_DEAF = "is there one, and is its port 8201 open to this pod?"
+_STUCK = "a pod that received a wrong unseal key while joining hangs until it is restarted"
+_DEAF = "check that Vault has a leader and that this pod can reach its port 8201"
 _NO_LEADER = (
     "Check that Vault has a leader and that this pod can reach its port 8201;"
     " if quorum is lost for good, run `meshlab apply --recover vault`"
@@ -75,7 +76,7 @@ def health(context: Context, pod: str) -> Health:
     """Gives a pod's health; a pod that does not answer is a StepFailed to retry."""
 
     def ask() -> Health:
-        with vault_errors(f"looking at {pod}"), context.connections.vault(pod) as client:
+        with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
             return client.health()
 
     return context.shared(f"health of {pod}", ask)
@@ -100,12 +101,12 @@ def active(context: Context, pods: list[str], token: Secret[str] | None = None) 
             unasked = unasked or error.silent
             continue
         if found:
-            with vault_errors(f"talking to {pod}"), context.connections.vault(pod, token) as client:
+            with vault_errors(f"calling {pod}"), context.connections.vault(pod, token) as client:
                 yield client
             return
     if unasked:
-        raise StepFailed("no Vault pod that answers is active now", "retry", silent=True)
-    raise StepFailed("no Vault pod is active now", "retry")
+        raise StepFailed("no reachable Vault pod is active", "retry", silent=True)
+    raise StepFailed("no Vault pod is active", "retry")
 
 
 def asking(pods: Iterable[str]) -> set[Right]:
@@ -182,10 +183,10 @@ class Init(OnVault):
             return Unreachable(silent)
         if kept:
             return Unclear(
-                "the strongbox holds the keys of an initialised Vault, but no pod is initialised: its volumes were"
-                " wiped or are others. Restore them, or destroy the cluster before initialising another"
+                "the secret store has Vault keys, but no pod is initialised: Vault's volumes were wiped or replaced."
+                " Restore them, or destroy the cluster before initialising Vault again"
             )
-        return Absent("no pod is initialised")
+        return Absent("no Vault pod is initialised")
 
     def _insist_on_its_seal(self, context: Context, pod: str) -> None:
         """Insists that Vault has the seal of the spec.
@@ -194,14 +195,13 @@ class Init(OnVault):
         migrates it (OpenBao and Vault, "Seal migration"): told now, and not when the first pod starts anew.
         """
         if keys.SEAL_TO_COME in context.strongbox:
-            raise StepFailed(f"{HALF_WAY}; nothing is changed before", "needs-you")
-        with vault_errors(f"looking at {pod}"), context.connections.vault(pod) as client:
+            raise StepFailed(f"{HALF_WAY}; nothing was changed", "needs-you")
+        with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
             there = client.seal().kind
         if there != (wanted := str(self.settings["seal"])):
             raise StepFailed(
-                f"Vault has the seal {there}, and the spec says `seal: {wanted}`. A pod that starts with that before"
-                f" Vault was migrated stays closed, so nothing is changed: write `seal: {there}` into the spec, or"
-                " migrate first (`meshlab apply --reseal`)",
+                f"Vault uses the {there} seal, but the spec has `seal: {wanted}`, which would leave restarted pods"
+                f" sealed. Nothing was changed: set `seal: {there}`, or migrate with `meshlab apply --reseal`",
                 "needs-you",
             )
 
@@ -247,7 +247,7 @@ class Init(OnVault):
             states, silent = self._states(context)
             begun = any(states.values())
             if silent or (empty and begun):
-                return Absent(silent or "its pods start again with an empty folder")
+                return Absent(silent or "Vault pods are restarting with an empty data directory")
             return Found({"initialised": begun})
 
         patience = context.target.patience.pods_running
@@ -292,11 +292,7 @@ class Unseal(OnVault):
             return Unreachable(str(error)) if error.silent else Absent(str(error))
         if now.initialized and not now.sealed:
             return Found({"pod": self.pods[0]})
-        return (
-            Absent("sealed")
-            if now.initialized
-            else Absent("it has not joined the raft group yet", _NO_LEADER)
-        )
+        return Absent("sealed") if now.initialized else Absent("the pod has not joined Raft yet", _NO_LEADER)
 
     def perform(self, context: Context) -> Result:
         pod = self.pods[0]
@@ -332,10 +328,12 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
         return True
     threshold, asked = client.asks_for()
     if not asked:
-        raise VaultError("not-initialised", f"{client.name} has heard of no keys from a leader yet")
+        raise VaultError("not-initialised", f"{client.name} has no seal configuration from the leader yet")
     fitting = [shares for shares in sets if len(shares) == asked]
     if not fitting:
-        raise VaultError("failed", f"{client.name} asks for keys of {asked} shares; here are none of so many")
+        raise VaultError(
+            "failed", f"{client.name} uses {asked} key shares; no stored key set has that number"
+        )
     try:
         for number, shares in enumerate(fitting, 1):
             client.forget_keys()
@@ -349,7 +347,7 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
             raise VaultError("unknown-outcome", f"{error}; {_STUCK}") from None
         if error.kind != "failed" or client.health().initialized:
             raise
-        raise VaultError("failed", f"{error}; it has nothing from the leader: {_DEAF}") from None
+        raise VaultError("failed", f"{error}; no data received from the leader: {_DEAF}") from None
     return False
 
 
@@ -379,7 +377,7 @@ class Restart(OnVault):
 
         def back() -> Probe:
             if uid() in ("", before):
-                return Absent(f"{pod} has not ended yet")
+                return Absent(f"{pod} has not restarted yet")
             return Found({"code": health(context, pod).code})
 
         return context.wait_until(
@@ -413,17 +411,17 @@ class Voters(OnVault, Waiting):
         waiting = [server.node for server in state.servers if server.status not in ("leader", "voter")]
         if len(state.voters) < len(pods):
             return Absent(
-                f"{len(state.voters)} of {len(pods)} are voters"
-                + (f"; not yet: {', '.join(waiting)}" if waiting else "")
+                f"{len(state.voters)} of {len(pods)} Vault pods are voters"
+                + (f"; waiting for {', '.join(waiting)}" if waiting else "")
             )
         if not state.healthy:
-            return Absent("autopilot does not call the group healthy yet")
+            return Absent("Vault autopilot is not reporting healthy yet")
         return Found({"voters": list(state.voters), "failure_tolerance": state.failure_tolerance})
 
 
 def autopilot(context: Context, pods: list[str]) -> Autopilot:
     """Gives autopilot's view, asked of the active pod."""
-    with active(context, pods) as client, vault_errors("asking autopilot"):
+    with active(context, pods) as client, vault_errors("reading Vault autopilot state"):
         return client.autopilot()
 
 

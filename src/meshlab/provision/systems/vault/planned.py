@@ -22,8 +22,8 @@ CERTIFICATE = Takes(2.0, 0.5, 0.3)
 CALL = Takes(0.3, 0.4, 0.1)
 _POLICY = 'path "kv/data/chains/*" {\n  capabilities = ["read"]\n}\n'
 _LOCKED_OUT = (
-    "Shares alone make no new root token in Vault 2.0 and OpenBao 2.5.3 or later, unless the configuration allows it"
-    " (`enable_unauthenticated_access`, `disable_unauthed_generate_root_endpoints`): give people a way to sign in first"
+    "Set up an admin login first. From Vault 2.0 and OpenBao 2.5.3, key shares alone cannot generate a root token"
+    " unless configured to (`enable_unauthenticated_access`, `disable_unauthed_generate_root_endpoints`)"
 )
 _LOCKS_MEMORY = ("vault", (2, 0, 1))
 """The one image whose program has `cap_ipc_lock` set on its file (hashicorp/vault issue 31919; 2.0.2 takes it back)."""
@@ -39,9 +39,7 @@ def is_openbao(draft: Draft, workload: Workload) -> bool:
     """
     name, said = image(workload.image)[0], draft.topology.versions.vault
     if "bao" in name and said != "openbao":
-        raise CannotPlan(
-            f"`versions` says `vault: {said}`, and {workload.image} is OpenBao: change one of them"
-        )
+        raise CannotPlan(f"`versions.vault` is {said}, but {workload.image} is OpenBao: make them match")
     return "bao" in name or ("vault" not in name and said == "openbao")
 
 
@@ -50,10 +48,7 @@ def lacks_kms(workload: Workload) -> str:
     name, version = image(workload.image)
     if "bao" not in name or version < (2, 7):
         return ""
-    return (
-        f"{workload.image} does not start with the seal awskms, which is a plugin since OpenBao 2.7: name an image of"
-        " HashiCorp Vault, or of OpenBao 2.6"
-    )
+    return f"{workload.image} lacks the awskms seal (a plugin since OpenBao 2.7): use HashiCorp Vault or OpenBao 2.6"
 
 
 def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) -> vault.Manifest:
@@ -122,8 +117,8 @@ def multiplier(group: RaftGroup) -> int:
     if 1 <= times <= 10 and (group.heartbeat, group.election, group.lease) == (times, times, times / 2):
         return times
     raise CannotPlan(
-        f"{group.name}: a heartbeat of {group.heartbeat:g} s, an election of {group.election:g} s and a lease of"
-        f" {group.lease:g} s can be simulated only: Vault has N s, N s and N/2 s, with N from 1 to 10"
+        f"{group.name}: heartbeat {group.heartbeat:g} s, election {group.election:g} s and lease {group.lease:g} s"
+        " are for simulation only: Vault requires N, N and N/2 s, with N from 1 to 10"
     )
 
 
@@ -136,7 +131,7 @@ def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
             draft,
             f"{called}-class",
             storage.storage_class(of),
-            "No other claim takes these volumes.",
+            "A dedicated StorageClass keeps other PersistentVolumeClaims off these volumes.",
             ANSWERS,
         )
         added += [
@@ -146,7 +141,7 @@ def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
                 storage.volume(
                     f"{called}-{machine}", machine=machine, path=f"/var/mnt/{called}", storage=mib, of=of
                 ),
-                "A volume of its own: when it is full, raft and etcd still have room.",
+                "Uses a separate volume so that filling it cannot affect Vault's Raft data or etcd.",
                 sort,
             )
             for machine in workload.machines
@@ -162,8 +157,8 @@ def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
     allowed = draft.add(
         "vault/may-save",
         "vault.may-save",
-        "Let Vault's pods save snapshots",
-        "They sign in with their certificate, so it works while Kubernetes is down; they may read a snapshot, no more.",
+        "Allow Vault pods to take snapshots",
+        "Pods log in with their TLS certificate, which works while Kubernetes is down, and can only read snapshots.",
         CALL,
         audited,
         settings={"pods": pods},
@@ -171,8 +166,8 @@ def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
     draft.add(
         "vault/saved",
         "vault.saved",
-        "Wait until each Vault pod has saved a snapshot",
-        "A schedule that has never run is no backup; from now on one that stops is drift.",
+        "Wait for each Vault pod to take a snapshot",
+        "Confirms that scheduled snapshots work. Overdue snapshots are later reported as drift.",
         SAVED,
         allowed,
         settings={"pods": pods, "every_s": round(workload.snapshot_every)},
@@ -186,13 +181,11 @@ def vault_steps(draft: Draft) -> None:
     if workload is None:
         return
     if other := sorted({*workload.audit_devices} - {"file"}):
-        raise CannotPlan(
-            f"{workload.name}: a plan makes audit devices of the kind file, none of {', '.join(other)}"
-        )
+        raise CannotPlan(f"{workload.name}: only `file` audit devices are supported, got {', '.join(other)}")
     if image(workload.image) == _LOCKS_MEMORY:
         raise CannotPlan(
-            f"{workload.name}: {workload.image} starts only with the capability IPC_LOCK, which pods do not get here"
-            " (Pod Security `baseline`): name 2.0.2 or later"
+            f"{workload.name}: {workload.image} requires the IPC_LOCK capability, which Pod Security `baseline`"
+            " forbids: use 2.0.2 or later"
         )
     replicas = workload.replicas
     pods = vault.pods(replicas)
@@ -201,7 +194,7 @@ def vault_steps(draft: Draft) -> None:
         draft,
         "vault-namespace",
         vault.namespace(),
-        "Pod security is said here, not left to the cluster's default.",
+        "Sets the Pod Security level explicitly instead of relying on the cluster default.",
         ANSWERS,
     )
     accounts = [
@@ -209,7 +202,7 @@ def vault_steps(draft: Draft) -> None:
             draft,
             f"vault-{m['kind'].lower()}-{m['metadata']['name']}",
             m,
-            "Vault asks the Kubernetes API whose token it was shown, and marks which pod is active.",
+            "Lets Vault review service account tokens and label its active pod.",
             space,
         )
         for m in vault.accounts()
@@ -217,8 +210,8 @@ def vault_steps(draft: Draft) -> None:
     tls = draft.add(
         "kubernetes/vault-tls",
         "kubernetes.vault-tls",
-        "Make Vault's certificate and apply it as a Secret",
-        "Pods, clients and raft speak TLS from the first byte, with an authority of Vault's own.",
+        "Create Vault's TLS certificate and Secret",
+        "All client and Raft traffic uses TLS, with a dedicated CA for Vault.",
         APPLY,
         space,
         settings={
@@ -236,14 +229,14 @@ def vault_steps(draft: Draft) -> None:
         draft,
         "vault-config",
         configured(draft, workload),
-        "Raft storage, TLS, who to join; no secret in it.",
+        "Configures Raft storage, TLS and the peers to join. Contains no secrets.",
         space,
     )
     folder = draft.add(
         "kubernetes/vault-storage",
         "vault.storage",
-        "Name the folder of Vault's data",
-        "Where the answer of an init is lost, Vault begins anew in another folder: nobody has to wipe a volume.",
+        "Set Vault's data directory",
+        "If the init response is lost, Vault can start over in a new directory without wiping a volume.",
         APPLY,
         space,
         settings={"manifest": vault.storage()},
@@ -254,7 +247,7 @@ def vault_steps(draft: Draft) -> None:
             draft,
             f"vault-service-{m['metadata']['name']}",
             m,
-            "Pods find each other by name; clients only meet pods that can serve.",
+            "Gives Vault pods DNS names for their peers and routes clients only to pods that can serve.",
             space,
         )
         for m in vault.services(openbao=is_openbao(draft, workload))
@@ -263,7 +256,7 @@ def vault_steps(draft: Draft) -> None:
         draft,
         "vault-budget",
         vault.disruption_budget(),
-        "A drain may take one Vault pod at a time, never two.",
+        "Limits node drains to evicting one Vault pod at a time.",
         space,
     )
     volumes = [
@@ -276,7 +269,7 @@ def vault_steps(draft: Draft) -> None:
                 path=f"/var/mnt/{volume_name(workload)}",
                 storage=sizes["storage"],
             ),
-            "A local volume on this master; it does not move, and neither does the pod that gets it.",
+            "A local volume, which pins its Vault pod to this control-plane node.",
             STORAGE,
         )
         for machine in workload.machines
@@ -285,13 +278,13 @@ def vault_steps(draft: Draft) -> None:
         draft,
         "vault-statefulset",
         pod_set(draft, workload),
-        "Three pods that never share a machine or a zone; rolled only by hand, standbys first.",
+        "Runs each Vault pod on a separate node and zone. Updates are rolled out manually, standbys first.",
         tls,
         config,
         folder,
         budget,
         *fence(
-            draft, workload.name, policies.of_vault(), "Raft is spoken among Vault's own pods only.", space
+            draft, workload.name, policies.of_vault(), "Allows Raft traffic only between Vault pods.", space
         ),
         *accounts,
         *services,
@@ -301,8 +294,8 @@ def vault_steps(draft: Draft) -> None:
     placed = draft.add(
         "kubernetes/vault-pods",
         "kubernetes.pods",
-        "Wait for the Vault pods, one per master",
-        "Running, not yet ready: they are sealed, and wait for people.",
+        "Wait for the Vault pods to start",
+        "One pod runs on each control-plane node. They are not Ready until unsealed.",
         PODS,
         applied,
         settings={"namespace": vault.NAMESPACE, "pods": dict.fromkeys(pods, ""), "anywhere": True},
@@ -310,8 +303,8 @@ def vault_steps(draft: Draft) -> None:
     listening = draft.add(
         "vault/listening",
         "vault.listening",
-        "Wait until each Vault pod answers",
-        "By a port that the Kubernetes API forwards, in Vault's own TLS: no port of Vault is open to the outside.",
+        "Wait for each Vault pod to respond",
+        "Connects over TLS through a Kubernetes port-forward; no Vault port is exposed outside the cluster.",
         PODS,
         placed,
         settings={"pods": pods},
@@ -323,8 +316,8 @@ def vault_steps(draft: Draft) -> None:
         before = draft.add(
             f"vault/certificate-{pod}",
             "vault.certificate",
-            f"See that {pod} serves the newest certificate",
-            "A pod reads it as it starts, and later when it is told to: it goes on serving, and is not sealed.",
+            f"Ensure {pod} serves the latest certificate",
+            "Vault reloads its certificate on SIGHUP, without downtime or sealing.",
             CERTIFICATE,
             tls,
             before,
@@ -333,18 +326,18 @@ def vault_steps(draft: Draft) -> None:
     init = draft.add(
         "vault/init",
         "vault.init",
-        "Initialise Vault, once",
-        "Its answer is the only copy of the unseal keys: it goes into the strongbox before anybody reads it, and no"
-        " second init is ever tried.",
+        "Initialise Vault",
+        "Runs only once. The response holds the only copy of the unseal keys and is saved directly to the secret"
+        " store.",
         INIT,
         listening,
         reads=(applied,),
         settings={"pods": pods, "shares": 5, "threshold": 3, "seal": workload.seal or "shamir"},
-        natural_key="sys/init of every pod; the strongbox",
+        natural_key="sys/init of every pod; secret store",
         preconditions=(
-            "no pod is initialised",
-            "no record of an earlier init",
-            "the strongbox can be written",
+            "no Vault pod is initialised",
+            "no earlier init is recorded",
+            "the secret store is writable",
         ),
         irreversible=True,
     )
@@ -353,7 +346,7 @@ def vault_steps(draft: Draft) -> None:
             f"vault/unseal-{pod}",
             "vault.unseal",
             f"Unseal {pod}",
-            "With Shamir keys people must do this after every restart; with a KMS key it would do it itself.",
+            "With Shamir keys, Vault must be unsealed after every restart; with KMS it unseals itself.",
             UNSEAL,
             init,
             settings={"pods": [pod]},
@@ -363,10 +356,10 @@ def vault_steps(draft: Draft) -> None:
     settled = draft.add(
         "vault/autopilot",
         "vault.autopilot",
-        "Configure autopilot",
-        "Dead servers are removed by people, not by a timer, and the group never shrinks below its size."
+        "Configure Vault autopilot",
+        "Disables automatic removal of dead servers and sets the minimum number of voters."
         if not removed_after
-        else "Dead servers are removed after a while, as the spec has it, but never below the size of the group.",
+        else "Removes dead servers after the delay in the spec, never going below the configured number of voters.",
         CALL,
         *unsealed,
         settings={
@@ -379,8 +372,7 @@ def vault_steps(draft: Draft) -> None:
         "vault/voters",
         "vault.voters",
         f"Wait for {replicas} Vault voters",
-        "A new member does not vote for its first 10 s and more: killing the leader in that time loses the quorum for"
-        " good (measured), so nothing goes on before.",
+        "New members are non-voters for at least 10 s. Losing the leader in that time loses quorum permanently.",
         VOTERS,
         settled,
         settings={"pods": pods},
@@ -389,8 +381,8 @@ def vault_steps(draft: Draft) -> None:
     audit = draft.add(
         "vault/audit",
         "vault.audit",
-        "See that requests are audited",
-        "First of all configuration, so that the rest of it is on record.",
+        "Enable Vault audit logging",
+        "Enabled first so that the remaining configuration is audited.",
         CALL,
         settled,
         settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
@@ -399,8 +391,8 @@ def vault_steps(draft: Draft) -> None:
     policy = draft.add(
         "vault/policy",
         "vault.policy",
-        "Write the policy of the chain nodes",
-        "They read their own secrets and nothing else.",
+        "Write the Vault policy for chain nodes",
+        "Chain nodes may read only their own secrets.",
         CALL,
         audit,
         settings=common | {"name": "chains", "policy": _POLICY},
@@ -408,8 +400,8 @@ def vault_steps(draft: Draft) -> None:
     engine = draft.add(
         "vault/kv",
         "vault.kv",
-        "Enable the key-value engine",
-        "Version 2: an overwritten secret can be had back.",
+        "Enable the KV secrets engine",
+        "KV version 2 keeps earlier versions of overwritten secrets.",
         CALL,
         audit,
         settings=common,
@@ -417,8 +409,8 @@ def vault_steps(draft: Draft) -> None:
     auth = draft.add(
         "vault/kubernetes-auth",
         "vault.kubernetes-auth",
-        "Enable sign-in with Kubernetes service accounts",
-        "Pods need no secret to get their secrets.",
+        "Enable Vault's Kubernetes auth method",
+        "Pods log in to Vault with their service account token.",
         CALL,
         policy,
         settings=sign_in(pods),
@@ -428,8 +420,8 @@ def vault_steps(draft: Draft) -> None:
         draft.add(
             "vault/revoke-root",
             "vault.revoke-root",
-            "Revoke the root token",
-            "What can do everything should not lie around.",
+            "Revoke Vault's root token",
+            "Permanently invalidates the root token, which has unlimited access to Vault.",
             CALL,
             voters,
             engine,

@@ -58,13 +58,13 @@ class Rekey(OnVault):
             except VaultError as error:
                 if error.kind != "invalid" or work.begun().nonce:
                     raise
-                why = "another pod leads now, and knows nothing of what was begun"
+                why = "the Vault leader changed, which cancelled the rekey"
                 raise StepFailed(f"{self.step.title}: {error}; {why}", "retry") from None
         shares, threshold = int(self.settings["shares"]), int(self.settings["threshold"])
         return {
             "shares": shares,
             "threshold": threshold,
-            "said": f"any {threshold} of {shares} new shares open it",
+            "said": f"any {threshold} of the {shares} new key shares unlock Vault",
         }
 
     def _changed(self, context: Context, work: Rekeying) -> None:
@@ -80,8 +80,8 @@ class Rekey(OnVault):
         if keys.TO_COME not in box:
             if begun.nonce and not self._tried_before(context):
                 raise StepFailed(
-                    f"{self.step.title}: somebody is changing the keys of Vault now ({begun.given} were given): let"
-                    " them end it, or cancel it (`bao operator rotate-keys -cancel`, `vault operator rekey -cancel`)",
+                    f"{self.step.title}: another rekey is in progress ({begun.given} shares submitted): wait for it,"
+                    " or cancel it (`bao operator rotate-keys -cancel`, `vault operator rekey -cancel`)",
                     "needs-you",
                 )
             if begun.nonce:
@@ -99,7 +99,7 @@ class Rekey(OnVault):
             box.change({keys.TO_COME: None})
         else:
             raise StepFailed(
-                f"{self.step.title}: Vault took neither the old shares nor the new; both are kept", "retry"
+                f"{self.step.title}: Vault rejected the old and new key shares; both sets are kept", "retry"
             )
 
     def _tried_before(self, context: Context) -> bool:

@@ -36,7 +36,7 @@ _WRITTEN = "cubbyhole/meshlab-follows"
 
 def seal_of(context: Context, pod: str) -> Seal:
     """Gives a pod's seal; a pod that does not say is a StepFailed to retry."""
-    with vault_errors(f"looking at {pod}"), context.connections.vault(pod) as client:
+    with vault_errors(f"checking {pod}"), context.connections.vault(pod) as client:
         return client.seal()
 
 
@@ -94,7 +94,7 @@ class StartAnew(OnVault):
         def made() -> Probe:
             there = self._there(context)
             if there is None or self._of_before(context) or there["metadata"].get("deletionTimestamp"):
-                return Absent(f"{self._pod} has not ended yet")
+                return Absent(f"{self._pod} has not restarted yet")
             return self._answers(context)
 
         context.wait_until(lambda: patiently(made), context.target.patience.pods_running, self.step.title)
@@ -125,9 +125,7 @@ class StartAnew(OnVault):
         except StepFailed as error:
             if error.silent:
                 logs = f"kubectl -n {manifests.NAMESPACE} logs {self._pod}"
-                return Absent(
-                    f"{self._pod} does not answer yet; where it cannot use its seal, `{logs}` says why"
-                )
+                return Absent(f"{self._pod} is not responding yet; check `{logs}` for seal errors")
         return Found()
 
     def _hand_over(self, context: Context) -> None:
@@ -171,11 +169,7 @@ class StartAnew(OnVault):
                 if server.status == "leader" or (server.status == "voter" and server.index >= written[0])
             }
             late = [pod for pod in pods if pod not in follows]
-            return (
-                Absent("; ".join([*closed, f"not with the leader yet: {', '.join(late)}"]))
-                if late
-                else Found()
-            )
+            return Absent("; ".join([*closed, f"behind the leader: {', '.join(late)}"])) if late else Found()
 
         self._wait(context, follow)
 
@@ -189,17 +183,17 @@ def _open(context: Context, pod: str, migrates: str) -> str:
     The word to migrate is given only for the seal that this step `migrates` to.
     """
     try:
-        with vault_errors(f"opening {pod}"), context.connections.vault(pod) as client:
+        with vault_errors(f"unsealing {pod}"), context.connections.vault(pod) as client:
             seal, shares = client.seal(), keys.good(context.strongbox).shares
             if seal.sealed and seal.migrating and seal.kind != migrates:
-                return f"{pod} was started to take the seal {seal.kind}"
+                return f"{pod} is waiting to migrate to the {seal.kind} seal"
             if seal.sealed and seal.migrating:
                 client.forget_keys()
                 client.unseal(shares, migrate=True)
             elif seal.sealed and seal.kind == "shamir":
                 offer(client, [shares])
             elif seal.sealed:
-                return f"{pod} has not opened itself yet"
+                return f"{pod} has not auto-unsealed yet"
     except StepFailed as error:
         return str(error)
     return ""
@@ -215,7 +209,7 @@ class Migrated(OnVault, Waiting):
         for pod in self.settings["pods"]:
             seal = seal_of(context, pod)
             if seal.migrating or seal.kind != self.settings["seal"]:
-                return Absent(f"{pod} has not got the seal {self.settings['seal']} yet")
+                return Absent(f"{pod} has not migrated to the {self.settings['seal']} seal yet")
         return Found({"seal": self.settings["seal"]})
 
 

@@ -39,8 +39,8 @@ def disk_key_step(draft: Draft, *needs: str) -> str:
     return draft.add(
         DISK_KEY,
         DiskKey.name,
-        "Make the key of the masters' disks",
-        "They hold etcd and the cluster's keys. Under the account's common key, who may copy a disk reads them.",
+        "Create the KMS key for control-plane disks",
+        "The disks hold etcd and cluster keys. With the default EBS key, anyone who can copy a disk can read it.",
         CALL,
         *needs,
         settings={"part": "disk-key", "alias": alias},
@@ -76,9 +76,9 @@ class Key(AwsOperation):
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         if self.settings["alias"] not in thing.aliases:
-            yield Edit("the alias", ", ".join(thing.aliases) or None, self.settings["alias"])
+            yield Edit("alias", ", ".join(thing.aliases) or None, self.settings["alias"])
         if thing.state != "Enabled":
-            yield Edit("the state", thing.state, "Enabled")
+            yield Edit("state", thing.state, "Enabled")
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
 
 _TAKEN_BACK = {
-    "aws.seal-access": ("Take the role from {part}", ""),
-    "aws.seal-role": ("Remove the masters' role", ""),
+    "aws.seal-access": ("Detach Vault's IAM role from {part}", ""),
+    "aws.seal-role": ("Delete Vault's IAM role", ""),
     "aws.seal-key": (
-        "Give up the key that unsealed Vault",
-        f"Copies of Vault that were made under this key are lost with it, in {DAYS} days; until then"
-        " `aws kms cancel-key-deletion` keeps it",
+        "Delete Vault's auto-unseal KMS key",
+        f"Vault snapshots taken under this key become unreadable in {DAYS} days, unless you run `aws kms"
+        " cancel-key-deletion`",
     ),
 }
 
@@ -46,8 +46,8 @@ def access_steps(draft: Draft, *needs: str) -> list[str]:
         draft.add(
             f"aws/vault-access-{machine.name}",
             "aws.seal-access",
-            f"Give {machine.name} that role",
-            "Its pods reach the metadata service from now on, and by it the key. Nothing on it stops.",
+            f"Attach Vault's IAM role to {machine.name}",
+            "Lets the node's pods use the KMS key through the instance metadata service. Nothing restarts.",
             CALL,
             role,
             settings={"part": machine.name, "name": seal_name(draft)},
@@ -67,7 +67,7 @@ def access_removal(draft: Draft, *needs: str) -> str:
             step,
             id=REMOVE + step.id,
             title=title.format(**step.settings),
-            why="No pod of Vault needs it any more.",
+            why="Vault no longer uses KMS auto-unseal.",
             intent="remove",
             needs=needs,
             reads=(),
@@ -83,9 +83,9 @@ def _key_and_role(draft: Draft, *needs: str) -> str:
     key = draft.add(
         "aws/vault-key",
         "aws.seal-key",
-        "Make the key that unseals Vault",
-        f"With it pods come back by themselves after a restart. A destroy gives it up in {DAYS} days: until then"
-        " `aws kms cancel-key-deletion` keeps it, and every backup of Vault that only it can open.",
+        "Create Vault's auto-unseal KMS key",
+        f"Vault pods unseal themselves after a restart. The key is deleted {DAYS} days after a destroy, making"
+        " Vault's snapshots unreadable, unless you run `aws kms cancel-key-deletion`.",
         CALL,
         *needs,
         settings={"part": "vault-key", "alias": alias_of(draft.topology.name, "vault")},
@@ -95,8 +95,8 @@ def _key_and_role(draft: Draft, *needs: str) -> str:
     return draft.add(
         "aws/vault-role",
         "aws.seal-role",
-        "Make the masters' role, which may use that key",
-        "Encrypt, decrypt and describe with this one key, and nothing else in the account.",
+        "Create the IAM role for Vault auto-unseal",
+        "Allows only Encrypt, Decrypt and DescribeKey on Vault's KMS key.",
         CALL,
         key,
         reads=(key,),
@@ -138,7 +138,7 @@ class SealRole(AwsOperation):
         from meshlab.live.aws import keys
 
         if not keys.roles_in_profile(context.connections.aws, thing.id):
-            yield Edit("the instance profile that holds it", None, thing.id)
+            yield Edit("instance profile", None, thing.id)
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
@@ -185,19 +185,19 @@ class SealAccess(AwsOperation):
 
     def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
         if thing.access.profile != self.settings["name"]:
-            yield Edit("the instance profile", thing.access.profile or None, self.settings["name"])
+            yield Edit("instance profile", thing.access.profile or None, self.settings["name"])
         if thing.access.hops < 2:
-            yield Edit("the metadata service's hops", thing.access.hops, 2)
+            yield Edit("metadata hop limit", thing.access.hops, 2)
 
     def make(self, context: Context, aws: AwsSession) -> Result:
         from meshlab.live.aws import keys
 
         thing, name = self.find(context), str(self.settings["name"])
         if thing is None:
-            raise StepFailed(f"{self.step.title}: it has no instance; `meshlab apply` makes one")
+            raise StepFailed(f"{self.step.title}: instance not found; run `meshlab apply` first")
         if thing.access.profile not in ("", name):
             raise StepFailed(
-                f"{self.step.title}: {thing.id} has the profile {thing.access.profile}, and can have only one",
+                f"{self.step.title}: {thing.id} already has instance profile {thing.access.profile} (limit: one)",
                 "needs-you",
             )
         keys.set_hops(aws, thing.id, 2)

@@ -51,7 +51,7 @@ class Save(Operation):
             "copy": name,
             "bytes": size,
             "kind": kind,
-            "said": f"{size / 1e6:.1f} MB, kept sealed as {name}",
+            "said": f"saved encrypted snapshot {name} ({size / 1000000.0:.1f} MB)",
         }
 
 
@@ -65,13 +65,13 @@ class Empty(Operation):
 
     def probe(self, context: Context) -> Probe:
         state = etcd_state(context, str(self.settings["address"]))
-        return Found({"etcd": state}) if state == EMPTY else Absent(f"its etcd is {state}")
+        return Found({"etcd": state}) if state == EMPTY else Absent(f"etcd is {state}")
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         address = str(self.settings["address"])
         # The list takes a quorum. An answer that is lost must not cost the data.
         if any(etcd_members(context, address) for _ in range(3)):
-            return (f"etcd on {address} has a quorum again, and nothing is to be recovered",)
+            return (f"etcd on {address} has regained quorum; no recovery is needed",)
         return ()
 
     def perform(self, context: Context) -> Result:
@@ -98,12 +98,12 @@ class Recover(Operation):
         if (
             state := etcd_state(context, address)
         ) != EMPTY:  # it was founded, and starts; or the answer was lost
-            raise StepFailed(f"etcd on {address} is {state}, and lists no member yet", "retry")
+            raise StepFailed(f"etcd on {address} is {state} but lists no members yet", "retry")
         return Absent("no etcd member is listed yet")
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
-        return tuple(f"etcd on {at} is {state}, not empty" for at, state in states.items() if state != EMPTY)
+        return tuple(f"etcd on {at} is {state}, not wiped" for at, state in states.items() if state != EMPTY)
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
@@ -121,7 +121,7 @@ class Recover(Operation):
             path = Path(str(self.settings["file"]))
             with path.open("rb") as file:
                 if hashlib.file_digest(file, "sha256").hexdigest() != self.settings["sha256"]:
-                    raise StepFailed(f"{self.step.title}: {path} is not what it was when the plan was made")
+                    raise StepFailed(f"{self.step.title}: {path} has changed since planning; plan again")
             return pieces_of(path)
         name = str(self.settings.get("copy") or context.result(str(self.settings["saved_by"]))["copy"])
         return (part for piece in copies(context).read(name) for part in _cut(piece))

@@ -36,7 +36,7 @@ class Room:
         return self.used < FULL * self.file
 
     def __str__(self) -> str:
-        return f"{size(self.file)}, of which {size(self.used)} are in use"
+        return f"{size(self.file)} with {size(self.used)} in use"
 
 
 def room(context: Context, address: str) -> Room:
@@ -47,7 +47,7 @@ def room(context: Context, address: str) -> Room:
     StepFailed
         It gives no answer, or its etcd does not run.
     """
-    what = f"looking at etcd's database on {address}"
+    what = f"reading the etcd database size on {address}"
     with talos_errors(what), context.connections.talos(address, timeout_s=LOOK_S) as client:
         status, alarms = client.etcd_status(), client.etcd_alarms()
     full = any(int(alarm.alarm) == NOSPACE for alarm in alarms)
@@ -70,7 +70,7 @@ class Defragment(Operation):
         with talos_errors(self.step.title), context.connections.talos(address) as client:
             client.etcd_defragment(timeout_s=STANDS_S)
         after = room(context, address)
-        return {"bytes": after.file, "said": f"{size(before.file)} are {size(after.file)} now"}
+        return {"bytes": after.file, "said": f"database size: {size(before.file)} to {size(after.file)}"}
 
 
 class Disarm(Operation):
@@ -81,7 +81,7 @@ class Disarm(Operation):
 
     def probe(self, context: Context) -> Probe:
         full = room(context, str(self.settings["address"])).full
-        return Absent("etcd refuses writes: NOSPACE") if full else Found()
+        return Absent("etcd rejects writes (NOSPACE alarm)") if full else Found()
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])

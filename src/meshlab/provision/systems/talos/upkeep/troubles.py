@@ -54,7 +54,7 @@ class Troubles:
     def clock(self) -> str:
         """How its clock is, in words that follow "is"."""
         if self.ahead is None:
-            return "not to be compared, for its time server does not answer"
+            return "unverified because its time server is unreachable"
         return f"{duration(abs(self.ahead))} {'ahead of' if self.ahead > 0 else 'behind'} its time server"
 
 
@@ -66,7 +66,7 @@ def troubles(context: Context, address: str) -> Troubles:
     StepFailed
         It does not answer.
     """
-    with talos_errors(f"asking {address}"), context.connections.talos(address, timeout_s=_LOOK_S) as client:
+    with talos_errors(f"querying {address}"), context.connections.talos(address, timeout_s=_LOOK_S) as client:
         own = (one for one in client.mounts() if one.size and _VOLUME.fullmatch(one.mounted_on))
         return Troubles(
             {str(one.mounted_on): round(1 - one.available / one.size, 3) for one in own}, _ahead(client)
@@ -92,7 +92,7 @@ class ClockIsRight(Waiting):
     def look(self, context: Context) -> Probe:
         now = troubles(context, str(self.settings["address"]))
         if now.ahead is None or now.clock_is_off:
-            return Absent(f"it is {now.clock}")
+            return Absent(f"the node's clock is {now.clock}")
         return Found({"ahead_s": round(now.ahead, 3)})
 
 
