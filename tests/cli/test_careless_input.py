@@ -27,7 +27,7 @@ def test_a_spec_that_is_no_file_ends_every_command_in_a_word(
     os.mkfifo(pipe)
     nested.write_text(NESTED)
     for path, words in (
-        (pipe, "is a pipe"),
+        (pipe, "named pipe"),
         (nested, "nests deeper than 100"),
         (Path("/dev/zero"), "is a device"),
     ):
@@ -56,7 +56,7 @@ def test_limits_are_raised_before_the_command_and_nonsense_in_them_is_refused(
     assert "unknown key 'a'" in meshlab("--limits", "depth=400", "review", str(nested)).stderr
     done = meshlab("--limits", "depth=none", "review", SPEC)
     assert done.returncode == 2
-    assert "no whole number from 1 to 1000" in done.stderr
+    assert "integer from 1 to 1000" in done.stderr
 
 
 def test_a_place_that_cannot_be_written_is_said_before_the_work(

@@ -79,7 +79,7 @@ def test_sources_are_told_to_those_who_ask(meshlab: Callable[..., Done]) -> None
 def test_services_are_listed_where_one_is_not_known(meshlab: Callable[..., Done]) -> None:
     done = meshlab("availability", REFERENCE, "--service", "foo")
     assert done.returncode == 2
-    assert "there is no service 'foo'; there are: etcd, vault, solana" in done.stderr
+    assert "unknown service 'foo'; available: etcd, vault, solana" in done.stderr
 
 
 def test_a_document_of_its_own_is_not_asked_for_as_json(meshlab: Callable[..., Done]) -> None:
@@ -111,7 +111,7 @@ def test_nothing_up_is_an_answer(meshlab: Callable[..., Done]) -> None:
 def test_a_design_that_is_not_there_is_said_in_words(meshlab: Callable[..., Done]) -> None:
     done = meshlab("import", "nosuch.md")
     assert done.returncode == 2
-    assert "nosuch.md: there is no such file" in done.stderr
+    assert "nosuch.md: no such file" in done.stderr
     assert "Errno" not in done.stderr
 
 

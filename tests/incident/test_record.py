@@ -115,13 +115,13 @@ def test_a_folder_that_is_no_incident_is_named(tmp_path):
         (
             "timeline.json",
             b'{"origin": "observed", "horizon_s": 1.0, "epoch": 1e300, "intervals": []}',
-            "epoch is no Unix time",
+            "epoch is not a valid",
         ),
         ("timeline.json", b'{"origin": "observed", "horizon_s": 1.0, "intervals": 7}', "not a timeline"),
         (
             "timeline.json",
             b'{"origin": "dreamt", "horizon_s": 1.0, "intervals": []}',
-            "its origin is none of",
+            "origin must be one of",
         ),
         ("incident.json", b"[" * 5_000, r"incident\.json:1"),
         ("incident.json", b'{"format": "meshlab-incident-1", "about": 7}', "`about` is a map"),

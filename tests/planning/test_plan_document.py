@@ -62,7 +62,7 @@ def test_the_answer_begins_with_what_to_do_its_gain_and_its_price(
     assert isinstance(lead, Sentence) and lead.lead
     buys = searched.recommendation.buys
     assert buys is not None
-    assert plain(lead.line).startswith("Recommended: Three plain instances from a launch template")
+    assert plain(lead.line).startswith("Recommended: Use three standalone instances")
     assert f"Then build one spare worker (spare-workers=1) ({buys.costs.mid:+,.0f} USD a month)" in plain(
         lead.line
     )

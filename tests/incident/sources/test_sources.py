@@ -173,7 +173,7 @@ def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: C
     found = read(case, case / "her.log", "/dev/zero")
     assert list(found.texts) == ["here.log"]
     assert found.why == {
-        "pipe": "is a pipe that has a name, not a file",
+        "pipe": "is a named pipe, not a file",
         "empty": "is an empty folder",
         "again.log": "is a link: what it leads to is read where it stands",
         "out.log": "is a link out of the folder: name the file itself",

@@ -27,7 +27,7 @@ def test_a_strongbox_that_was_cut_off_says_so(kept: int, tmp_path: Path) -> None
 
 def test_a_strongbox_or_key_that_is_no_file_is_refused_and_not_waited_for(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "strongbox.bin", 0o600)
-    with pytest.raises(StrongboxError, match="is a pipe"):
+    with pytest.raises(StrongboxError, match="named pipe"):
         Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").names()
     (tmp_path / "strongbox.bin").unlink()
     os.mkfifo(tmp_path / "strongbox.key", 0o600)

@@ -177,5 +177,5 @@ def test_a_volume_more_for_a_vault_that_runs_is_refused_by_the_plan(
 
 
 def test_snapshots_without_a_time_are_a_mistake_in_the_spec() -> None:
-    with pytest.raises(InputError, match="say both `snapshot-storage` and `snapshot-every`"):
+    with pytest.raises(InputError, match="both `snapshot-storage` and `snapshot-every`"):
         parse(data_file("reference.yaml").read_text().replace(" snapshot-every: 6h,", ""))
