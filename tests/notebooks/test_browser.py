@@ -74,7 +74,7 @@ def test_a_slider_moves_every_answer_and_the_plan_is_exported(
     panel.get_by_role("link", name="../out/capacity-plan.html").wait_for(timeout=2_000 * PATIENCE_S)
     written = lab.root.parent / "out" / "capacity-plan.html"
     told = re.sub("<[^>]*>", "", written.read_text(encoding="utf-8"))
-    assert "reference.yaml, changed: growth x 2, 1 more worker, for 24 months" in told
+    assert "reference.yaml, changed: growth x 2, 1 more worker, planning horizon 24 months" in told
     assert (written.parent / "capacity-plan.md").exists()
     _follow_a_number(shown.context.browser, written, tmp_path / "plan.png")
 

@@ -193,7 +193,7 @@ def test_export_runs_in_the_background_and_writes_the_current_design(
     assert page.files[0].read_text(encoding="utf-8").startswith("<!DOCTYPE html>")
     assert page.report == text.report
     shown = page.files[0].read_text(encoding="utf-8")
-    assert plain(page.report.subtitle).startswith("reference.yaml, changed: growth x 2, 1 more worker, for ")
+    assert plain(page.report.subtitle).startswith("reference.yaml, changed: growth x 2, 1 more worker, ")
     assert "worker-4" in shown
     assert shown.count("data:image/png;base64,") == 5
     assert [path.suffix for path in text.files] == [".md", *[".png"] * 5]

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, cast
 import pandas as pd
 
 from meshlab.model.units import duration, size
+from meshlab.reporting.blocks import plain
 from meshlab.reporting.html import html_table
 
 if TYPE_CHECKING:
@@ -69,12 +70,10 @@ def _points(lines: list[str]) -> str:
 
 
 def plan_table(plan: CapacityPlan, caption: str) -> Sheet:
-    """Gives the table of a capacity plan whose caption begins so; its numbers' sources are in the plan."""
-    from meshlab.reporting.blocks import Table as PlanTable
-    from meshlab.reporting.blocks import plain
+    """Return the capacity plan's table whose caption starts with `caption`."""
+    from meshlab.planning.report.captions import find_table
 
-    tables = [b for section in plan.sections for b in section.blocks if isinstance(b, PlanTable)]
-    table = next(one for one in tables if plain(one.caption).startswith(caption))
+    table = find_table(plan, caption)
     rows = [dict(zip(table.headings, map(plain, row), strict=True)) for row in table.rows]
     return _frame(rows, table.headings[0])
 
