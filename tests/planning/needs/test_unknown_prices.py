@@ -75,7 +75,7 @@ def test_more_of_what_has_no_price_is_no_design_to_recommend(odd: Topology) -> N
 
 def test_the_panel_says_what_is_not_in_its_price(odd: Topology) -> None:
     said = words(Quick(odd, worlds=200, few=100)(Change(), 24 * MONTH))
-    assert "A month costs at least" in said and MISSING in said
+    assert "cost: at least" in said and MISSING in said
 
 
 def test_a_plan_for_approval_never_offers_an_unknown_price_as_nothing(odd: Topology, tmp_path: Path) -> None:
