@@ -193,7 +193,7 @@ def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_th
 ) -> None:
     plan = plan_bringup(cluster, target, looked=False)
     assert not [step.id for step in plan if "network-policy" in step.id]
-    assert any("flannel enforces none" in line for line in passed_over(plan, cluster))
+    assert any("flannel does not enforce" in line for line in passed_over(plan, cluster))
     cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
     plan = plan_bringup(cluster, target, looked=False)
     assert not any("network polic" in line for line in passed_over(plan, cluster))

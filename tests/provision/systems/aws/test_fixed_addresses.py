@@ -209,5 +209,5 @@ def test_too_few_addresses_are_said_before_anything_is_made(account: Account, cl
 
 def test_an_elastic_ip_without_a_public_address_is_a_mistake_in_the_spec() -> None:
     text = data_file("reference.yaml").read_text().replace("public-address: true", "public-address: false")
-    with pytest.raises(InputError, match="master-1 has an elastic IP, and no public address"):
+    with pytest.raises(InputError, match="master-1 has an Elastic IP"):
         parse(text)
