@@ -249,7 +249,7 @@ def test_a_design_is_held_beside_another(meshlab: Callable[..., Done], tmp_path:
     done = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--against", str(other))
     assert done.returncode == 0
     (row,) = [
-        line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| USD a month")
+        line for line in page.read_text(encoding="utf-8").splitlines() if line.startswith("| USD per month")
     ]
     before, after = (
         float(cell.split("(")[0].strip(" [").removeprefix("at least ").replace(",", ""))
@@ -293,9 +293,9 @@ def test_explore_tells_a_person_what_to_do_and_what_was_not_chosen(meshlab: Call
     )
     assert done.returncode == 0
     assert "recommended: spare-workers=1" in done.stdout
-    assert "service-minutes a year for each dollar a month" in done.stdout
-    assert "not zones=1: " in done.stdout
-    assert "the rule: " in done.stdout
+    assert "per monthly dollar" in done.stdout
+    assert "alternative zones=1: " in done.stdout
+    assert "selection rule: " in done.stdout
 
 
 @pytest.mark.long
@@ -313,14 +313,14 @@ def test_report_limits_its_search_and_names_what_rejected_each_design(
     assert "design 1 of 8" in done.stderr
     text = page.read_text(encoding="utf-8")
     plain = re.sub(r"\[([^\]]*)\]\(#[^)]*\)", r"\1", text)
-    limits = plain.split("What every design was asked to keep to")[1].split("designs are rejected")[0]
+    limits = plain.split("Limits applied to every design")[1].split("designs are rejected")[0]
     verdicts = {row.split("|")[1].strip(): row.split("|")[6].strip() for row in _rows(limits)}
-    assert {name for name, verdict in verdicts.items() if verdict == "binds"} == {
+    assert {name for name, verdict in verdicts.items() if verdict == "rejects designs"} == {
         "load vault-write",
         "max-latency etcd-put",
         "budget",
     }
-    assert verdicts["min-availability etcd"] == verdicts["load etcd-put"] == "keeps nothing out"
+    assert verdicts["min-availability etcd"] == verdicts["load etcd-put"] == "met by all designs"
     out = {row.split("|")[1].strip(): row.split("|")[2].strip() for row in _rows(plain.split(limits)[1])}
     assert out["today"] == "load vault-write"
     assert out["masters=5, vault=workers"] == "budget"
@@ -392,5 +392,5 @@ def test_explore_under_load_rejects_what_cannot_carry_it(meshlab: Callable[..., 
     assert today["missed"] == ["load vault-write"] and moved["rejected"] is None
     assert today["latency_p99_s"]["vault-write"]["value"] is None
     told = meshlab(*words).stdout
-    assert "p99 at 1550 requests of each kind a second, one kind at a time" in told
+    assert "p99 at 1550 requests per second" in told
     assert "recommended: vault=workers" in told

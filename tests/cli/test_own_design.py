@@ -72,7 +72,7 @@ def test_what_has_no_way_serves_no_load(meshlab: Callable[..., Done]) -> None:
 def test_each_region_is_priced_as_itself(meshlab: Callable[..., Done]) -> None:
     done = meshlab("cost", str(SPEC))
     assert "EC2 m6i.xlarge, eu-central-1" in done.stdout and "EC2 m6i.xlarge, eu-west-1" in done.stdout
-    assert "stand for" not in done.stderr
+    assert "using us-east-1" not in done.stderr
 
 
 @pytest.mark.long
@@ -86,7 +86,7 @@ def test_the_default_search_leaves_out_what_cannot_be_built(meshlab: Callable[..
     assert all({"zones=1", "zones=3"} & one for one in varied if "masters=3" in one)
     asked = meshlab("explore", str(SPEC), "--vary", "masters=3", "--vary", "zones=regions")
     assert asked.returncode == 2
-    assert "no two other regions that eu-central-1 reaches" in asked.stderr
+    assert "from eu-central-1 to two other regions" in asked.stderr
 
 
 @pytest.mark.parametrize(

@@ -86,7 +86,7 @@ def test_a_capacity_plan_does_not_call_it_available_or_fast() -> None:
 
 
 def test_no_design_is_compared_with_one_that_is_no_cluster() -> None:
-    with pytest.raises(InputError, match="worker-1 has no way to any control-plane machine"):
+    with pytest.raises(InputError, match="worker-1 cannot reach any control-plane"):
         explore(reference().without("kubespan", "discovery"), ["masters=3,5"])
 
 

@@ -92,7 +92,7 @@ def test_rows_without_a_source_or_with_nonsense_are_named_with_their_lines() -> 
     with pytest.raises(InputError) as error:
         read_csv(text, "table.csv")
     assert [p.line for p in error.value.problems] == [2, 3]
-    assert "uniform (2 numbers)" in str(error.value) and "no source tag" in str(error.value)
+    assert "uniform (2 numbers)" in str(error.value) and "source tag" in str(error.value)
 
 
 def test_distributions_are_written_as_kind_and_numbers() -> None:

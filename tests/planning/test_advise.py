@@ -56,8 +56,8 @@ def test_a_sealed_vault_is_exposed_longer_than_etcd_on_the_same_machine() -> Non
 def test_a_replacement_goes_to_a_zone_that_works() -> None:
     etcd, _ = advise(reference(), {"us-east-1a"})
     [new] = [a for a in etcd.actions if a.kind == "replace"]
-    assert new.what == "replace master-1 by a new machine in us-east-1b"
-    assert new.steps[0].startswith("remove the dead member master-1 first")
+    assert (new.kind, new.component) == ("replace", "master-1") and new.what.endswith("us-east-1b")
+    assert "remove-member" in new.steps[0] and "master-1" in new.steps[0]
 
 
 def test_without_a_quorum_bringing_a_voter_back_goes_before_rebuilding_from_one() -> None:

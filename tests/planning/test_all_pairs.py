@@ -80,9 +80,9 @@ def test_the_relays_add_up_to_what_networkx_finds(count: int, share: float, seed
 def test_what_is_not_a_matrix_of_delays_is_refused() -> None:
     with pytest.raises(ValueError, match="square"):
         all_pairs(np.zeros((2, 3)))
-    with pytest.raises(ValueError, match="not negative"):
+    with pytest.raises(ValueError, match="non-negative"):
         all_pairs(np.array([[0.0, -1.0], [1.0, 0.0]]))
-    with pytest.raises(ValueError, match="no way from 0 to 1"):
+    with pytest.raises(ValueError, match="path from 0 to 1"):
         cut = np.array([[0.0, np.inf], [np.inf, 0.0]])
         relays(cut, all_pairs(cut), 0, 1)
 

@@ -169,7 +169,7 @@ def test_more_machines_than_pod_networks_do_not_fit() -> None:
     cluster = reference()
     small = replace(cluster, networks=replace(cluster.networks, pods="10.244.0.0/22"))
     [nodes] = [fit for fit in fits(small) if fit.resource == "nodes"]
-    assert nodes.reason == "6 machines are to be nodes, 10.244.0.0/22 has pod networks for 4"
+    assert (nodes.used, nodes.available, nodes.fits) == (6, 4, False) and "10.244.0.0/22" in nodes.reason
     assert all(fit.fits for fit in fits(cluster))
 
 

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 from report_page import numbers_of, numbers_of_markdown, parsed
 
+from meshlab import UnknownComponent
 from meshlab.availability import availability
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, reference
@@ -24,9 +25,11 @@ from meshlab.planning.report import (
     markdown,
     numbered,
 )
+from meshlab.planning.report.captions import find_table
 from meshlab.planning.report.document import Basis, Number, plain
 from meshlab.planning.report.words import money, quantity, service, share, span
 from meshlab.planning.whatif import Change, changed, grown
+from meshlab.views.tables import plan_table
 
 WORLDS = 500
 YEARS = 2 * 31_557_600.0
@@ -92,7 +95,7 @@ def test_every_source_is_a_row_of_the_tables_or_named_in_the_design(report: Repo
         table, _, row = source.place.partition(": ")
         assert source.text.startswith(tables[table][row])
     others = [source.place for source in report.sources.values() if source not in cited]
-    assert all(place.startswith(("reference.yaml: ", "the question: ")) for place in others)
+    assert all(place.startswith(("reference.yaml: ", "plan setting: ")) for place in others)
     assert all(source.text for source in report.sources.values())
 
 
@@ -191,7 +194,7 @@ def test_what_does_not_fit_is_told_first_and_why() -> None:
 def test_a_station_that_cannot_keep_up_is_told() -> None:
     plan = capacity_plan(answers(reference(), load=600.0, samples=200))
     answer = {plain(row[0]): row for row in rows(plan, "Question by question")}
-    assert "chain node cannot keep up beyond 383 a second" in plain(answer["Is it fast enough?"][2])
+    assert "chain node saturates at 383 " in plain(answer["Is it fast enough?"][2])
     assert parsed(html(plan)).ids
 
 
@@ -214,7 +217,7 @@ def test_texts_of_a_design_cannot_break_the_page(found: Answers) -> None:
 
 def test_an_exploration_stands_after_the_changes(report: Report) -> None:
     titles = [section.title for section in report.sections]
-    assert titles.index("Which design of those searched?") == titles.index("What would a change buy?") + 1
+    assert titles.index("Design search") == titles.index("Design comparison") + 1
     table, _ = [b for b in report.sections[-2].blocks if isinstance(b, Table)]
     assert [plain(row[0]) for row in table.rows] == ["today", "spare-workers=1"]
     assert plain(table.rows[1][-1]) == "recommended"
@@ -227,10 +230,10 @@ def test_the_plan_says_which_limits_bound_and_which_designs_each_rejected(found:
     )
     plan = capacity_plan(found, design="reference.yaml", exploration=searched)
     limit = {plain(row[0]): [plain(cell) for cell in row[1:]] for row in rows(plan, "What every design")}
-    assert limit["budget"] == ["at most 2,300 USD a month (median)", "2", "1", "1", "binds"]
-    assert limit["max-latency etcd-put"] == ["p99 at most 20 ms", "2", "2", "1", "binds"]
-    assert limit["min-availability etcd"][1:] == ["0", "0", "0", "keeps nothing out"]
-    assert limit["load api-write"][0] == "100 requests a second are carried"
+    assert limit["budget"] == ["at most 2,300 USD per month (median)", "2", "1", "1", "rejects designs"]
+    assert limit["max-latency etcd-put"] == ["p99 at most 20 ms", "2", "2", "1", "rejects designs"]
+    assert limit["min-availability etcd"][1:] == ["0", "0", "0", "met by all designs"]
+    assert "100 requests" in limit["load api-write"][0]
     out = {
         plain(row[0]): [plain(cell) for cell in row[1:]] for row in rows(plan, "3 of 4 designs are rejected")
     }
@@ -239,7 +242,7 @@ def test_the_plan_says_which_limits_bound_and_which_designs_each_rejected(found:
         "zones=regions": ("max-latency etcd-put", ""),
         "masters=5, zones=regions": ("max-latency etcd-put", "budget"),
     }
-    assert "the budget is 2,300" in out["masters=5"][1]
+    assert "budget of 2,300" in out["masters=5"][1]
     page = parsed(html(plan))
     assert numbers_of(" ".join(page.bare)) == []
     assert numbers_of_markdown(markdown(plan)) == [(x.text, x.target[1:]) for x in page.links if x.number]
@@ -247,9 +250,9 @@ def test_the_plan_says_which_limits_bound_and_which_designs_each_rejected(found:
 
 def test_a_change_is_shown_beside_the_design(report: Report) -> None:
     beside = {plain(row[0]): row for row in rows(report, "The same questions")}
-    before, after = (plain(cell) for cell in beside["tron, down a year"][1:])
+    before, after = (plain(cell) for cell in beside["tron, downtime per year"][1:])
     assert float(after.split()[0]) < float(before.split()[0])
-    assert "etcd, down a year" not in beside
+    assert "etcd, downtime per year" not in beside
 
 
 def test_progress_counts_every_step() -> None:
@@ -293,8 +296,35 @@ def test_words_round_honestly() -> None:
 
 
 def rows(report: Report, caption: str) -> tuple[tuple[tuple[str | Number, ...], ...], ...]:
-    tables = (b for s in report.sections for b in s.blocks if isinstance(b, Table))
-    return next(t.rows for t in tables if plain(t.caption).startswith(caption))
+    return find_table(report, caption).rows
+
+
+@pytest.mark.parametrize(
+    ("released", "current", "column"),
+    [
+        ("Question by question", "Key results", "answer"),
+        ("Expected downtime", "Expected downtime", "nines"),
+        ("Each kind of request", "End-to-end", "slowest hop"),
+        ("Commit of etcd", "Commit latency of etcd", "dominated by"),
+        ("What each machine", "Current demand", "pods"),
+        ("What each machine's workloads ask for today", "Current demand", "pods"),
+        ("What each workload needs", "Minimum workload", "runs"),
+        ("When each resource", "Time until", "impact"),
+        ("From the outage", "Time to catch up", "after"),
+        ("The bill", "Monthly cost", "quantity"),
+        ("The same questions", "Results by design", "one more worker"),
+    ],
+)
+def test_captions_of_released_notebooks_select_the_same_tables(
+    report: Report, released: str, current: str, column: str
+) -> None:
+    table = plan_table(report, released)
+    assert column in table.columns and table.equals(plan_table(report, current))
+
+
+def test_an_unknown_caption_lists_the_tables(report: Report) -> None:
+    with pytest.raises(UnknownComponent, match="Monthly cost"):
+        plan_table(report, "Invoice")
 
 
 def test_the_topology_is_not_changed_by_a_plan() -> None:

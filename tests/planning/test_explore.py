@@ -52,12 +52,7 @@ def down(topology: Topology, service: str) -> float:
     return Measurer(200, 0)(topology).downtime[service].point
 
 
-@pytest.mark.long
-def test_the_same_seed_gives_the_same_document(found: Exploration) -> None:
-    assert explore(reference(), SMALL, asked=FREE, samples=400).to_dict() == found.to_dict()
-
-
-def test_the_order_of_the_words_does_not_change_a_design(found: Exploration) -> None:
+def test_the_same_seed_gives_the_same_document_in_any_option_order(found: Exploration) -> None:
     turned = explore(reference(), list(reversed(SMALL)), asked=FREE, samples=400)
     assert turned.to_dict() == found.to_dict()
 
@@ -247,10 +242,10 @@ def test_each_limit_that_is_missed_is_named_with_its_number() -> None:
         answer = explore(reference(), ["zones=1,3,regions"], asked=words, samples=400)
         return {one.design.name: one.rejected.reason for one in answer.designs if one.rejected}
 
-    assert "22 minutes down a year" in why(least=["etcd=0.99998"])["zones=1"]
+    assert "(22 minutes" in why(least=["etcd=0.99998"])["zones=1"]
     assert set(why(most=["etcd-put=20ms"])) == {"zones=regions"}
-    assert "the budget is 100" in why(budget=100.0)["today"]
-    assert "the horizon is 120 months" in why(horizon=120.0)["today"]
+    assert "budget of 100" in why(budget=100.0)["today"]
+    assert "120-month horizon" in why(horizon=120.0)["today"]
 
 
 def test_what_does_not_fit_is_rejected_with_both_numbers() -> None:
@@ -267,7 +262,7 @@ def test_a_limit_that_only_one_design_keeps_decides_the_recommendation() -> None
     asked = limits(12, None, ["etcd=0.999999"], [], ("etcd",))
     advice = explore(reference(), ["zones=3,regions", "masters=3,5"], asked=asked, samples=400).recommendation
     assert advice.design == "zones=regions"
-    assert "today's design is out" in advice.why
+    assert "misses a limit" in advice.why
     assert advice.buys is not None
     assert advice.buys.saved["etcd"].low > 0
     assert advice.buys.quicker["etcd-put"].low > 0.1  # it is slower, and that is said
@@ -296,7 +291,7 @@ def test_bad_words_say_what_was_meant() -> None:
         dimensions(reference(), ["mastres=3"])
     with pytest.raises(InputError, match="did you mean 'workers'"):
         dimensions(reference(), ["vault=worker"])
-    with pytest.raises(InputError, match="write disk=gp3,io2"):
+    with pytest.raises(InputError, match="use disk=gp3,io2"):
         dimensions(reference(), ["disk"])
     with pytest.raises(InputError, match="did you mean 'etcd'"):
         limits(24, None, ["etdc=0.9"], [], ["etcd", "vault"])
@@ -309,7 +304,7 @@ def test_bad_words_say_what_was_meant() -> None:
 def test_a_spec_with_switches_of_its_own_is_not_given_others() -> None:
     cluster = reference()
     rack = MachineGroup(name="rack", technology="switch", machines=("worker-1", "worker-2"))
-    with pytest.raises(InputError, match="nothing that it changes"):
+    with pytest.raises(InputError, match="does not apply"):
         dimensions(cluster.with_component(rack), ["tor=own"])
     assert "tor" not in dimensions(cluster.with_component(rack))
 

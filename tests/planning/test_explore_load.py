@@ -61,13 +61,10 @@ def test_what_cannot_carry_the_load_is_rejected_by_it(busy: Exploration) -> None
     out = busy.today.rejected
     assert out is not None
     assert (out.constraint, out.value, out.limit) == ("load vault-write", pytest.approx(most), BEYOND)
-    assert out.reason == (
-        f"cannot carry the load: Vault cannot keep up with 1,550 vault-write requests a second, "
-        f"the way carries at most {most:,.0f}"
-    )
+    assert all(part in out.reason for part in ("Vault", "1,550 vault-write", f"{most:,.0f}"))
     assert busy["vault=workers"].rejected is None
     assert busy.recommendation.design == "vault=workers"
-    assert busy.recommendation.why.startswith("today's design is out: cannot carry the load")
+    assert busy.recommendation.why.endswith(out.reason)
 
 
 def test_the_load_comes_before_limits_that_are_missed_by_more(busy: Exploration) -> None:
@@ -84,9 +81,9 @@ def test_a_saturated_design_is_told_without_an_infinity(busy: Exploration) -> No
     assert waiting["value"] is None and waiting["saturated"] == "Vault"
     assert waiting["at_most_per_s"] == pytest.approx(by_hand(reference(), "vault-write"))
     shown = dict(zip(columns(busy), row(busy.today, busy), strict=True))
-    assert shown["vault-write p99 under load"] == "carries at most 1,463 a second"
+    assert shown["vault-write p99 under load"] == "saturates at 1,463 requests/s"
     assert shown["verdict"] == "rejected: load vault-write"
-    assert rejections(busy)[0].startswith("1 rejected by load vault-write; today: cannot carry the load")
+    assert rejections(busy)[0].startswith("1 rejected by load vault-write; today: overloaded")
 
 
 def test_no_difference_to_a_p99_that_there_is_not(busy: Exploration) -> None:
@@ -101,10 +98,10 @@ def test_where_no_design_carries_the_load_none_is_recommended() -> None:
     assert found.recommendation.design is None
     assert {one.rejected.constraint for one in found.designs if one.rejected} == {"load vault-write"}
     assert {one.constraint: one.verdict for one in bounds(found)} == {
-        "fits": "keeps nothing out",
-        "load api-write": "missed, but something else rejects first",
-        "load vault-write": "binds",
-        "load etcd-put": "missed, but something else rejects first",
+        "fits": "met by all designs",
+        "load api-write": "missed only by designs already rejected",
+        "load vault-write": "rejects designs",
+        "load etcd-put": "missed only by designs already rejected",
     }
 
 
@@ -116,5 +113,5 @@ def test_a_load_that_is_none_is_refused(load: float) -> None:
 
 def test_a_limit_on_requests_that_nothing_answers_is_refused() -> None:
     asked = limits(24, None, [], ["vault-write=50ms"], [])
-    with pytest.raises(InputError, match="nothing in the design answers it"):
+    with pytest.raises(InputError, match="vault-write: .*does not serve"):
         explore(reference().without("vault"), ["masters=3"], asked=asked, samples=200)

@@ -284,7 +284,7 @@ def test_the_chosen_timers_keep_to_etcds_guide_and_are_among_the_quickest() -> N
     assert best.election >= 0.9
     assert best.false_elections < 1 / 30
     assert all(best.slowest <= 1.1 * one.slowest for one in tried if not one.against)
-    assert any("ten round trips" in one.against for one in tried)
+    assert any("below 10 times" in one.against for one in tried)
 
 
 def test_stretching_changes_the_ways_that_were_asked_for_and_no_other() -> None:

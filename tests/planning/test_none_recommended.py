@@ -44,18 +44,18 @@ def test_each_limit_has_one_line_with_its_count(none: Exploration) -> None:
 def test_no_line_is_longer_than_somebody_reads(none: Exploration) -> None:
     lines = advice(none.recommendation)
     assert lines[:2] == [
-        "recommended: none, no design keeps to the limits",
-        "nearest to the limits: today, which misses horizon",
+        "recommended: none, no design meets all limits",
+        "closest design: today, which misses horizon",
     ]
-    assert "worker-1's memory is used up within 23." in lines[2]
+    assert "worker-1's memory" in lines[2] and "within 23." in lines[2]
     assert max(len(line) for line in [*lines, *rejections(none)]) <= LONGEST
 
 
 def test_the_plans_answer_says_it_on_its_first_page(none: Exploration, found: Answers) -> None:
     told = first_table(found, none)["Which design?"]
     assert told[0] == "✖ none"
-    assert told[1].startswith("None of 4 keeps to the limits: rejected are ")
-    assert "Nearest: the design as it is, which misses horizon: worker-1's memory" in told[1]
+    assert told[1].startswith("None of 4 designs")
+    assert "Closest: the current design, which misses horizon: worker-1's memory" in told[1]
 
 
 def test_the_plans_answer_names_the_design_to_build_with_gain_and_price(found: Answers) -> None:
@@ -65,16 +65,14 @@ def test_the_plans_answer_names_the_design_to_build_with_gain_and_price(found: A
     mark, line = first_table(found, searched)["Which design?"]
     assert mark == "▲ another"
     assert line.startswith("One spare worker (spare-workers=1), of 2 designs: 121 min (")
-    assert f"downtime of solana, ethereum, tron together, for {buys.costs.mid:+,.0f} USD a month" in line
+    assert f"solana, ethereum, tron, for {buys.costs.mid:+,.0f} USD per month" in line
     stay = explore(reference(), ["masters=3,5"], asked=limits(12, None, [], [], []), samples=400)
     assert first_table(found, stay)["Which design?"][0] == "● as it is"
 
 
 def test_a_search_that_begins_at_another_design_says_so(found: Answers) -> None:
     other = explore(reference().without("worker-3"), ["masters=3,5"], samples=300)
-    assert (
-        "The search begins at another design than this one" in first_table(found, other)["Which design?"][1]
-    )
+    assert "a different design" in first_table(found, other)["Which design?"][1]
 
 
 def first_table(found: Answers, searched: Exploration) -> dict[str, tuple[str, str]]:

@@ -94,10 +94,10 @@ def test_what_a_switch_adds_to_today_is_said(switched: Exploration) -> None:
     assert switched.base.design.name == "tor=shared"
     assert row(switched.today, switched)[-2].startswith("at least 2,26")
     first, second = said_in_full(switched)
-    assert first.startswith("tor=shared is today's design, said in full: a spec has the switch as a link")
+    assert "tor=shared is the current design" in first and "switch" in first
     more = switched.base.measures.cost_mid - switched.today.measures.cost_mid
-    assert 90 < more < 120 and f"That alone is {more:+,.0f} USD a month" in first
-    assert second == "differences, and what is recommended, are against tor=shared"
+    assert 90 < more < 120 and f"{more:+,.0f} USD per month" in first
+    assert second.endswith("relative to tor=shared")
     assert said_in_full(explore(reference(), ["masters=3,5"], samples=300)) == []
 
 

@@ -13,7 +13,7 @@ from report_page import parsed
 
 from meshlab.model.spec import data_file, reference
 from meshlab.planning.explore import Exploration, Limits, explore
-from meshlab.planning.provenance import pieces
+from meshlab.planning.provenance import describe, pieces
 from meshlab.planning.report import (
     Answers,
     Report,
@@ -63,7 +63,7 @@ def test_the_answer_begins_with_what_to_do_its_gain_and_its_price(
     buys = searched.recommendation.buys
     assert buys is not None
     assert plain(lead.line).startswith("Recommended: Use three standalone instances")
-    assert f"Then build one spare worker (spare-workers=1) ({buys.costs.mid:+,.0f} USD a month)" in plain(
+    assert f"Then use one spare worker (spare-workers=1) ({buys.costs.mid:+,.0f} USD per month)" in plain(
         lead.line
     )
     assert "121 min" in plain(lead.line)
@@ -73,16 +73,16 @@ def test_what_to_do_is_a_list_with_errors_first_and_what_is_left_counted(
     plan: Report, found: Answers
 ) -> None:
     section = plan.sections[1]
-    assert section.title == "What to do, in order"
+    assert section.title == "Recommended changes"
     [table] = [block for block in section.blocks if isinstance(block, Table)]
     rows = [[plain(cell) for cell in row] for row in table.rows]
     errors = sum(f.severity == "error" for f in found.findings)
     assert [row[0] for row in rows] == [str(n) for n in range(1, len(rows) + 1)]
-    assert rows[errors][1].startswith("Build one spare worker")
-    assert all(row[3] == "not priced here" for row in rows[:errors])
-    assert any(row[1].startswith("Give worker-1 more memory within ") for row in rows)
+    assert rows[errors][1].startswith("Use one spare worker")
+    assert all(row[3] == "not priced" for row in rows[:errors])
+    assert any(row[1].startswith("Increase worker-1's memory within ") for row in rows)
     more = sum(f.severity == "warning" for f in found.findings) + errors + 2 - len(rows)
-    assert plain(table.caption) == f"In this order; {more} more are in the review below"
+    assert f"; {more} more " in plain(table.caption)
 
 
 def test_a_design_held_beside_is_a_proposal_with_its_price(found: Answers) -> None:
@@ -92,8 +92,8 @@ def test_a_design_held_beside_is_a_proposal_with_its_price(found: Answers) -> No
     [table] = [block for block in plan.sections[1].blocks if isinstance(block, Table)]
     rows = {plain(row[1]): [plain(cell) for cell in row[2:]] for row in table.rows}
     more = other.total.monthly.mid - found.total.monthly.mid
-    assert rows["Decide on more memory"] == [
-        "as much downtime as now; what else differs is in the comparison below",
+    assert rows["Consider more memory"] == [
+        "no change in downtime; see the design comparison for other differences",
         f"{more:+,.0f}",
     ]
 
@@ -111,7 +111,7 @@ def test_a_quorum_that_one_region_ends_is_not_simply_safe(plan: Report, found: A
     assert any(one.now.breakers for one in found.advice)
     assert plain(rows["Is a quorum safe?"][1]) == "▲ look at it"
     told = plain(rows["Is a quorum safe?"][2])
-    assert "survives the loss of any 1 of its 3 voters, but not that of us-east-1" in told
+    assert "any 1 of its 3 voters" in told and "loses quorum if us-east-1" in told
 
 
 def test_every_code_of_the_tables_and_of_the_reference_design_has_a_document() -> None:
@@ -128,7 +128,7 @@ def test_every_code_of_the_tables_and_of_the_reference_design_has_a_document() -
     } == set()
     assert all(one.title and (one.url.startswith("https://") or not one.url) for one in known.values())
     assert all(
-        one.url or "no " in one.title for one in known.values()
+        one.url or one.title.startswith("meshlab estimate") or "no URL" in one.title for one in known.values()
     )  # where there is no address, that is said
 
 
@@ -151,11 +151,35 @@ def test_a_number_is_followed_to_a_document_and_not_to_a_code(plan: Report) -> N
 def test_a_provenance_is_told_with_its_documents_and_marks_in_words() -> None:
     first, rest = pieces("F.aws price_m6i [R], 2025")
     assert isinstance(first, Document) and first.url
-    assert rest == " (remembered), 2025"
+    assert rest == " (unverified), 2025"
     assert (
         pieces("packets in order [D E.wireguard overhead]; own count [M]")[0] == "packets in order (derived: "
     )
-    assert pieces("a visit or two a year [E]") == ("a visit or two a year (estimated)",)
+    assert pieces("a visit or two a year [E]") == ("a visit or two a year (meshlab estimate)",)
+
+
+@pytest.mark.parametrize(
+    ("stored", "shown"),
+    [
+        ("[E]", "meshlab estimate"),
+        ("meshlab estimate: ISP outages [E]", "meshlab estimate: ISP outages"),
+        ("[E] G.mttr nvme_swap", "meshlab estimate"),
+        ("[T] F.aws ec2_boot_to_talos_ready [E]", "spec: meshlab estimate"),
+        ("facts 5.3: server POST [E]", "server POST (meshlab estimate)"),
+        ("T.omni saas_outage_rate, saas_outage_duration [E]", documents()["T.omni saas_outage_rate"].title),
+        (
+            "F.aws price_m6i [R]",
+            "AWS list price of m6i <https://aws.amazon.com/ec2/pricing/on-demand/> (unverified)",
+        ),
+        ("our runbook [page 3]", "our runbook [page 3]"),
+    ],
+)
+def test_sources_in_stored_specs_are_resolved(stored: str, shown: str) -> None:
+    assert describe(stored, urls=True) == shown
+
+
+def test_a_minimum_without_a_recommendation_has_no_range(plan: Report) -> None:
+    assert plan.sources["data/needs.csv: solana validator, memory"].value == "256 GB"
 
 
 @pytest.mark.parametrize("kind", ["cost", "availability", "latency", "runout"])

@@ -1,4 +1,4 @@
-"""How parts behave: every number with its unit, its bounds and where it comes from."""
+"""Model parameters, each with its unit, bounds and source."""
 
 from __future__ import annotations
 

@@ -20,10 +20,10 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Parameter:
-    """One quantity: its name, how it varies, its unit, the bounds it is believed to lie in, and its source.
+    """A named quantity with its distribution, unit, plausible bounds and source.
 
-    ``source`` starts with a tag: [S] read in the named source, [D] derived, [R] recalled, [E] estimate,
-    [M] measured, [T] from the topology's own spec.
+    ``source`` starts with a tag: [S] documented, [D] derived, [R] unverified, [E] estimate, [M] measured or
+    [T] from the spec. `meshlab.planning.provenance.describe` turns it into a citation.
     """
 
     name: str
@@ -37,7 +37,7 @@ class Parameter:
 
 @dataclass(frozen=True)
 class Parameters:
-    """A table of parameters, looked up by dotted name. Changing it gives a new one.
+    """An immutable table of model parameters, indexed by dotted name.
 
     Examples
     --------
@@ -52,24 +52,23 @@ class Parameters:
 
     @classmethod
     def defaults(cls) -> Parameters:
-        """Gives what ships with meshlab (``data/parameters.csv``)."""
+        """Return the bundled defaults (``data/parameters.csv``)."""
         return cls(_shipped("parameters.csv"))
 
     @classmethod
     def embedded(cls) -> Parameters:
-        """Gives the defaults with what differs on the embedded cluster (``data/parameters-embedded.csv``)."""
+        """Return the defaults with the emulator's overrides (``data/parameters-embedded.csv``)."""
         return cls({**_shipped("parameters.csv"), **_shipped("parameters-embedded.csv")})
 
     @classmethod
     def for_topology(cls, topology: Topology) -> Parameters:
-        """Gives the defaults joined with what the topology's spec says of its own parts."""
+        """Return the defaults plus the per-component values in the topology's spec."""
         return cls.defaults().joined(topology)
 
     def joined(self, topology: Topology) -> Parameters:
-        """Gives the table with one row per machine (boot, fsync), link (latency) and raft group (timers).
+        """Return a copy with rows for each machine (boot, fsync), link (latency) and Raft group (timers).
 
-        A row that is there already stays (a calibrated ``machine.master-1.boot``); else a row for the whole
-        class (``machine.boot``) gives the value; else the topology's spec does.
+        Precedence: an existing row (``machine.master-1.boot``), a class-wide row (``machine.boot``), the spec.
         """
         rows = dict(self.rows)
 
@@ -90,13 +89,13 @@ class Parameters:
         for group in topology.raft_groups:
             for quantity in ("heartbeat", "election", "lease"):
                 value = Distribution.constant(getattr(group, quantity))
-                add("raft", group.name, quantity, value, "s", group.source or "the engine's defaults")
+                add("raft", group.name, quantity, value, "s", group.source or "Raft defaults")
         return Parameters(rows)
 
     def with_value(
         self, name: str, value: Distribution | float, source: str, unit: str | None = None
     ) -> Parameters:
-        """Gives the table with one value replaced; the row keeps its unit and meaning, and names its source."""
+        """Return a copy with one value and its source replaced. Pass `unit` to add a new parameter."""
         old = self.rows.get(name)
         if old is None and unit is None and not self._concerns_a_part(name):
             self[name]  # raises UnknownParameter, with the name that is near
@@ -113,7 +112,7 @@ class Parameters:
         return Parameters({**self.rows, name: row})
 
     def with_rows(self, rows: Iterable[Parameter]) -> Parameters:
-        """Gives the table with rows added, or put in the place of those of the same name."""
+        """Return a copy with these rows added, replacing any of the same name."""
         return Parameters({**self.rows, **{row.name: row for row in rows}})
 
     def with_file(self, path: str | Path) -> Parameters:
@@ -160,10 +159,11 @@ class Parameters:
         object.__setattr__(self, "rows", MappingProxyType(state["rows"]))
 
     def distribution(self, name: str) -> Distribution:
+        """Return the distribution of a parameter."""
         return self[name].value
 
     def value(self, name: str) -> float:
-        """Gives the mean of a parameter, which for a constant is its value."""
+        """Return the mean of a parameter, in its unit."""
         return self[name].value.mean
 
 
@@ -172,7 +172,7 @@ class UnknownParameter(MeshlabError):
 
     def __init__(self, name: str, known: Mapping[str, Parameter]) -> None:
         near = get_close_matches(name, list(known), n=1)
-        super().__init__(f"there is no parameter {name!r}" + (f"; did you mean {near[0]!r}?" if near else ""))
+        super().__init__(f"unknown parameter {name!r}" + (f"; did you mean {near[0]!r}?" if near else ""))
 
 
 _FORMS = {"constant": 1, "uniform": 2, "lognormal": 2, "exponential": 1, "triangular": 3, "gamma": 2}
@@ -189,7 +189,7 @@ def parse_distribution(text: str, source: str = "") -> Distribution:
     kind, *numbers = text.split()
     if _FORMS.get(kind) != len(numbers):
         known = ", ".join(f"{name} ({count} numbers)" for name, count in _FORMS.items())
-        raise ValueError(f"{text!r} is no distribution; known: {known}")
+        raise ValueError(f"invalid distribution {text!r}; use one of: {known}")
     a, b, c = [*(float(number) for number in numbers), 0.0, 0.0][:3]
     return Distribution(kind, a, b, c, source)  # type: ignore[arg-type]
 
@@ -217,9 +217,9 @@ def read_csv(text: str, file: str) -> dict[str, Parameter]:
         line = reader.line_num
         try:
             if not row["source"].startswith("["):
-                raise ValueError("no source tag: start it with [S], [D], [R], [M], [E] or [T]")
+                raise ValueError("missing source tag: start `source` with [S], [D], [R], [M], [E] or [T]")
             if row["name"] in rows:
-                raise ValueError(f"{row['name']!r} stands twice")
+                raise ValueError(f"{row['name']!r} appears twice")
             value = parse_distribution(row["value"], row["source"])
             rows[row["name"]] = Parameter(
                 row["name"],
@@ -231,7 +231,7 @@ def read_csv(text: str, file: str) -> dict[str, Parameter]:
                 row["meaning"] or "",
             )
         except (ValueError, KeyError, AttributeError) as error:
-            problems.append(Problem(file, line, 0, f"not a parameter: {error}"))
+            problems.append(Problem(file, line, 0, f"invalid parameter row: {error}"))
     if problems:
         raise InputError(problems)
     return rows

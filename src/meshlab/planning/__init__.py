@@ -1,4 +1,4 @@
-"""Capacity planning: latency, room to grow, cost; every answer with its interval and its source."""
+"""Capacity planning: latency, headroom and cost, each with an interval and its sources."""
 
 from __future__ import annotations
 

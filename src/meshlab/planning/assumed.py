@@ -14,4 +14,4 @@ def assumed(topology: Topology, what: str, *fields: str) -> tuple[str, ...]:
     if not parts:
         return ()
     more = [f"{len(parts) - _FEW} more"] if len(parts) > _FEW else []
-    return (f"{what} of {names([*parts[:_FEW], *more])}: the design does not say, an import assumed it",)
+    return (f"{what} of {names([*parts[:_FEW], *more])}: not in the design, assumed during import",)

@@ -22,7 +22,7 @@ def today() -> date:
         return datetime.fromtimestamp(int(text), UTC).date()
     except (ValueError, OverflowError, OSError):
         raise InputError.single(
-            "SOURCE_DATE_EPOCH", f"{text!r} is no number of seconds since 1970", "unset it"
+            "SOURCE_DATE_EPOCH", f"{text!r} is not a Unix timestamp", "unset it"
         ) from None
 
 
@@ -39,4 +39,6 @@ def day_of(option: str, text: str) -> date | None:
     try:
         return date.fromisoformat(text)
     except ValueError:
-        raise InputError.single(f"{option} {text}", "no such day", f"write {option} 2027-06-30") from None
+        raise InputError.single(
+            f"{option} {text}", "invalid date", f"use YYYY-MM-DD, as in {option} 2027-06-30"
+        ) from None

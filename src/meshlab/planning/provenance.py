@@ -1,4 +1,4 @@
-"""A provenance as a reader without the tables can follow it: codes as documents, marks as words."""
+"""Resolve the source keys and quality tags stored in specs and data tables to citations."""
 
 from __future__ import annotations
 
@@ -6,38 +6,42 @@ import re
 
 from meshlab.planning.tables import Document, documents
 
-_CODE = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
-_MARK = re.compile(r" ?\[([SDREMT])\]")
-_MARKS = {
-    "S": "read there",
-    "D": "derived",
-    "R": "remembered",
-    "E": "estimated",
-    "M": "measured",
-    "T": "stated in the design",
+_KEY = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
+_ESTIMATE = "meshlab estimate"
+_TAGS = {"S": "documented", "D": "derived", "R": "unverified", "E": _ESTIMATE, "M": "measured", "T": "spec"}
+# Abbreviations in the released reference spec, and so in specs copied from it.
+_LEGACY = {
+    "facts 5.3: ": "",
+    ", saas_outage_duration": "",
+    ", az_outage_duration_model": ", outage duration",
+    ", tor_repair_time": ", repair time",
 }
 
 
+def describe(text: str, *, urls: bool = False) -> str:
+    """Return a stored source as plain text, optionally with the URL of each document."""
+    return "".join(
+        one if isinstance(one, str) else one.title + (f" <{one.url}>" if urls and one.url else "")
+        for one in pieces(text)
+    )
+
+
 def pieces(text: str) -> tuple[str | Document, ...]:
-    """Gives a provenance with each code (``F.aws price_m6i``) as the document that it stands for.
-
-    A mark (``[S]``) becomes a word in brackets; one beside a code or other words (``[D E.wireguard]``) too.
-    """
-    known = documents()
+    """Split a stored source into text and documents (keys of ``data/sources.csv``); tags become words."""
+    for old, new in _LEGACY.items():
+        text = text.replace(old, new)
+    text = re.sub(rf"({_ESTIMATE}[^\[]*) \[E\]", r"\1", text)
+    text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_TAGS[tag[1]]}: ", text)
+    text = re.sub(r"\[([SDREMT])\]", lambda tag: f"({_TAGS[tag[1]]})", text.removesuffix(": "))
+    text = re.sub(r"\[([SDREMT]) ([^\]]*)\]", lambda tag: f"({_TAGS[tag[1]]}: {tag[2]})", text)
+    known, at = documents(), 0
     found: list[str | Document] = []
-    at = 0
-    for match in _CODE.finditer(text):
-        code = match.group()
-        name = code if code in known else code.split()[0]
-        if name not in known:
-            continue
-        found += [_worded(text[at : match.start()]), known[name]]
-        at = match.start() + len(name)
-    found.append(_worded(text[at:]))
-    return tuple(piece for piece in found if piece)
-
-
-def _worded(text: str) -> str:
-    text = _MARK.sub(lambda mark: f" ({_MARKS[mark[1]]})", text)
-    text = re.sub(r"\[([SDREMT]) ", lambda mark: f"({_MARKS[mark[1]]}: ", text)
-    return text.replace("]", ")")
+    for match in _KEY.finditer(text):
+        key = match[0] if match[0] in known else match[0].split()[0]
+        if key in known:
+            before, at = text[at : match.start()], match.start() + len(key)
+            if known[key].title.startswith(_ESTIMATE):  # an adjacent tag would repeat the title
+                before = before.removesuffix(f"{_ESTIMATE}: ")
+                at = len(text) - len(text[at:].removeprefix(f" ({_ESTIMATE})"))
+            found += [before, known[key]]
+    return tuple(piece for piece in (*found, text[at:]) if piece)

@@ -204,9 +204,9 @@ def _read(path: Path, changed: int) -> tuple[tuple[dict[str, str], Row], ...]:
             try:
                 found.append((row, _row(row)))
             except (KeyError, TypeError, ValueError) as error:
-                told = f"the row of {next(iter(row.values()), '')!r} cannot be read: {error}"
+                told = f"invalid row {next(iter(row.values()), '')!r}: {error}"
                 raise InputError.single(
-                    path.name, told, "compare it with the rows above", reader.line_num
+                    path.name, told, "use the same format as the other rows", reader.line_num
                 ) from None
         return tuple(found)
 

@@ -72,8 +72,8 @@ def test_who_tells_how_many_voters_are_dead_is_believed() -> None:
 
 def test_a_full_etcd_is_not_said_to_serve(cluster: Topology) -> None:
     _, (etcd, vault) = advised(Condition((), {"etcd": "nospace"}), cluster)
-    assert "refuses writes" in etcd.verdict and etcd.to_dict()["state"] == "down"
-    assert "it serves" in vault.verdict
+    assert "NOSPACE" in etcd.verdict and etcd.to_dict()["state"] == "down"
+    assert vault.now.serving and not vault.full
 
 
 def test_a_machine_whose_disk_is_gone_is_not_brought_back_with_it(cluster: Topology) -> None:
@@ -98,8 +98,8 @@ def test_a_rebuild_is_offered_only_where_no_cure_of_a_state_gives_a_quorum(clust
         (Condition((), {"master-2": "sealed"}), {KEY_HOLDERS: True}),
         (Condition((), {"etcd": "nospace"}), {OPERATOR: True}),
         (Condition((), {"worker-1": "no-kubelet"}), {OPERATOR: False}),
-        (Condition(("worker-1",)), {"whoever can get at the machines in dc-1": False}),
-        (Condition(("master-2",)), {"whoever has the cloud account of us-east-1": True, KEY_HOLDERS: True}),
+        (Condition(("worker-1",)), {"on-site staff at dc-1": False}),
+        (Condition(("master-2",)), {"the cloud account owner for us-east-1": True, KEY_HOLDERS: True}),
     ],
 )
 def test_those_are_woken_who_can_mend_it(cluster: Topology, told: Condition, people: dict[str, bool]) -> None:

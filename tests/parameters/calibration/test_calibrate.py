@@ -138,7 +138,7 @@ def test_a_scrape_of_nobody_knows_whom_and_nothing_at_all_are_refused(tmp_path: 
         run("calibrate", SPEC, "--from", str(path))
     run("calibrate", SPEC, "--from", f"master-3={path}", "-o", str(tmp_path / "c.json"))
     assert "machine.master-3.fsync" in Calibration.parse((tmp_path / "c.json").read_text())
-    with pytest.raises(InputError, match="nothing to learn from"):
+    with pytest.raises(InputError, match="no measurements"):
         run("calibrate", SPEC)
     with pytest.raises(InputError, match="no such file or folder"):
         run("calibrate", SPEC, "--from", str(tmp_path / "none"))
@@ -202,7 +202,7 @@ def test_a_file_that_is_no_calibration_is_refused(tmp_path: Path) -> None:
             with_file(Parameters.defaults(), path)
     found = calibrate(reference(), histories=[History(watched(), "run.json")]).to_dict()
     path.write_text(json.dumps(found | {"fits": [{}]}), encoding="utf-8")
-    with pytest.raises(InputError, match="a part of the calibration is damaged"):
+    with pytest.raises(InputError, match="is damaged"):
         with_file(Parameters.defaults(), path)
     csv = tmp_path / "own.csv"
     csv.write_text(

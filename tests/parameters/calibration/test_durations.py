@@ -70,7 +70,7 @@ def test_a_duration_that_only_began_pushes_the_median_up() -> None:
 
 @pytest.mark.parametrize("bad", [Measured(-1.0, 2.0), Measured(3.0, 2.0), Measured(0.0, 0.0)])
 def test_an_impossible_duration_is_refused(bad: Measured) -> None:
-    with pytest.raises(ValueError, match="not a duration"):
+    with pytest.raises(ValueError, match="invalid duration"):
         fit_durations([bad], PRIOR)
 
 
@@ -111,5 +111,5 @@ def test_a_short_exposure_is_not_worth_learning_from() -> None:
     assert prior.worth(0.2 * YEAR)
     with pytest.raises(ValueError, match="positive"):
         RatePrior.of(0.0)
-    with pytest.raises(ValueError, match="cannot be"):
+    with pytest.raises(ValueError, match="non-negative"):
         prior.after(-1, 5.0)

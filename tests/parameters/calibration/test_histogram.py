@@ -74,9 +74,7 @@ def test_too_few_measurements_are_refused_with_their_number() -> None:
 
 def test_measurements_all_in_one_bucket_do_not_tell_how_they_vary() -> None:
     values = np.full(1000, 0.0004)
-    with pytest.raises(
-        TooLittle, match=r"lie in 1 bucket \(between 0 and 0.001 s, with a mean of 0.0004 s\)"
-    ):
+    with pytest.raises(TooLittle, match=r"in 1 bucket \(between 0 and 0.001 s, with a mean of 0.0004 s\)"):
         fit_histogram(Histogram.of(values, ETCD))
 
 
@@ -89,7 +87,7 @@ def test_two_buckets_need_the_sum() -> None:
 
 
 def test_a_histogram_that_is_none_is_refused() -> None:
-    with pytest.raises(ValueError, match="rising edges"):
+    with pytest.raises(ValueError, match="increasing edges"):
         Histogram((0.0, 2.0, 1.0), (1, 2))
     with pytest.raises(ValueError, match="negative"):
         Histogram((0.0, 1.0, 2.0), (1, -2))

@@ -92,7 +92,7 @@ def test_gaps_without_a_leader_give_the_election_time(half: float) -> None:
 def test_a_gap_that_the_end_of_the_watch_cuts_off_is_said_to_be_none() -> None:
     intervals = (Interval("etcd", State.UP, 0, 50), Interval("etcd", State.NO_LEADER, 50, 60))
     found = learnt(Timeline("observed", 60.0, intervals, epoch=EPOCH))["raft.etcd.leaderless"]
-    assert isinstance(found, NotLearnt) and "none to its end" in found.reason
+    assert isinstance(found, NotLearnt) and "boots finished" in found.reason
 
 
 def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:
@@ -111,7 +111,7 @@ def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:
     assert found.unit == "blocks/s"
     assert found.interval.low < 25.0 < found.interval.high
     blind = learnt(Timeline("observed", 200.0, intervals, epoch=EPOCH))["ethereum.catch-up"]
-    assert isinstance(blind, NotLearnt) and "lag was not written down" in blind.reason
+    assert isinstance(blind, NotLearnt) and "block lag" in blind.reason
 
 
 def watched_year(failures: list[tuple[float, float]], boots: bool = True) -> Timeline:
@@ -143,21 +143,21 @@ def test_a_machine_that_was_only_unreachable_did_not_fail() -> None:
 def test_a_record_of_one_failure_does_not_say_how_often_things_fail() -> None:
     short = watched_year([(100.0, 50.0)]).clipped(600.0)
     found = learnt(short)["machine.master-1.fails"]
-    assert isinstance(found, NotLearnt) and "not how often" in found.reason
+    assert isinstance(found, NotLearnt) and "too short" in found.reason
 
 
 def test_predicted_histories_measure_nothing_and_the_same_time_counts_once() -> None:
-    with pytest.raises(InputError, match="a predicted timeline measures nothing"):
+    with pytest.raises(InputError, match="a predicted timeline"):
         learnt(reboots([30.0], "predicted"))
-    with pytest.raises(InputError, match=r"1.json: .*as 0.json: it would count twice"):
+    with pytest.raises(InputError, match=r"1.json: overlaps 0.json"):
         learnt(reboots([30.0]), reboots([30.0]))
-    with pytest.raises(InputError, match="no epoch"):
+    with pytest.raises(InputError, match="`epoch`"):
         learnt(Timeline("observed", 10.0))
 
 
 def test_a_history_of_another_cluster_is_refused() -> None:
     other = Timeline("observed", 10.0, (Interval("node-7", State.UP, 0.0, 10.0),), epoch=EPOCH)
-    with pytest.raises(InputError, match=r"0.json: tells of nothing that is in hybrid: node-7"):
+    with pytest.raises(InputError, match=r"0.json: none .* hybrid: node-7"):
         learnt(other)
 
 
@@ -176,15 +176,15 @@ def row(start: float, end: float, state: str = "up") -> dict[str, object]:
     [
         (
             document(intervals=[row(0, 5), row(9, 7)]),
-            r"t.json:16: etcd was up for -2 s: it ended before it began",
+            r"t.json:16: etcd .* negative length \(-2 s\)",
         ),
         (
             document(intervals=[row(0, 5), row(3, 7, "down")]),
-            r"t.json:12: etcd is down from 3 s, but up until 5 s",
+            r"t.json:12: .*etcd is down from 3 s, but up until 5 s",
         ),
-        (document(intervals=[row(0, 50)]), r"t.json:6: etcd: 0 to 50 s is not within the 20 s"),
-        (document(intervals=[row(0, 5, "fine")]), r"t.json:8: 'fine' is no state"),
-        (document(epoch=-5), r"t.json:4: the epoch is no Unix time"),
+        (document(intervals=[row(0, 50)]), r"t.json:6: etcd: .*0 to 50 s is outside the 20 s"),
+        (document(intervals=[row(0, 5, "fine")]), r"t.json:8: unknown state 'fine'"),
+        (document(epoch=-5), r"t.json:4: epoch .* -5"),
         (
             document(
                 series=[{"component": "tron", "quantity": "lag", "times_s": [1, 3, 2], "values": [0, 0, 0]}]
@@ -192,7 +192,7 @@ def row(start: float, end: float, state: str = "up") -> dict[str, object]:
             r"tron, lag: the clock went back from 3 to 2 s",
         ),
         ("{", r"t.json:1: not JSON"),
-        ("[]", r"t.json:1: this is not a timeline"),
+        ("[]", r"t.json:1: not a timeline"),
     ],
 )
 def test_impossible_evidence_is_named_with_file_and_line(text: str, said: str) -> None:

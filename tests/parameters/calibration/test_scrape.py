@@ -84,9 +84,7 @@ def test_fsync_and_latency_of_a_cluster_come_back_from_its_members_scrapes() -> 
 def test_a_peer_that_no_scrape_knows_is_asked_for() -> None:
     scrape = member("master-1", Distribution.lognormal(0.002, 0.5), Distribution.lognormal(0.001, 0.3))
     missing = [found for found in learnt(scrape).values() if isinstance(found, NotLearnt)]
-    assert any(
-        "which machine is the etcd member b2" in m.reason and m.place == "master-1.prom:24" for m in missing
-    )
+    assert any("peer b2" in m.reason and m.place == "master-1.prom:24" for m in missing)
 
 
 def test_two_scrapes_give_what_was_counted_between_them() -> None:
@@ -116,7 +114,7 @@ def test_another_start_time_another_server_or_the_wrong_order_are_refused() -> N
     with pytest.raises(InputError, match=r"b.prom:3: the server was restarted after a.prom"):
         anew.minus(a)
     other = parse_scrape(text("b2", at=1e9 + 9000), "b.prom", 0.0, "master-1")
-    with pytest.raises(InputError, match=r"b.prom:2: another server than in a.prom: b2 and a1"):
+    with pytest.raises(InputError, match=r"b.prom:2: server ID b2 .* a1 in a.prom"):
         other.minus(a)
     early = parse_scrape(text("a1", at=1e9 + 10), "b.prom", 0.0, "master-1")
     with pytest.raises(InputError, match=r"taken .* before a.prom"):
@@ -124,16 +122,14 @@ def test_another_start_time_another_server_or_the_wrong_order_are_refused() -> N
 
 
 def test_a_server_that_started_after_its_scrape_shows_that_the_clocks_differ() -> None:
-    with pytest.raises(InputError, match=r"x.prom:3: the server says that it started 100 s after"):
+    with pytest.raises(InputError, match=r"x.prom:3: .*start time is 100 s after"):
         parse_scrape(text("a1", started=1e9 + 100, at=1e9), "x.prom", 0.0)
 
 
 def test_a_damaged_histogram_is_named_with_its_line() -> None:
     falling = [f'{FSYNC}_bucket{{le="0.001"}} 9', f'{FSYNC}_bucket{{le="+Inf"}} 4']
     scrape = parse_scrape(text("a1", falling), "x.prom", 0.0, "master-1")
-    with pytest.raises(
-        InputError, match=r"x.prom:5: .*4 measurements up to inf s, but 9 up to the bucket before"
-    ):
+    with pytest.raises(InputError, match=r"x.prom:5: .*le=inf .* 4, .* 9"):
         scrape.histograms(FSYNC)
     with pytest.raises(InputError, match=r"has no \+Inf bucket"):
         parse_scrape(text("a1", falling[:1]), "x.prom", 0.0).histograms(FSYNC)
@@ -142,9 +138,9 @@ def test_a_damaged_histogram_is_named_with_its_line() -> None:
 @pytest.mark.parametrize(
     ("given", "said"),
     [
-        ("hello world this is no metric\n", r"x:1: not a line of Prometheus' text format"),
-        ("a 1\na 2\n", r"x:2: a stands twice"),
-        ("# nothing\n", r"x:1: there is no metric in it"),
+        ("hello world this is no metric\n", r"x:1: invalid Prometheus"),
+        ("a 1\na 2\n", r"x:2: a .*twice"),
+        ("# nothing\n", r"x:1: .*no metrics"),
     ],
 )
 def test_what_is_no_scrape_is_refused_with_its_line(given: str, said: str) -> None:

@@ -68,9 +68,9 @@ def test_more_of_what_has_no_price_is_no_design_to_recommend(odd: Topology) -> N
     found = explore(odd, ["masters=3,5"], asked=Limits(budget=5_000), samples=200, worlds=200)
     [more] = [one for one in found.designs if one.design.name == "masters=5"]
     assert more.rejected is not None and more.rejected.constraint == "price"
-    assert "2 more than today's" in more.rejected.reason
+    assert more.rejected.value - more.rejected.limit == 2 and MISSING in more.rejected.reason
     assert row(found.today, found)[-2].startswith("at least ")
-    assert f"not in the bills: {MISSING}" in not_priced(found)
+    assert f"costs exclude {MISSING}" in not_priced(found)
 
 
 def test_the_panel_says_what_is_not_in_its_price(odd: Topology) -> None:
@@ -100,7 +100,7 @@ def test_another_region_has_its_own_prices_where_the_table_has_them() -> None:
 def test_a_region_that_the_table_lacks_is_priced_as_another_and_that_is_said() -> None:
     cluster = reference()
     far = cluster.with_component(replace(cluster["us-east-1"], region="ap-south-1"))  # type: ignore[call-arg]
-    said = "list prices of us-east-1 stand for those of ap-south-1: gp3, m6i.xlarge"
+    said = "no ap-south-1 prices for gp3, m6i.xlarge; using us-east-1 list prices"
     assert borrowed(far) == (said,)
     assert said in not_priced(explore(far, ["masters=3,5"], samples=200, worlds=200))
 
@@ -117,9 +117,8 @@ def test_another_cloud_has_no_prices_of_aws() -> None:
         "Hetzner, volumes, addresses and traffic: add hetzner-other to data/prices.csv, in USD/month",
     )
     assert not [line for line in bill if line.item.startswith(("EC2", "EBS"))]
-    assert borrowed(moved) == (
-        "of Hetzner there are neither prices nor rates of failure but the design's own",
-    )
+    [note] = borrowed(moved)
+    assert "Hetzner" in note and "no prices or failure rates" in note
 
 
 def test_a_server_larger_than_those_of_the_table_has_no_price() -> None:

@@ -38,7 +38,7 @@ def test_solana_does_not_fit_a_machine_of_64_gib_however_little_it_asks_for() ->
 
 def test_solana_in_48_gib_does_not_fit_where_the_machine_is_large_enough() -> None:
     asks = of(with_chain("solana", "worker-1", memory=48 * GIB, cores=16), "worker-1", "memory")
-    assert asks.reason == "solana is given 48 GiB of memory and needs 238.4 GiB"
+    assert asks.reason == "solana requests 48 GiB of memory but needs 238.4 GiB"
     assert asks.used < asks.available
 
 
@@ -84,7 +84,7 @@ def on_volume(**does: float) -> Topology:
 def test_a_chain_does_not_fit_a_volume_as_gp3_comes() -> None:
     """gp3: 3,000 IOPS; Nethermind's documentation asks for 10,000."""
     assert of(on_volume(), "worker-2", "IOPS of xvda").reason == (
-        "ethereum needs 10,000 IOPS of xvda, worker-2 has 3,000"
+        "ethereum needs 10,000 IOPS on xvda, worker-2 has 3,000"
     )
     assert of(on_volume(iops=12_000), "worker-2", "IOPS of xvda").fits
 
@@ -92,16 +92,16 @@ def test_a_chain_does_not_fit_a_volume_as_gp3_comes() -> None:
 def test_etcd_and_vault_share_what_a_volume_does() -> None:
     found = of(reference(), "master-1", "IOPS of xvda")
     assert found.fits and found.available == 3_000
-    assert found.advice == "3,500 IOPS of xvda are advised for etcd and vault-server, there are 3,000"
+    assert all(part in found.advice for part in ("3,500 IOPS", "xvda", "etcd and vault-server", "3,000"))
 
 
 def test_the_iops_of_io2_are_what_is_bought_and_unknown_where_that_is_not_said() -> None:
     cluster = reference()
     disks = (replace(cluster.machine("master-1").disks[0], medium="io2"),)
     silent = cluster.with_component(replace(cluster.machine("master-1"), disks=disks))
-    assert of(silent, "master-1", "IOPS of xvda").unknown == "the IOPS of xvda; say iops in the spec"
+    assert of(silent, "master-1", "IOPS of xvda").unknown == "IOPS of xvda; set `iops` in the spec"
     said = room(fits(silent, DAY), ())
-    assert said.verdict == "what is known fits"
+    assert not said.short and "unknown" in said.verdict
 
 
 def test_everything_fits_is_said_only_where_everything_was_held_against_something() -> None:
@@ -109,15 +109,15 @@ def test_everything_fits_is_said_only_where_everything_was_held_against_somethin
     assert room(fits(cluster, DAY), forecast(cluster, samples=100, day=DAY)).verdict == "everything fits"
     grafana = Application(name="grafana", machines=("worker-2",))
     said = room(fits(cluster.with_component(grafana), DAY), ())
-    assert said.verdict == "what is known fits"
+    assert not said.short and "unknown" in said.verdict
     assert said.unknown == (
-        "worker-2: how much of its cores grafana takes; say cores in the spec",
-        "worker-2: how much of its memory grafana takes; say memory in the spec",
+        "worker-2: cores used by grafana; set `cores` in the spec",
+        "worker-2: memory used by grafana; set `memory` in the spec",
     )
     unsized = cluster.with_component(replace(cluster.machine("worker-2"), memory=0.0, network_rate=0.0))
     assert room(fits(unsized, DAY), ()).unknown == (
-        "worker-2: how much memory there is; say memory in the spec",
-        "worker-2: how quick its network is; say network-rate in the spec",
+        "worker-2: memory size; set `memory` in the spec",
+        "worker-2: network speed; set `network-rate` in the spec",
     )
 
 
@@ -165,7 +165,7 @@ def test_whoever_shares_a_disk_that_is_too_small_is_named() -> None:
 def test_a_mode_that_no_table_has_a_size_of_is_not_known() -> None:
     cluster = reference()
     archive = cluster.with_component(replace(cluster.workload("tron"), mode="archive"))
-    assert of(archive, "worker-3", "storage").unknown == "how much tron stores; add it to data/growth.csv"
+    assert of(archive, "worker-3", "storage").unknown == "data size of tron; add it to data/growth.csv"
 
 
 def test_a_lite_node_of_tron_is_small() -> None:

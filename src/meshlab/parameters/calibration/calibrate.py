@@ -46,9 +46,7 @@ def calibrate(
         The evidence contradicts itself, or none was given.
     """
     if not (histories or scrapes or steps):
-        raise InputError.single(
-            "calibrate", "there is nothing to learn from", "give observations with --from"
-        )
+        raise InputError.single("calibrate", "no measurements given", "pass them with --from")
     table = (parameters or Parameters.defaults()).joined(topology)
     found: list[Fit | NotLearnt] = [
         *learn_histories(histories, topology, table),

@@ -99,7 +99,7 @@ def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float 
 
     for m in measured:
         if not (0 <= m.low <= m.high and m.high > 0):
-            raise ValueError(f"not a duration: between {m.low:g} and {m.high:g} s")
+            raise ValueError(f"invalid duration bounds: {m.low:g} to {m.high:g} s")
     finite = [math.log(max(x, 1e-9)) for m in measured for x in (m.low, m.high) if 0 < x < math.inf]
     centre = math.log(prior.median)
     lows, highs = [centre - 5 * prior.doubt, *finite], [centre + 5 * prior.doubt, *finite]
@@ -111,7 +111,7 @@ def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float 
         weight = _weights(measured, prior, mu, lam)
     tail = (1 - confidence) / 2
     by_mu, by_lam = weight.sum(axis=1), weight.sum(axis=0)
-    method = "posterior, summed on a grid"
+    method = "posterior by grid integration"
     middle, spread = float(by_mu @ mu), float(by_lam @ lam)
     median = _rounded(math.exp(middle))
     bounds = [math.exp(_quantile(mu, by_mu, q)) for q in (tail, 1 - tail)]

@@ -30,8 +30,10 @@ def learn_etcd(scrapes: Sequence[Scrape], topology: Topology, table: Parameters)
     members = {scrape.server: scrape.machine for scrape in scrapes if scrape.server and scrape.machine}
     ways: dict[str, list[tuple[Scrape, Labels, Histogram]]] = {}
     for scrape in scrapes:
-        yield from _disk(scrape, table, WAL_FSYNC, "fsync", "one fsync of the write-ahead log")
-        yield from _disk(scrape, table, BACKEND_COMMIT, "backend-commit", "one commit of etcd's backend")
+        yield from _disk(scrape, table, WAL_FSYNC, "fsync", "duration of an etcd WAL fsync")
+        yield from _disk(
+            scrape, table, BACKEND_COMMIT, "backend-commit", "duration of an etcd backend commit"
+        )
         for labels, histogram in scrape.histograms(PEER_RTT).items():
             name, missing = _way(scrape, labels, members, topology)
             if missing:
@@ -77,7 +79,9 @@ def _fit(
     far = (
         ""
         if fitted.goodness.distance < 0.05
-        else (f"; the form is off by {fitted.goodness.distance:.0%} at one edge: mind the tail")
+        else (
+            f"; the fit is off by {fitted.goodness.distance:.0%} at a bucket boundary, so the tail is unreliable"
+        )
     )
     tail = Estimate(fitted.p99.low * scale, fitted.p99.mid * scale, fitted.p99.high * scale)
     method = (
@@ -100,7 +104,7 @@ def _way(
     if not other:
         return "", NotLearnt(
             f"link.{scrape.machine}--{peer}.latency",
-            f"which machine is the etcd member {peer}? no other scrape has that server id; scrape every member",
+            f"etcd peer {peer} does not match the server ID of any scrape; scrape every member",
             place,
         )
     link = topology.link_between(scrape.machine, other)
@@ -109,7 +113,7 @@ def _way(
     if topology.machine(scrape.machine).place == topology.machine(other).place:
         return "local.latency", None
     return "", NotLearnt(
-        f"link.{scrape.machine}--{other}.latency", "the topology draws no link between the two", place
+        f"link.{scrape.machine}--{other}.latency", "the spec has no link between these machines", place
     )
 
 
@@ -131,10 +135,10 @@ def _round_trips(
     tunnel = table.value("kubespan.added-latency") if topology.overlay else 0.0
     half = fitted.value.mean / 2
     scale = 0.5 * max((half - tunnel) / half, 0.5)
-    note = "; half the round trip between members (their own work included)" + (
-        ", less what the tunnel adds" if tunnel else ""
+    note = "; half the peer round-trip time (including processing)" + (
+        ", minus the tunnel latency" if tunnel else ""
     )
-    yield _fit(name, fitted, evidence, table, "one way, in seconds", scale, note)
+    yield _fit(name, fitted, evidence, table, "one-way latency in seconds", scale, note)
 
 
 def summed(histograms: Iterable[Histogram]) -> Histogram:
@@ -167,7 +171,7 @@ def _leader_changes(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[F
     place = Evidence(scrape.file, LEADER_CHANGES, changes, scrape.date, scrape.line(LEADER_CHANGES))
     if scrape.exposure < LONG_ENOUGH:
         yield NotLearnt(
-            name, f"{scrape.exposure:.0f} s are too short for a rate; an hour at least", str(place)
+            name, f"the scrape covers only {scrape.exposure:.0f} s; a rate needs at least an hour", str(place)
         )
         return
     rate = RatePrior(0.5, 0.0).after(changes, scrape.exposure)
@@ -176,10 +180,10 @@ def _leader_changes(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[F
         Distribution.constant(float(f"{rate.mid:.6g}")),
         "1/s",
         "rate",
-        replace(rate, method="Gamma posterior, prior worth half a change"),
-        f"{changes} changes in {scrape.exposure:.0f} s",
+        replace(rate, method="Gamma posterior, Jeffreys prior"),
+        f"{changes} leader changes in {scrape.exposure:.0f} s",
         (place,),
         None,
         None,
-        "changes of leader per second; to compare with, the simulator does not read it",
+        "leader changes per second (informational; not used by the simulator)",
     )

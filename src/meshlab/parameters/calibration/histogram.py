@@ -44,7 +44,7 @@ class Histogram:
     def __post_init__(self) -> None:
         rising = all(a < b for a, b in zip(self.edges, self.edges[1:], strict=False))
         if len(self.edges) != len(self.counts) + 1 or not rising or min(self.counts, default=0) < 0:
-            raise ValueError("a histogram has rising edges, one more than counts, and no negative count")
+            raise ValueError("a histogram needs increasing edges, one more edge than counts, and counts >= 0")
 
     @property
     def count(self) -> int:
@@ -87,14 +87,16 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
     """
     filled = sum(1 for count in histogram.counts if count)
     if histogram.count < FEWEST:
-        raise TooLittle(f"{histogram.count} measurements, at least {FEWEST} are needed: measure for longer")
+        raise TooLittle(
+            f"only {histogram.count} measurements, at least {FEWEST} are needed; measure for longer"
+        )
     if filled < (2 if math.isfinite(histogram.total) else 3):
         first = next(i for i, count in enumerate(histogram.counts) if count)
         between = f"{histogram.edges[first]:g} and {histogram.edges[first + filled]:g} s"
         mean = f", with a mean of {histogram.total / histogram.count:.4g} s" if histogram.total else ""
         raise TooLittle(
-            f"all {histogram.count} measurements lie in {filled} bucket{'s' if filled > 1 else ''} "
-            f"(between {between}{mean}): that does not tell how they vary; measure them directly"
+            f"all {histogram.count} measurements fall in {filled} bucket{'s' if filled > 1 else ''} (between "
+            f"{between}{mean}), too few to fit a distribution; measure the durations directly"
         )
     tried = {form: _maximise(form, histogram) for form in FORMS}
     aic = {form: 2 * 2 - 2 * found[1] for form, found in tried.items()}
@@ -106,7 +108,9 @@ def fit_histogram(histogram: Histogram, confidence: float = 0.9) -> Fitted:
     def interval(p: float) -> Estimate:
         found = [_estimate(name, tried[name][0], tried[name][2], p, confidence) for name in able]
         method = "interval-censored maximum likelihood" + (
-            f"; over {' and '.join(able)}, which the buckets do not tell apart" if len(able) > 1 else ""
+            f"; the interval covers {' and '.join(able)}, which fit about equally well"
+            if len(able) > 1
+            else ""
         )
         least, most = min(e.low for e in found), max(e.high for e in found)
         return Estimate(least, found[0].mid, most, confidence, method)

@@ -58,12 +58,12 @@ def check_histories(histories: Sequence[History]) -> None:
         if timeline.origin not in ("observed", "executed"):
             raise InputError.single(
                 history.file,
-                f"a {timeline.origin} timeline measures nothing",
-                "give observed or executed ones",
+                f"a {timeline.origin} timeline contains no measurements",
+                "use an observed or executed timeline",
             )
         if timeline.epoch is None and timeline.origin == "observed":
             raise InputError.single(
-                history.file, "the timeline has no epoch: when was it?", "add its Unix time as `epoch`"
+                history.file, "the timeline has no start time", "set `epoch` to a Unix timestamp"
             )
     dated = [h for h in histories if h.timeline.epoch is not None and h.timeline.components]
     for i, first in enumerate(dated):
@@ -75,8 +75,8 @@ def check_histories(histories: Sequence[History]) -> None:
             if a.origin == b.origin and over > 1e-3 and both:
                 raise InputError.single(
                     second.file,
-                    f"tells of the same {over:.3g} s of {both[0]} as {first.file}: it would count twice",
-                    "give one of the two",
+                    f"overlaps {first.file} by {over:.3g} s for {both[0]}, which would be counted twice",
+                    "pass only one of the two files",
                 )
 
 
@@ -90,18 +90,18 @@ def learn_histories(
         if told and not any(name in topology for name in told):
             raise InputError.single(
                 history.file,
-                f"tells of nothing that is in {topology.name}: {', '.join(told[:3])}",
-                "is this evidence of another cluster?",
+                f"none of the timeline's components is in {topology.name}: {', '.join(told[:3])}",
+                "check that it was recorded on this cluster",
             )
     for machine in topology.machines:
         seen = [found for history in histories for found in _boots(history, machine.name)]
         yield from _duration(
-            f"machine.{machine.name}.boot", seen, table, "boots", "from power or reboot to running"
+            f"machine.{machine.name}.boot", seen, table, "boots", "time from power-on or reboot to running"
         )
     for group in topology.raft_groups:
         seen = [found for history in histories for found in _leaderless(history, group.name)]
-        what = "the group has its quorum and nobody leads; to compare with, the simulator does not read it"
-        yield from _duration(f"raft.{group.name}.leaderless", seen, table, "gaps without a leader", what)
+        what = "time with quorum but no leader (informational; not used by the simulator)"
+        yield from _duration(f"raft.{group.name}.leaderless", seen, table, "leaderless periods", what)
     for workload in topology.workloads:
         if workload.role != "vault":
             yield from _catch_up(histories, workload.name, workload.role, table)
@@ -186,7 +186,9 @@ def _duration(
     measured = [m for _, m, _ in usable]
     if not any(m.high < math.inf for m in measured):
         yield NotLearnt(
-            name, f"{len(measured)} {what} seen, none to its end", str(_evidence(usable, what)[0])
+            name,
+            f"none of {len(measured)} {what} finished during the recording",
+            str(_evidence(usable, what)[0]),
         )
         return
     if prior is None:
@@ -197,8 +199,8 @@ def _duration(
     except ValueError as error:
         raise InputError.single(usable[0][0].file, f"{name}: {error}") from None
     cut = sum(1 for m in measured if m.high == math.inf)
-    method = f"posterior of a lognormal; prior: {'the row replaced' if old else 'vague'}" + (
-        f"; {cut} cut off by the end of the watch" if cut else ""
+    method = f"lognormal posterior; prior: {'previous value' if old else 'vague'}" + (
+        f"; {cut} unfinished when the recording ended" if cut else ""
     )
     yield Fit(
         name, found.value, "s", "median", found.median, method, _evidence(usable, what), old,
@@ -246,16 +248,14 @@ def _catch_up(
                 rates.append((history, found, interval))
     if syncing and not rates:
         yield NotLearnt(
-            name, f"{workload} was syncing {syncing} times, but its lag was not written down while it fell"
+            name, f"{workload} was syncing {syncing} times, but no decreasing block lag was recorded"
         )
-    for fit in _duration(
-        name, rates, table, "stretches of catching up", "blocks processed per second when behind"
-    ):
+    for fit in _duration(name, rates, table, "catch-up periods", "blocks processed per second when behind"):
         if isinstance(fit, Fit):
             old = table.rows.get(name)
             yield Fit(
                 fit.name, fit.value, "blocks/s", fit.bounded, fit.interval,
-                f"{fit.method}; fall of the lag while syncing, and {grows:.4g} blocks/s that the chain grows",
+                f"{fit.method}; rate of lag decrease plus chain growth of {grows:.4g} blocks/s",
                 fit.evidence, old, meaning=old.meaning if old else fit.meaning,
             )  # fmt: skip
 
@@ -303,15 +303,15 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
         )  # fmt: skip
         yield Fit(
             old.name, Distribution.constant(float(f"{rate.mid:.6g}")), "1/s", "rate", rate,
-            f"{len(failures)} failures in {exposure:.6g} s; prior: the spec's rate, worth {prior.failures:.2g} "
-            f"failures in {prior.exposure:.3g} s",
+            f"{len(failures)} failures in {exposure:.6g} s; prior: the spec's rate, "
+            f"weighted as {prior.failures:.2g} " f"failures in {prior.exposure:.3g} s",
             counted, old, meaning="failures per second of operation",
         )  # fmt: skip
     elif failures:
         yield NotLearnt(
             f"{name}.fails",
-            f"{exposure:.0f} s watched, and the spec's rate is worth {prior.exposure:.3g} s: a record that was made "
-            "because something failed says how it failed, not how often",
+            f"{exposure:.0f} s of observation is too short to update the spec's failure rate (weighted as "
+            f"{prior.exposure:.3g} s); incident recordings overstate how often failures occur",
             str(counted[0]),
         )
     seen: list[Seen] = []
@@ -331,7 +331,7 @@ def _failures(histories: Sequence[History], component: Component) -> Iterator[Fi
         from meshlab.parameters.table import Parameters
 
         yield from _duration(
-            row.name, seen, Parameters({row.name: row}), "repairs", "from failure to service"
+            row.name, seen, Parameters({row.name: row}), "repairs", "time from failure to recovery"
         )
 
 

@@ -194,18 +194,16 @@ class Calibration:
         InputError
             It is none; names what is missing.
         """
-        hint = "make it again with `meshlab calibrate SPEC --from … -o FILE`"
+        hint = "regenerate it with `meshlab calibrate SPEC --from … -o FILE`"
         data = parse_json(text, file, hint)
         check_document("calibration", data, file)
         if not isinstance(data, dict) or data.get("format") != FORMAT:
-            raise InputError.single(
-                file, f"this is not a calibration: its format must be {FORMAT!r}", hint, 1
-            )
+            raise InputError.single(file, f"not a calibration file: `format` must be {FORMAT!r}", hint, 1)
         try:
             fits = tuple(Fit.from_dict(item) for item in data["fits"])
             missing = tuple(NotLearnt(n["name"], n["reason"], n["place"]) for n in data["not_learnt"])
         except (KeyError, TypeError, ValueError) as error:
-            raise InputError.single(file, f"a part of the calibration is damaged: {error!r}", hint) from None
+            raise InputError.single(file, f"the calibration file is damaged: {error!r}", hint) from None
         return cls(str(data.get("cluster", "")), fits, missing)
 
 

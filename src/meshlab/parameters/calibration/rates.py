@@ -24,7 +24,7 @@ class RatePrior:
         Where no bounds are given: worth half a failure.
         """
         if rate <= 0:
-            raise ValueError(f"a rate is positive: {rate:g} per second")
+            raise ValueError(f"the failure rate must be positive, got {rate:g} per second")
         if not 0 < low < high:
             return cls(0.5, 0.5 / rate)
         from scipy.optimize import brentq
@@ -53,7 +53,9 @@ class RatePrior:
         chosen because something failed in it.
         """
         if failures < 0 or exposure < 0:
-            raise ValueError(f"{failures} failures in {exposure:g} s cannot be")
+            raise ValueError(
+                f"failure count and duration must be non-negative, got {failures} in {exposure:g} s"
+            )
         from scipy.special import gammaincinv
 
         shape, scale = self.failures + failures, 1 / (self.exposure + exposure)

@@ -87,16 +87,16 @@ class Scrape:
         line = self.line(name, labels)
         if found[-1][0] != math.inf:
             raise InputError.single(
-                self.file, f"the histogram {name} has no +Inf bucket", "scrape it whole", line
+                self.file, f"the histogram {name} has no +Inf bucket", "save the full /metrics output", line
             )
         below, counts = 0.0, []
         for upper, value in found:
             if value < below - 1e-9 or value != round(value):
                 raise InputError.single(
                     self.file,
-                    f"the histogram {name} is damaged: {value:g} measurements up to {upper:g} s, "
-                    f"but {below:g} up to the bucket before",
-                    "scrape it again",
+                    f"the histogram {name} is damaged: bucket le={upper:g} has a cumulative count of {value:g}, the "
+                    f"previous bucket {below:g}",
+                    "scrape /metrics again",
                     line,
                 )
             counts.append(round(value - below))
@@ -115,22 +115,23 @@ class Scrape:
         if self.server != earlier.server:
             raise InputError.single(
                 self.file,
-                f"another server than in {earlier.file}: {self.server or 'no id'} and {earlier.server or 'no id'}",
-                "the difference of two scrapes needs two of one server",
+                f"server ID {self.server or 'no id'} differs from {earlier.server or 'no id'} in {earlier.file}",
+                "both scrapes must come from the same server",
                 self.line("etcd_server_id"),
             )
         if self.value(_STARTED) != earlier.value(_STARTED) and math.isfinite(self.value(_STARTED)):
             raise InputError.single(
                 self.file,
-                f"the server was restarted after {earlier.file} was taken: its start time is another",
-                "use each scrape alone, or two of one run of the server",
+                f"the server was restarted after {earlier.file} was scraped (its start time changed)",
+                "use each scrape separately, or two with no restart between them",
                 self.line(_STARTED),
             )
         if self.taken < earlier.taken:
             raise InputError.single(
                 self.file,
-                f"taken {earlier.taken - self.taken:.3g} s before {earlier.file}, which should be the earlier one",
-                "give the earlier scrape first; or the clocks differ: say when with `# scraped at: <Unix time>`",
+                f"scrapes are out of order: this one was taken {earlier.taken - self.taken:.3g} s before "
+                f"{earlier.file}",
+                "pass the earlier scrape first, or correct its time with a line `# scraped at: <Unix time>`",
             )
         values = dict(self.values)
         for key, before in earlier.values.items():
@@ -139,11 +140,11 @@ class Scrape:
                 continue
             now = values.get(key)
             if now is None or now < before - 1e-9:
-                gone = "is gone" if now is None else f"went backwards, from {before:g} to {now:g}"
+                gone = "disappeared" if now is None else f"went backwards, from {before:g} to {now:g}"
                 raise InputError.single(
                     self.file,
                     f"the counter {name} {gone} since {earlier.file}: the server was restarted in between",
-                    "use each scrape alone, or two of one run of the server",
+                    "use each scrape separately, or two with no restart between them",
                     self.lines.get(key, 0),
                 )
             values[key] = now - before
@@ -181,8 +182,8 @@ def parse_scrape(text: str, file: str, taken: float, machine: str = "") -> Scrap
     if started > taken + 1.0:
         raise InputError.single(
             file,
-            f"the server says that it started {started - taken:.3g} s after the scrape was taken",
-            "the clocks differ: say when it was taken with a line `# scraped at: <Unix time>`",
+            f"the server's start time is {started - taken:.3g} s after the scrape was taken",
+            "the clocks differ; set the scrape time with a line `# scraped at: <Unix time>`",
             scrape.line(_STARTED),
         )
     return scrape
@@ -200,13 +201,13 @@ def _samples(text: str, file: str) -> tuple[dict[tuple[str, Labels], float], dic
             found = [s for family in text_string_to_metric_families(line + "\n") for s in family.samples]
         except (ValueError, IndexError, KeyError) as error:
             raise InputError.single(
-                file, f"not a line of Prometheus' text format: {error}", "scrape it again", number
+                file, f"invalid Prometheus text format: {error}", "scrape /metrics again", number
             ) from None
         for sample in found:
             key = (sample.name, frozenset(sample.labels.items()))
             if key in values:
-                raise InputError.single(file, f"{sample.name} stands twice with the same labels", "", number)
+                raise InputError.single(file, f"{sample.name} appears twice with the same labels", "", number)
             values[key], lines[key] = float(sample.value), number
     if not values:
-        raise InputError.single(file, "there is no metric in it", "is it a scrape of /metrics?", 1)
+        raise InputError.single(file, "the file contains no metrics", "pass the output of /metrics", 1)
     return values, lines

@@ -46,7 +46,7 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
             raise InputError.single(
                 run.file,
                 f"the step {run.kind} ended {run.start - run.end:.3g} s before it began: the clock was set back",
-                "leave this run out",
+                "omit this run",
                 run.line,
             )
         kinds.setdefault(run.kind, []).append(run)
@@ -61,7 +61,7 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
                 "s",
                 planned.quantile(0.05),
                 planned.quantile(0.95),
-                planned.source or "[E] the plan",
+                planned.source or "[E] planned step duration",
             )
         measured = [Measured.exactly(max(run.end - run.start, 1e-3)) for run in found]
         prior = Prior.of(old) if old else Prior.vague(sorted(m.low for m in measured)[len(measured) // 2])
@@ -72,10 +72,10 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
             "s",
             "median",
             posterior.median,
-            f"posterior of a lognormal; prior: {'the row replaced, within a factor of 5' if old else 'vague'}",
+            f"lognormal posterior; prior: {'previous value, within a factor of 5' if old else 'vague'}",
             _evidence(kind, found),
             old,
-            meaning=f"one step {kind}, from intent to result",
+            meaning=f"duration of one {kind} step",
         )
 
 
@@ -86,7 +86,7 @@ def _evidence(kind: str, runs: Sequence[StepRun]) -> tuple[Evidence, ...]:
     return tuple(
         Evidence(
             file,
-            f"steps {kind}",
+            f"{kind} steps",
             len(found),
             datetime.datetime.fromtimestamp(found[0].start, datetime.UTC).date().isoformat(),
             found[0].line,

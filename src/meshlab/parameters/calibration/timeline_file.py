@@ -32,16 +32,14 @@ def parse_history(text: str, file: str) -> History:
     """Gives the history written in a text; see `read_history`."""
     data = parse_json(text, file)
     if not isinstance(data, dict) or not {"origin", "horizon_s", "intervals"} <= data.keys():
-        raise InputError.single(
-            file, "this is not a timeline: it needs origin, horizon_s and intervals", "", 1
-        )
+        raise InputError.single(file, "not a timeline: origin, horizon_s and intervals are required", "", 1)
     problems = list(_problems(data))
     if problems:
         from meshlab.model.spec.places import Places
 
         places = Places(file, parse_yaml(text, file))
         raise InputError(
-            Problem(file, *places.of(where), message, "leave this evidence out, or mend the clock")
+            Problem(file, *places.of(where), message, "correct the timeline or omit this file")
             for where, message in problems
         )
     try:
@@ -53,38 +51,39 @@ def parse_history(text: str, file: str) -> History:
 def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
     horizon = data["horizon_s"]
     if not _number(horizon) or horizon < 0:
-        yield ("horizon_s",), f"the horizon is no length of time: {horizon!r}"
+        yield ("horizon_s",), f"horizon_s must be a non-negative number, got {horizon!r}"
         return
     epoch = data.get("epoch")
     if epoch is not None and (not _number(epoch) or not 0 <= epoch <= LAST_EPOCH):
-        yield ("epoch",), f"the epoch is no Unix time: {epoch!r}"
+        yield ("epoch",), f"epoch must be a Unix timestamp, got {epoch!r}"
     last: dict[str, tuple[float, str]] = {}
     if not isinstance(data["intervals"], list):
-        yield ("intervals",), "intervals is no list"
+        yield ("intervals",), "intervals must be a list"
         return
     rows = [(i, row) for i, row in enumerate(data["intervals"]) if isinstance(row, dict)]
     for index, row in sorted(rows, key=lambda r: (str(r[1].get("component")), _start(r[1]))):
         where: Where = ("intervals", index)
         start, end, name = row.get("start_s"), row.get("end_s"), str(row.get("component"))
         if not (_number(start) and _number(end)):
-            yield where, f"an interval of {name} has no start_s and end_s"
+            yield where, f"an interval of {name} needs numeric start_s and end_s"
             continue
         if row.get("state") not in {str(state) for state in State}:
-            yield (*where, "state"), f"{row.get('state')!r} is no state"
+            yield (*where, "state"), f"unknown state {row.get('state')!r}"
         if end < start:
             yield (
                 (*where, "end_s"),
-                f"{name} was {row.get('state')} for {end - start:.6g} s: it ended before it began",
+                f"{name} has an interval ({row.get('state')}) of negative length ({end - start:.6g} s)",
             )
         elif (
             start < -1e-9 and end > 0
         ) or end > horizon + 1e-6:  # what lines tell of the time before is left out
-            yield where, f"{name}: {start:g} to {end:g} s is not within the {horizon:g} s that were watched"
+            yield where, f"{name}: the interval {start:g} to {end:g} s is outside the {horizon:g} s recording"
         before = last.get(name)
         if before is not None and start < before[0] - 1e-9 and end >= start:
             yield (
                 where,
-                f"{name} is {row.get('state')} from {start:g} s, but {before[1]} until {before[0]:g} s",
+                f"intervals overlap: {name} is {row.get('state')} from {start:g} s, but {before[1]} until "
+                f"{before[0]:g} s",
             )
         last[name] = (max(end, before[0] if before else end), str(row.get("state")))
     listed = data.get("series", ())

@@ -75,8 +75,8 @@ def _bring_back(topology: Topology, parameters: Parameters, now: Situation, comp
         return Action(
             "restore",
             f"restore {component}",
-            "the voters have power but do not reach each other",
-            (f"restore {component}", f"{now.group.name} goes on by itself: nothing else is to be done"),
+            "the voters are running but cannot reach each other",
+            (f"restore {component}", f"wait for {now.group.name} to recover; it needs no other action"),
             exposure(parts, now.breakers),
             then.margin,
             True,
@@ -84,19 +84,21 @@ def _bring_back(topology: Topology, parameters: Parameters, now: Situation, comp
             component,
         )
     parts.append(max((topology.machine(v).boot for v in back), key=lambda boot: boot.mean))
-    steps = [f"restore {component}" if part.kind != "machine" else f"bring {component} back with its disk"]
+    steps = [
+        f"restore {component}" if part.kind != "machine" else f"bring {component} back with its disk intact"
+    ]
     if _sealed_after_restart(topology, now.group):
         parts.append(parameters.distribution("vault.unseal-by-people"))
         steps.append(
-            f"unseal Vault on {joined(back)}: a Shamir-sealed pod comes back sealed and waits for the key holders"
+            f"unseal Vault on {joined(back)}: with a Shamir seal, a restarted pod needs the unseal keys"
         )
     steps.append(
-        f"wait until {now.group.name} has {joined(back)} as {'a voter' if len(back) == 1 else 'voters'} again"
+        f"wait for {joined(back)} to rejoin {now.group.name} as {'a voter' if len(back) == 1 else 'voters'}"
     )
     return Action(
         "bring-back",
         f"bring back {component}",
-        f"the data of {joined(back)} is still there: a short catch-up, no membership change",
+        f"the data on {joined(back)} is intact: a short catch-up, no membership change",
         tuple(steps),
         exposure(parts, now.breakers),
         then.margin,
@@ -113,10 +115,10 @@ def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situat
         return Action(
             "unseal",
             f"unseal {name} on {voters}",
-            "its machines answer and it does not serve: most likely its pods are sealed",
+            "Vault is unavailable although its machines are up; the pods are probably sealed",
             (
-                "ask each pod (vault status): sealed, without a leader, or unable to write its audit log",
-                f"unseal those of {voters} that are sealed, until {now.group.quorum} are open",
+                "check each pod (vault status) for a seal, a missing leader or an unwritable audit log",
+                f"unseal the pods on {voters} until at least {now.group.quorum} are unsealed",
             ),
             exposure([parameters.distribution("vault.unseal-by-people")], now.breakers),
             after,
@@ -126,16 +128,16 @@ def _of_the_group_itself(topology: Topology, parameters: Parameters, now: Situat
         )
     return Action(
         "find-out",
-        f"find out why {name} does not serve",
-        "its machines answer: the fault is in the group itself, and how long it takes is not known",
+        f"find out why {name} is unavailable",
+        "the machines are up, so the fault is in the Raft group itself; the repair time is unknown",
         (
-            "ask each member (talosctl etcd status, talosctl etcd alarm list): an alarm, a learner, a full disk",
-            "then ask again with what it is: meshlab advise --state NAME=nospace, learner or removed",
+            "check each member for alarms, learner status or a full disk (talosctl etcd status, etcd alarm list)",
+            "rerun with the result: meshlab advise --state NAME=nospace (or learner, removed)",
         ),
         None,
         after,
         True,
-        "no time is known for a fault that is not",
+        "no repair time: the fault is not identified",
         name,
     )
 
@@ -151,12 +153,10 @@ def _replace(topology: Topology, parameters: Parameters, now: Situation, voter: 
     moved = _moved(topology, machine, place)
     then = situation(moved, moved.raft_group(now.group.name), now.down - {voter})
     if now.group.engine == "etcd":
-        remove = (
-            f"remove the dead member {voter} first (talosctl etcd remove-member), from a voter that is up"
-        )
-        join = "Talos adds it as a learner and promotes it once it has caught up"
+        remove = f"remove the failed member {voter} first (talosctl etcd remove-member on a healthy voter)"
+        join = "Talos adds the new member as a learner and promotes it once it has caught up"
     else:
-        remove = f"remove the dead peer {voter} first (raft remove-peer), at the active node"
+        remove = f"remove the failed peer {voter} first (raft remove-peer on the active node)"
         join = "unseal and join an empty pod; autopilot promotes it after its stabilisation time"
     where = f" in {place}" if place != machine.zone else ""
     parts = [parameters.distribution(f"{_engine(now.group)}.member-replace"), machine.boot]
@@ -164,9 +164,9 @@ def _replace(topology: Topology, parameters: Parameters, now: Situation, voter: 
         parts.append(parameters.distribution("vault.unseal-by-people"))
     return Action(
         "replace",
-        f"replace {voter} by a new machine{where}",
-        "for a machine whose disk is gone for good",
-        (remove, f"launch a new control-plane machine{where} with the same machine config", join),
+        f"replace {voter} with a new machine{where}",
+        "use this if the machine's disk is permanently lost",
+        (remove, f"launch a new control-plane node{where} with the same machine config", join),
         exposure(parts, now.breakers),
         then.margin,
         True,
@@ -180,29 +180,29 @@ def _rebuild(topology: Topology, parameters: Parameters, now: Situation) -> Acti
     steps: tuple[str, ...]
     if now.group.engine == "etcd":
         steps = (
-            f"copy the data of every survivor away first ({joined(now.up)}): talosctl cp "
-            "/var/lib/etcd/member/snap/db (a snapshot by the API needs a quorum)",
-            "make certain that the lost voters stay off: two of them that come back would be a second cluster",
-            "reset EPHEMERAL on the control-plane machines, until every etcd is Preparing",
-            f"talosctl bootstrap --recover-from=db --recover-skip-hash-check on {survivor}, on no other machine",
-            "let the others join, one after the other",
+            f"back up etcd on every surviving member first ({joined(now.up)}): talosctl cp "
+            "/var/lib/etcd/member/snap/db (an API snapshot needs quorum)",
+            "keep the failed voters powered off: if two return, they form a second cluster",
+            "wipe EPHEMERAL on the control-plane nodes (destroys their etcd data) until every etcd is Preparing",
+            f"run talosctl bootstrap --recover-from=db --recover-skip-hash-check on {survivor} only",
+            "let the other control-plane nodes join one at a time",
         )
-        source = "facts 5.5 disaster recovery [S]"
+        source = "Talos documentation, Disaster recovery [S]"
     else:
         steps = (
-            f"copy the raft data of every survivor away first ({joined(now.up)})",
-            "make certain that the lost voters stay off",
-            f"write raft/peers.json with {joined(now.up)} alone, restart that pod, unseal it",
-            "join empty pods, one after the other; or restore the last raft snapshot into a new group",
+            f"back up the Raft data of every surviving pod first ({joined(now.up)})",
+            "keep the failed voters powered off",
+            f"write raft/peers.json listing only {joined(now.up)}, then restart and unseal that pod",
+            "join empty pods one at a time, or restore the latest Raft snapshot into a new cluster",
         )
-        source = "OpenBao and Vault: lost quorum recovery by peers.json [R]"
+        source = "OpenBao and Vault: lost quorum recovery with peers.json [R]"
     parts = [parameters.distribution(f"{_engine(now.group)}.member-replace"), topology.machine(survivor).boot]
     if _sealed_after_restart(topology, now.group):
         parts.append(parameters.distribution("vault.unseal-by-people"))
     return Action(
         "rebuild",
-        f"rebuild {now.group.name} from the data of {joined(now.up)}",
-        "only when the lost voters never come back: what a quorum committed may be missing on the survivors",
+        f"rebuild {now.group.name} from the data on {joined(now.up)}",
+        "only if the failed voters are permanently lost: committed writes that the survivors lack are lost",
         steps,
         exposure(parts, ()),
         0,
@@ -238,4 +238,4 @@ def _sealed_after_restart(topology: Topology, group: RaftGroup) -> bool:
 
 def _repair_source(part: Component) -> str:
     spread = part.reliability.repair.source if part.reliability else ""
-    return f"repair time of {part.name}: {spread or part.source or 'not stated'}"
+    return f"repair time of {part.name}: {spread or part.source or 'no source given'}"

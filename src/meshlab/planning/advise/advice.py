@@ -33,19 +33,17 @@ class Advice:
         now, voters = self.now, len(self.now.group.voters)
         has = f"{self.group} has {len(now.up)} of {voters} voters"
         if self.group in now.down:
-            return (
-                f"{self.group} does not serve, though the machines of {len(now.up)} of {voters} voters are up"
-            )
+            return f"{self.group} is unavailable, although {len(now.up)} of {voters} voter machines are up"
         if not now.serving and len(now.up) >= now.group.quorum:
-            return f"{has}, but they cannot reach each other: it does not serve"
+            return f"{has}, but they cannot reach each other: unavailable"
         if not now.serving:
             return f"{has} and needs {now.group.quorum}: no quorum, no writes"
+        spare = f"can lose {now.margin} more" if now.margin else "one more failure loses quorum"
         if self.full:
-            spare = f"may lose {now.margin} more" if now.margin else "ends with the next loss"
-            return f"{has} and refuses writes (NOSPACE); its quorum stands, and {spare}"
+            return f"{has} and quorum, but rejects writes (NOSPACE); {spare}"
         if now.margin == 0:
-            return f"{has} and needs {now.group.quorum}: it serves, and the next loss ends that"
-        return f"{has}: it serves and may lose {now.margin} more"
+            return f"{has} and needs {now.group.quorum}: available; {spare}"
+        return f"{has}: available; {spare}"
 
     def to_dict(self) -> dict[str, Any]:
         """Gives the advice as plain data (times in seconds, rates per year)."""
@@ -103,7 +101,7 @@ def advise(
     >>> from meshlab.model.spec import reference
     >>> etcd, vault = advise(reference(), {"master-2"})
     >>> etcd.verdict
-    'etcd has 2 of 3 voters and needs 2: it serves, and the next loss ends that'
+    'etcd has 2 of 3 voters and needs 2: available; one more failure loses quorum'
     >>> etcd.actions[0].what
     'bring back master-2'
     """

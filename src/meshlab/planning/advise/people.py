@@ -10,8 +10,8 @@ from meshlab.planning.advise.advice import Advice
 from meshlab.planning.advise.words import joined
 
 KEY_HOLDERS = "the holders of Vault's unseal keys"
-OPERATOR = "whoever runs the control plane (an admin's talosconfig)"
-DATA_OWNER = "whoever may decide that committed data are given up"
+OPERATOR = "the control-plane operator (with an admin talosconfig)"
+DATA_OWNER = "someone authorised to accept the loss of committed data"
 
 
 @dataclass(frozen=True)
@@ -44,7 +44,7 @@ def whom_to_wake(
     """
     groups = tuple(groups)
     needed = [(_looks_after(topology, name), f"{name} is down", [name]) for name in down]
-    needed += [(OPERATOR, f"{name} is not well", [name]) for name in unwell]
+    needed += [(OPERATOR, f"{name} is unhealthy", [name]) for name in unwell]
     for advice in groups:
         needed += _for_group(topology, advice, sealed)
     why: dict[str, dict[str, None]] = {}
@@ -61,11 +61,11 @@ def _looks_after(topology: Topology, name: str) -> str:
     if part.kind in ("site", "zone", "machine", "group") and (machines := topology.machines_in(name)):
         site = machines[0].site
         if machines[0].instance_type:
-            return f"whoever has the cloud account of {site}"
-        return f"whoever can get at the machines in {site}"
+            return f"the cloud account owner for {site}"
+        return f"on-site staff at {site}"
     if part.kind in ("link", "overlay"):
-        return "whoever runs the network"
-    return f"whoever runs {name}" if part.kind == "workload" else OPERATOR
+        return "the network operator"
+    return f"the operator of {name}" if part.kind == "workload" else OPERATOR
 
 
 def _for_group(
@@ -76,16 +76,16 @@ def _for_group(
     closed = [voter for voter in now.group.voters if voter in sealed] if seals else []
     if "shamir" in seals:
         if closed:
-            yield KEY_HOLDERS, f"only they can unseal {joined(closed)}", closed
+            yield KEY_HOLDERS, f"the unseal keys are needed to unseal {joined(closed)}", closed
         if away := [voter for voter in now.lost if voter not in closed]:
-            yield KEY_HOLDERS, f"a pod that starts anew on {joined(away)} is sealed", away
+            yield KEY_HOLDERS, f"Vault on {joined(away)} will be sealed after a restart", away
         if name in now.down:
-            yield KEY_HOLDERS, f"the pods of {name} are most likely sealed", [name]
+            yield KEY_HOLDERS, f"the {name} pods are probably sealed", [name]
     elif closed:
         yield (
-            "whoever has the key service that unseals Vault",
-            f"it has not unsealed {joined(closed)}",
+            "the operator of Vault's auto-unseal KMS",
+            f"auto-unseal has not unsealed {joined(closed)}",
             closed,
         )
     if advice.actions and not any(action.keeps_data for action in advice.actions):
-        yield DATA_OWNER, f"{name} gets a quorum only by a rebuild", [name]
+        yield DATA_OWNER, f"{name} must be rebuilt to regain quorum", [name]

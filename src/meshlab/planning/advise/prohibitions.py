@@ -48,7 +48,7 @@ def _restarts(topology: Topology, now: Situation) -> tuple[Prohibition, ...]:
         return (
             Prohibition(
                 f"take {more} of {', '.join(now.up)} down at once",
-                f"{now.group.name} may lose {now.margin} more; talosctl upgrade with several nodes runs side by side",
+                f"{now.group.name} can lose only {now.margin} more; talosctl upgrade runs on all given nodes at once",
             ),
         )
     return ()
@@ -62,14 +62,14 @@ def _additions(now: Situation) -> tuple[Prohibition, ...]:
     need = total // 2 + 1
     if now.serving and len(now.up) < need:
         why = (
-            f"{total} voters need {need}; {len(now.up)} are up, so {now.group.name} stops until the new one has caught "
-            "up, and for good if it never does"
+            f"{total} voters need a quorum of {need} and {len(now.up)} are up, so {now.group.name} is unavailable "
+            "until the new voter catches up (permanently if it never does)"
         )
     elif now.serving:
-        why = f"the quorum would rise to {need} of {total} while {len(now.lost)} voters are dead: remove them first"
+        why = f"quorum would rise to {need} of {total} with {len(now.lost)} down; remove failed voters first"
     else:
-        why = "a membership change needs a quorum: it would hang"
-    return (Prohibition("add a voter before the dead one is removed", why),)
+        why = "a membership change hangs without quorum"
+    return (Prohibition("add a voter before removing the failed one", why),)
 
 
 def _removals(now: Situation) -> tuple[Prohibition, ...]:
@@ -78,7 +78,7 @@ def _removals(now: Situation) -> tuple[Prohibition, ...]:
         return (
             Prohibition(
                 f"remove {either(now.up)} from {now.group.name}",
-                f"it is up: without it {len(now.up) - 1} of {total} voters would be left and {total // 2 + 1} needed",
+                f"removing a healthy voter leaves {len(now.up) - 1} of {total} up, and quorum needs {total // 2 + 1}",
             ),
         )
     return ()
@@ -90,7 +90,7 @@ def _wipes(now: Situation) -> tuple[Prohibition, ...]:
     return (
         Prohibition(
             f"reset or wipe {either(now.up)}",
-            f"what is left of {now.group.name}'s data is there; copy it away before anything else",
+            f"this destroys the only remaining {now.group.name} data; back it up first",
         ),
     )
 
@@ -101,13 +101,13 @@ def _second_bootstrap(now: Situation) -> tuple[Prohibition, ...]:
     if now.group.engine == "etcd":
         what, why = (
             "run talosctl bootstrap, or recover from a snapshot",
-            "nothing in the API prevents a second cluster with the same id beside the first",
+            "this can create a second etcd cluster with the same ID; the API does not prevent it",
         )
     else:
         what, why = (
             "initialise a new Vault, or write peers.json",
-            "the pods that are there hold the only data; a second group with new keys would stand beside them",
+            "the existing pods hold the only data; this would create a second Vault cluster with new keys",
         )
     if now.serving:
         return (Prohibition(what, why),)
-    return (Prohibition(f"{what}, before it is certain that {joined(now.lost)} never come back", why),)
+    return (Prohibition(f"{what}, unless the loss of {joined(now.lost)} is permanent", why),)

@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
 DAY = 86_400.0
 ETCD_QUOTA = 2_147_483_648.0
-"""Bytes; the default of --quota-backend-bytes [S A.etcd quota_backend_bytes_default]."""
+"""Bytes; etcd's default --quota-backend-bytes."""
 WIREGUARD_RATE = 3e9
-"""Bits a second of one tunnel, kernel WireGuard on one core [E, facts E: 3 Gbit/s per flow, 1.5 to 5]."""
+"""Bits per second of one kernel WireGuard tunnel on one core (estimate; range 1.5 to 5 Gbit/s)."""
 
 
 @dataclass(frozen=True)
@@ -92,7 +92,7 @@ def _disk(machine: Machine, loads: Sequence[Runs], worlds: Worlds) -> Claim:
         _sum(worlds, loads, "size"),
         _sum(worlds, loads, "growth"),
         data_disk(machine),
-        "the node stops at a full disk and has to be synced anew on a larger one",
+        "the chain node stops and must be resynced on a larger disk",
         tuple(w.name for w in loads),
         "; ".join(worlds.source(w.kind, "size") for w in loads),
         _sources(worlds, loads, "growth"),
@@ -109,7 +109,7 @@ def _endurance(machine: Machine, disk: Disk, loads: Sequence[Runs], worlds: Worl
         np.zeros(worlds.count),
         _sum(worlds, loads, "writes"),
         disk.endurance,
-        "the vendor's rated writes are used up: replace the disk before it fails",
+        "the disk exceeds its rated write endurance and must be replaced",
         tuple(w.name for w in loads),
         "; ".join(worlds.source(w.kind, "writes") for w in loads),
         _sources(worlds, loads, "writes"),
@@ -124,8 +124,8 @@ def _taken(
 
     here = [w for w in topology.workloads if machine.name in w.machines[: w.replicas]]
     for resource, quantity, consequence in (
-        ("cores", "cores-growth", "the node no longer keeps up with its chain"),
-        ("memory", "memory-growth", "the kernel kills the node, which then has to catch up"),
+        ("cores", "cores-growth", "the chain node falls behind"),
+        ("memory", "memory-growth", "the chain node is OOM-killed and must catch up"),
     ):
         limit = float(getattr(machine, resource))
         taken = {w.name: needs.of(w, resource) for w in here}
@@ -167,7 +167,7 @@ def _traffic(subject: str, what: str, limit: float, loads: Sequence[Runs], world
         _sum(worlds, loads, "traffic"),
         daily,
         limit,
-        "the nodes no longer keep up with their chains",
+        "the chain nodes fall behind",
         tuple(dict.fromkeys(w.name for w in loads)),
         "; ".join(worlds.source(w.kind, "traffic") for w in loads),
         # What is added in a year is a share of the traffic: both are in the date.
@@ -214,9 +214,9 @@ def _tunnels(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]
         bits,
         np.zeros(worlds.count),
         WIREGUARD_RATE,
-        "consensus and watches wait for the cipher",
+        "encryption delays Raft and watch traffic",
         tuple(g.name for g in groups),
-        f"E.wireguard kernel_throughput_per_core 3 Gbit/s [E]; {traffic()['etcd-entry'].source}",
+        f"E.wireguard kernel_throughput_per_core [E]: 3 Gbit/s; {traffic()['etcd-entry'].source}",
         (),
     )
 
@@ -231,14 +231,10 @@ def _databases(topology: Topology, worlds: Worlds, runs: Mapping[str, Runs]) -> 
                 worlds(ETCD, "size"),
                 worlds(ETCD, "growth"),
                 group.quota or ETCD_QUOTA,
-                "NOSPACE alarm: only reads and deletes until compacted, defragmented and disarmed",
+                "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it",
                 (group.name,),
                 f"{worlds.source(ETCD, 'size')}; "
-                + (
-                    "the quota as the design says [T]"
-                    if group.quota
-                    else "A.etcd quota_backend_bytes_default [S]"
-                ),
+                + ("configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"),
                 worlds.sources(ETCD, "growth"),
             )
     for workload in topology.workloads:
@@ -251,7 +247,7 @@ def _databases(topology: Topology, worlds: Worlds, runs: Mapping[str, Runs]) -> 
                 worlds(name, "size"),
                 worlds(name, "growth"),
                 workload.storage,
-                "raft cannot append: writes fail",
+                "writes fail because Raft cannot append to its log",
                 (workload.name,),
                 worlds.source(name, "size"),
                 worlds.sources(name, "growth"),

@@ -19,19 +19,14 @@ SYSTEM_PODS = {"control-plane": 7, "worker": 3}
 """Static pods, flannel, kube-proxy and a CoreDNS pod, as Talos runs them; three for a worker [E]."""
 MOST_NODES = 5_000.0
 NODE_MASK = 24
-_HOW_MUCH = {
-    "cores": "how many cores there are",
-    "memory": "how much memory there is",
-    "storage": "which disks there are",
-}
+_HOW_MUCH = {"cores": "CPU core count", "memory": "memory size", "storage": "disk sizes"}
 
 
 @dataclass(frozen=True)
 class Fit:
-    """Whether one machine (or the cluster) has enough of one resource; `reason` says why not, with both numbers.
+    """Whether a machine (or the cluster) has enough of one resource; `reason` describes any shortfall.
 
-    ``unknown`` says what is not known of it, and how to say it: then not everything was held against something.
-    ``advice`` says where there is enough, but less than is advised.
+    ``unknown`` names missing inputs that prevented a full check; ``advice`` flags less than the recommended amount.
     """
 
     machine: str
@@ -45,13 +40,12 @@ class Fit:
 
 
 def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
-    """Gives, for every machine, whether cores, memory, data disk, disk writes and pods suffice.
+    """Check the CPU, memory, storage, disk performance and pod count of every machine.
 
-    What a workload takes is what the spec asks for or what its client needs (``data/needs.csv``, ``data/growth.csv``),
-    whichever is more; sizes are those of the `day`, by default today. A control-plane machine needs Talos' minimum
-    beside its pods. A node runs at most min(110, 10 x cores) pods [S D.k8s limit_pods_per_node]. The cluster has at
-    most 5,000 nodes [S D.k8s limit_nodes], and one pod network of /24 for each of them in its pod range [S
-    kube-controller-manager --node-cidr-mask-size-ipv4 24].
+    A workload uses its request in the spec or its client's minimum (``data/needs.csv``, ``data/growth.csv``),
+    whichever is larger. Data sizes are projected to `day` (default: today). Control-plane nodes also need the
+    Talos minimum. Kubernetes' scalability thresholds apply: min(110, 10 x cores) pods per node and 5,000 nodes,
+    each with a /24 from the pod CIDR.
     """
     found: list[Fit] = []
     needs, media = Needs(topology, day), disks()
@@ -63,7 +57,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         found += _storage(machine, loads, needs)
         if machine.cores:
             pods, most = float(len(loads) + SYSTEM_PODS[machine.role]), float(min(110, 10 * machine.cores))
-            reason = "" if pods <= most else f"{pods:g} pods are to run on {machine.name}, it takes {most:g}"
+            reason = "" if pods <= most else f"{machine.name} needs {pods:g} pods, its limit is {most:g}"
             found.append(Fit(machine.name, "pods", pods, most, pods <= most, reason))
         found += _writes(machine, loads, topology, needs, media)
         found[begin:] = [_as_stated(machine, fit) for fit in found[begin:]]
@@ -77,9 +71,11 @@ def _as_stated(machine: Machine, fit: Fit) -> Fit:
     if stated(machine, assumed):
         return fit
     if fit.reason:
-        return replace(fit, reason=f"{fit.reason} (assumed: the design does not say)")
+        return replace(fit, reason=f"{fit.reason} (size assumed during import)")
     unknown = (
-        f"{_HOW_MUCH[fit.resource]}; assumed, say {assumed} in the spec" if fit.resource in _HOW_MUCH else ""
+        f"{_HOW_MUCH[fit.resource]} (assumed); set `{assumed}` in the spec"
+        if fit.resource in _HOW_MUCH
+        else ""
     )
     return replace(fit, unknown="; ".join(filter(None, (fit.unknown, unknown))), advice="")
 
@@ -109,9 +105,9 @@ def shown(resource: str, value: float) -> str:
 
 
 def amount(resource: str, value: float) -> str:
-    """Gives an amount with the name of the resource: ``48 GiB of memory``, ``18.5 cores``, ``3,000 IOPS of xvda``."""
+    """Gives an amount with the name of the resource: ``48 GiB of memory``, ``18.5 cores``, ``3,000 IOPS on xvda``."""
     joint = " " if resource == "cores" or resource.startswith("IOPS") else " of "
-    return f"{shown(resource, value)}{joint}{resource}"
+    return f"{shown(resource, value)}{joint}{resource.replace(' of ', ' on ')}"
 
 
 def _of_machine(machine: Machine, loads: Sequence[Pods], resource: str, needs: Needs) -> Fit:
@@ -130,13 +126,11 @@ def _of_machine(machine: Machine, loads: Sequence[Pods], resource: str, needs: N
             f"Talos needs {amount(resource, least)}, {machine.name} has {shown(resource, available)}"
         )
     reasons += [
-        f"{one.name} is given {amount(resource, one.asked)} and needs {shown(resource, one.least)}"
+        f"{one.name} requests {amount(resource, one.asked)} but needs {shown(resource, one.least)}"
         for one in taken
         if 0 < one.asked < one.least and not total.reason
     ]
-    unknown = (
-        f"how much of its {resource} {', '.join(silent)} takes; say {resource} in the spec" if silent else ""
-    )
+    unknown = f"{resource} used by {', '.join(silent)}; set `{resource}` in the spec" if silent else ""
     used = max(total.used, least)
     return Fit(
         machine.name, resource, used, available, not reasons, "; ".join(reasons), unknown, total.advice
@@ -154,12 +148,12 @@ def _judged(
     advised = sum(max(one.advised, one.takes) for one in taken)
     scarce = [one for one in taken if 0 < one.least <= one.asked < one.advised]
     advice = [
-        f"{one.name} is given {amount(resource, one.asked)}, advised: {shown(resource, one.advised)}"
+        f"{one.name} requests {amount(resource, one.asked)}, recommended: {shown(resource, one.advised)}"
         for one in scarce
     ]
     if not advice and advised > available:
         there, wanted = shown(resource, available), amount(resource, advised)
-        advice = [f"{wanted} are advised for {' and '.join(users)}, there are {there}"]
+        advice = [f"{wanted} recommended for {' and '.join(users)}, {there} available"]
     return Fit(where, resource, used, available, not reason, reason, "", "" if reason else "; ".join(advice))
 
 
@@ -178,7 +172,7 @@ def _storage(machine: Machine, loads: Sequence[Pods], needs: Needs) -> Iterator[
             f"Talos needs {size(least.least)}, {machine.name}'s {system.name} has {size(system.size)}"
         )
     given = [
-        f"{one.name} asks for {size(one.asked)} of storage and takes {size(one.least)} today"
+        f"{one.name} requests {size(one.asked)} of storage but already needs {size(one.least)}"
         for one in taken
         if 0 < one.asked < one.least
     ]
@@ -187,7 +181,7 @@ def _storage(machine: Machine, loads: Sequence[Pods], needs: Needs) -> Iterator[
         for one, pods in zip(taken, loads, strict=True)
         if isinstance(pods, Workload) and not one.sources
     ]
-    unknown = f"how much {', '.join(silent)} stores; add it to data/growth.csv" if silent else ""
+    unknown = f"data size of {', '.join(silent)}; add it to data/growth.csv" if silent else ""
     advice = "" if reasons else "; ".join(given)
     yield Fit(
         machine.name, "storage", found.used, disk.size, not reasons, "; ".join(reasons), unknown, advice
@@ -212,7 +206,7 @@ def _writes(
             if does:
                 yield _judged(machine.name, what, does, taken)
             else:
-                yield _unknown(machine.name, what, f"the {what}", resource)
+                yield _unknown(machine.name, what, what, resource)
 
 
 def _does(disk: Disk, resource: str, media: Media) -> float:
@@ -228,16 +222,16 @@ def _unsaid(topology: Topology) -> Iterator[Fit]:
     placed = {name for w in chains for name in w.machines[: w.replicas]}
     for machine in topology.machines:
         if machine.name in placed and not machine.network_rate:
-            yield _unknown(machine.name, "network", "how quick its network is", "network-rate")
+            yield _unknown(machine.name, "network", "network speed", "network-rate")
     for site in topology.sites:
         ways = [x.bandwidth for x in topology.links if site.name in (x.a, x.b) and x.a != x.b]
         inside = any(m.site == site.name and m.name in placed for m in topology.machines)
         if inside and site.place == "datacentre" and not max(ways, default=0.0):
-            yield _unknown(site.name, "uplink", "how wide its way out is", "bandwidth of a link")
+            yield _unknown(site.name, "uplink", "uplink bandwidth", "links[].bandwidth")
 
 
 def _unknown(where: str, resource: str, what: str, key: str) -> Fit:
-    return Fit(where, resource, 0.0, 0.0, True, "", f"{what}; say {key} in the spec")
+    return Fit(where, resource, 0.0, 0.0, True, "", f"{what}; set `{key}` in the spec")
 
 
 def _nodes(topology: Topology) -> tuple[Fit, ...]:
@@ -246,6 +240,10 @@ def _nodes(topology: Topology) -> tuple[Fit, ...]:
         return ()
     networks = 2.0 ** max(0, NODE_MASK - ip_network(topology.networks.pods).prefixlen)
     count, most = float(len(topology.machines)), min(MOST_NODES, networks)
-    what = f"{topology.networks.pods} has pod networks for" if networks <= MOST_NODES else "Kubernetes allows"
-    reason = "" if count <= most else f"{count:g} machines are to be nodes, {what} {most:g}"
+    what = (
+        f"the pod CIDR {topology.networks.pods} has subnets for"
+        if networks <= MOST_NODES
+        else "Kubernetes allows"
+    )
+    reason = "" if count <= most else f"the cluster has {count:g} nodes, but {what} only {most:g}"
     return (Fit(topology.name, "nodes", count, most, count <= most, reason),)

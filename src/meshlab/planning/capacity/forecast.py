@@ -23,12 +23,11 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class Resource:
-    """One limited resource of one machine or group, and when it is used up.
+    """The forecast for one limited resource of a machine or group.
 
-    ``used`` and ``limit`` are in `unit`; ``days_left`` is infinite where nothing grows; ``within_horizon`` is the
-    probability that it is used up within the horizon asked for; ``consequence`` says what happens then.
-    ``source`` is the provenance of what is used, ``growth_source`` that of how fast it grows; ``rests_on`` says what
-    that makes of the date (:func:`~meshlab.planning.tables.rests_on`).
+    ``used`` and ``limit`` are in `unit`; ``days_left`` is infinite without growth. ``within_horizon`` is the
+    probability of running out within the horizon, and ``consequence`` the effect. ``source`` and ``growth_source``
+    cite usage and growth; ``rests_on`` rates the growth data (:func:`~meshlab.planning.tables.rests_on`).
     """
 
     subject: str
@@ -46,12 +45,12 @@ class Resource:
 
     @property
     def fits(self) -> bool:
-        """Whether nine worlds of ten have room for what is there already."""
+        """Whether current usage, at the top of its 90 % interval, is within the limit."""
         return self.used.high <= self.limit
 
     @property
     def reason(self) -> str:
-        """Why it does not fit, with both numbers; empty when it does."""
+        """The shortfall, with demand and capacity; empty if the resource fits."""
         if self.fits:
             return ""
 
@@ -67,7 +66,7 @@ class Resource:
         return f"{need(self.users)} {used} {of}{self.resource}, {self.subject} has {show(self.limit)}"
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the row as plain data; infinite days are null."""
+        """Return JSON-compatible data; infinite days become None."""
         days = {key: _finite(value) for key, value in asdict(self.days_left).items()}
         return {
             **asdict(self),
@@ -127,21 +126,18 @@ def forecast(
     seed: int = 0,
     day: date | None = None,
 ) -> tuple[Resource, ...]:
-    """Gives every limited resource with the date at which it is used up, as a distribution.
+    """Forecast when each limited resource runs out, from the sizes and rates in ``data/growth.csv``.
+
+    Growth is linear in each sample: intervals reflect uncertainty in the rate, not daily noise.
 
     Parameters
     ----------
     horizon
-        Seconds from today for ``within_horizon``.
+        Planning period for ``within_horizon``, in seconds.
     samples, seed
-        Worlds; size, growth and wear of a workload are drawn once per world and enter every resource alike.
+        Monte Carlo sample count and seed. All resources share each sample's workload size, growth and wear.
     day
-        The day of the answer, to which sizes have grown since they were read; today where none is given.
-
-    Notes
-    -----
-    Growth is linear within a world: its spread is what is uncertain of the rate, not day-to-day noise, which
-    averages out over months. Sizes and rates with sources: ``data/growth.csv``.
+        Date to which data sizes are projected (default: today).
     """
     return tuple(one.resource(horizon) for one in prospects(topology, samples=samples, seed=seed, day=day))
 
@@ -167,7 +163,7 @@ def prospects_in(
     known
         Those of another design in the same worlds: what is alike in both is not computed again.
     """
-    method = f"{worlds.count} worlds, seed {worlds.seed}"
+    method = f"{worlds.count} samples, seed {worlds.seed}"
     there = {(one.claim.subject, one.claim.resource): one for one in known}
     found = []
     for claim in claims(topology, worlds, sent):
@@ -218,7 +214,7 @@ def _prospect(claim: Claim, method: str) -> Prospect:
 def _used(worlds: NDArray[np.float64], method: str) -> Estimate:
     first = float(worlds[0])
     if float(worlds.min()) == float(worlds.max()):
-        return Estimate(first, first, first, 0.9, "as the spec says")
+        return Estimate(first, first, first, 0.9, "from the spec")
     return Estimate.of(worlds, method=method)
 
 

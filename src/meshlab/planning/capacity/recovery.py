@@ -19,12 +19,9 @@ HOUR = 3_600.0
 
 @dataclass(frozen=True)
 class Recovery:
-    """Time until a chain node is at the tip again, or a voter has everything, in seconds.
+    """Seconds until a chain node or Raft voter has caught up; `way` is the faster method in most samples.
 
-    `way` is the faster way in most worlds.
-
-    ``never`` is the share of worlds in which catching up does not end, because blocks come as fast as they are
-    replayed: there a fresh snapshot is the only way.
+    ``never`` is the fraction of samples in which replay cannot outpace the chain, so a snapshot is required.
     """
 
     workload: str
@@ -46,11 +43,10 @@ def recoveries(
     samples: int = WORLDS,
     seed: int = 0,
 ) -> tuple[Recovery, ...]:
-    """Gives the time back to the tip of each chain workload after outages and a lost disk, and of a voter after one.
+    """Estimate catch-up times: of chain nodes after `outages` (seconds) or disk loss, of voters after disk loss.
 
-    After an outage of T seconds the node is T / block time behind and gains (replay rate - chain rate) blocks a
-    second; or it restores a snapshot (``resync``), whichever is faster [facts H]. After a lost disk: the disk is
-    replaced, then the node is synced anew.
+    After an outage, a chain node replays the missed blocks at (replay rate - chain rate) or restores a snapshot,
+    whichever is faster. Disk loss costs a replacement and a full resync.
     """
     import numpy as np
 

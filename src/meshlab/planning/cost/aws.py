@@ -42,7 +42,7 @@ def _instances(machines: Sequence[Machine], topology: Topology, draws: Draws) ->
     for (kind, region), count in sorted(counts.items()):
         where = f", {region}" if several else ""
         if not kind:
-            how = "say instance-type of the machines in the spec"
+            how = "set the machines' `instance-type` in the spec"
             yield unpriced(f"EC2 instances without a type{where}", count, "piece", how, draws)
         elif draws.priced(kind, region):
             yield hourly(f"EC2 {kind}{where}", kind, count, draws, region)
@@ -111,5 +111,5 @@ def _translated(machines: Sequence[Machine], moved: tuple[Flow, ...], draws: Dra
     out = [flow for flow in moved if flow.crosses == "internet"]
     share = sum(not m.public_address for m in machines) / len(machines)
     passed = share * sum((flow.bytes for flow in out), start=draws.zeros()) / GB
-    source = f"{draws.sources('price', 'nat-gb')}; instances send alike"
+    source = f"{draws.sources('price', 'nat-gb')}; assumes equal traffic per instance"
     return Line("NAT gateways, bytes", float(np.median(passed)), "GB", passed * draws.price("nat-gb"), source)

@@ -23,10 +23,9 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True)
 class CostItem:
-    """One line of the bill: how many of what unit, and USD a month with its 90 % interval.
+    """One cost item: quantity, unit, and USD per month with a 90 % interval.
 
-    ``missing`` says what has no price, and how to give it. An item with it has none at all; a total with it is at
-    least what stands there.
+    ``missing`` lists unknown prices and how to supply them. If it is set on the total, that is a lower bound.
     """
 
     item: str
@@ -37,7 +36,7 @@ class CostItem:
     missing: tuple[str, ...] = ()
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the line as plain data; a price that is not known is null."""
+        """Return JSON-compatible data; an unknown price becomes None."""
         unknown = self.missing and not self.monthly.high
         return {
             **asdict(self),
@@ -53,18 +52,18 @@ def monthly_cost(
     seed: int = 0,
     live_prices: dict[str, Row] | None = None,
 ) -> tuple[CostItem, ...]:
-    """Gives the monthly bill in USD; its last line is the total, drawn from the same worlds as its items.
+    """Return the monthly cost items in USD, followed by their total.
 
-    Prices come from ``data/prices.csv``, volumes from ``data/traffic.csv``, each with date and source. What has no
-    price is listed with what is missing, and makes the total a least one.
+    Prices come from ``data/prices.csv`` and traffic volumes from ``data/traffic.csv``. Items without a price are
+    listed too, and make the total a lower bound.
 
     Parameters
     ----------
     live_prices
-        Rows that replace those of the table, keyed like it (see `meshlab.live.aws.prices`).
+        Overrides for rows of the price table, with the same keys (see `meshlab.live.aws.prices`).
     """
     draws = Draws(samples, seed, live_prices)
-    method = f"{samples} worlds, seed {seed}"
+    method = f"{samples} samples, seed {seed}"
     lines = list(_lines(topology, draws))
     items = [
         CostItem(
@@ -95,7 +94,7 @@ def monthly_worlds(topology: Topology, draws: Draws) -> tuple[NDArray[np.float64
 
 
 def _total(lines: list[Line], draws: Draws) -> CostItem:
-    method = f"{draws.count} worlds, seed {draws.seed}"
+    method = f"{draws.count} samples, seed {draws.seed}"
     missing = tuple(line.missing for line in lines if line.missing)
     return CostItem("total", 1, "", Estimate.of(_sum(lines, draws), method=method), "", missing)
 
@@ -113,5 +112,5 @@ def _lines(topology: Topology, draws: Draws) -> Iterator[Line]:
         if price:
             yield Line("Omni subscription", 1, "month", draws.zeros() + price, "the spec")
         else:
-            how = "say monthly-cost of the orchestrator in the spec"
+            how = "set `orchestrator.monthly-cost` in the spec"
             yield unpriced("Omni subscription", 1, "month", how, draws)

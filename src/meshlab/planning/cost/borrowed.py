@@ -38,15 +38,15 @@ def borrowed(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
             if item in table and priced_in(item, region) not in table:
                 found.setdefault(region, set()).add(item)
     said = [
-        f"list prices of {PRICED_REGION} stand for those of {region}: {', '.join(sorted(items))}"
+        f"no {region} prices for {', '.join(sorted(items))}; using {PRICED_REGION} list prices"
         for region, items in sorted(found.items())
     ]
     clouds = {site.provider or site.name for site in topology.sites if site.place == "cloud"}
     said += [
-        f"of {name} there are neither prices nor rates of failure but the design's own"
+        f"no prices or failure rates are bundled for {name}; only those you supply are used"
         for name in sorted(clouds)
     ]
     return (
         *said,
-        *assumed(topology, "the sizes, and with them the prices,", "instance-type", "cores"),
+        *assumed(topology, "sizes (and therefore prices)", "instance-type", "cores"),
     )

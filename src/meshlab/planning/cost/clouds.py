@@ -25,7 +25,7 @@ def cloud_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
     )
     for (provider, kind), count in sorted(counts.items()):
         if not kind:
-            how = f"say instance-type of the machines in the spec, and add it to {TABLE}"
+            how = f"set the machines' `instance-type` in the spec and add its price to {TABLE}"
             yield unpriced(f"{provider}, machines without a type", count, "piece", how, draws)
         elif draws.priced(kind):
             yield hourly(f"{provider} {kind}", kind, count, draws)

@@ -37,7 +37,7 @@ class Draws:
         """Gives where a price comes from, and for which region it stands where it is another's."""
         found = self._of(item, region)
         stands = found != priced_in(item, region)
-        return self.sources("price", found) + (f"; {PRICED_REGION} stands for {region}" if stands else "")
+        return self.sources("price", found) + (f"; {PRICED_REGION} price used for {region}" if stands else "")
 
     def _of(self, item: str, region: str) -> str:
         own = priced_in(item, region)

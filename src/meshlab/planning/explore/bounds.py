@@ -30,27 +30,29 @@ class Bound:
     def verdict(self) -> str:
         """Whether it binds: whether it rejects a design."""
         if self.rejects:
-            return "binds"
-        return "missed, but something else rejects first" if self.missing else "keeps nothing out"
+            return "rejects designs"
+        return "missed only by designs already rejected" if self.missing else "met by all designs"
 
 
 def bounds(found: Exploration) -> tuple[Bound, ...]:
     """Gives each limit of an exploration with what it does, in the order in which they are asked for."""
     asked, none = found.limits, float("inf")
-    words = {"fits": "every workload on its machine"}
+    words = {"fits": "every workload fits on its machine"}
     if any(miss.constraint == "price" for one in found.designs for miss in one.missed):
-        words["price"] = "nothing more than today's that has no price"
+        words["price"] = "adds no item with an unknown price"
     if found.load:
         for kind in found.today.measures.latency:
-            words[f"load {kind}"] = f"{found.load:,g} requests a second are carried"
+            words[f"load {kind}"] = f"sustains {found.load:,g} requests per second"
     words |= {
         f"min-availability {name}": f"at least {least:.5%}" for name, least in asked.availability.items()
     }
     words |= {f"max-latency {kind}": f"p99 at most {duration(most)}" for kind, most in asked.latency.items()}
     if asked.budget < none:
-        words["budget"] = f"at most {asked.budget:,.0f} USD a month (median)"
+        words["budget"] = f"at most {asked.budget:,.0f} USD per month (median)"
     if asked.horizon > 0:
-        words["horizon"] = f"nothing used up within {asked.horizon:.0f} months ({CONFIDENCE:.0%} sure)"
+        words["horizon"] = (
+            f"no resource runs out within {asked.horizon:.0f} months ({CONFIDENCE:.0%} probability)"
+        )
     return tuple(_bound(found, constraint, text) for constraint, text in words.items())
 
 

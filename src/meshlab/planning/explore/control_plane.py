@@ -59,8 +59,8 @@ def over_zones(topology: Topology, count: int) -> Topology:
     if len(zones) < count:
         raise InputError.single(
             f"zones={count}",
-            f"{site} has {len(zones)} zones in this design",
-            "leave that value out, or give the site more zones in the spec",
+            f"site {site} has only {len(zones)} zones",
+            "omit this value, or add zones to the site in the spec",
         )
     changed = topology
     for position, machine in enumerate(topology.control_plane):

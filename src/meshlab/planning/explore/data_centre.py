@@ -33,7 +33,9 @@ def vault_on(topology: Topology, role: str) -> Topology:
             continue
         if len(machines) < len(group.voters):
             raise InputError.single(
-                f"vault={role}", f"{len(group.voters)} pods need as many {role}", "leave that value out"
+                f"vault={role}",
+                f"Vault's {len(group.voters)} pods need one node each",
+                "add nodes or omit this value",
             )
         names = tuple(m.name for m in machines[: len(group.voters)])
         changed = changed.with_component(replace(group, voters=names))

@@ -46,7 +46,9 @@ def designs(
         count *= len(values)
     if count > MOST:
         raise InputError.single(
-            "--vary", f"{count:,} combinations, {MOST:,} are the most", "vary fewer dimensions or values"
+            "--vary",
+            f"{count:,} combinations exceed the limit of {MOST:,}",
+            "vary fewer dimensions or values",
         )
     now = {name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied}
     said = [name for name in varied if _says_more(name, now[name], topology)]

@@ -74,13 +74,11 @@ def _spares_today(topology: Topology) -> str | None:
 DIMENSIONS = {
     d.name: d
     for d in (
-        Dimension("masters", ("3", "5"), _masters_today, control_plane.masters, "control-plane machines"),
         Dimension(
-            "zones", ("1", "3", "regions"), _zones_today, _zones, "zones, or regions, under the masters"
+            "masters", ("3", "5"), _masters_today, control_plane.masters, "number of control-plane nodes"
         ),
-        Dimension(
-            "disk", ("gp3", "io2"), _disk_today, control_plane.system_disk, "the masters' system disks"
-        ),
+        Dimension("zones", ("1", "3", "regions"), _zones_today, _zones, "control-plane zones or regions"),
+        Dimension("disk", ("gp3", "io2"), _disk_today, control_plane.system_disk, "control-plane disk type"),
         Dimension(
             "vault",
             ("masters", "workers"),
@@ -93,37 +91,37 @@ DIMENSIONS = {
             ("1", "2"),
             _replicas_today,
             data_centre.chain_replicas,
-            "nodes of each chain, each on a machine of its own",
+            "replicas of each chain node, one per machine",
         ),
         Dimension(
             "worker-memory",
             ("1x", "1.5x", "2x"),
             lambda topology: "1x" if data_centre.chains(topology) else None,
             data_centre.worker_memory,
-            "memory of the workers that carry chain nodes, in times of what the spec says",
+            "memory of the workers that run chain nodes, as a multiple of the spec's",
         ),
         Dimension(
             "spare-workers",
             ("0", "1", "2"),
             _spares_today,
             data_centre.spare_workers,
-            "idle machines to which a chain node can move",
+            "idle workers that can take over a chain node",
         ),
         Dimension(
             "uplink",
             ("1Gbps", "10Gbps"),
             data_centre.uplink_today,
             data_centre.uplink,
-            "the data centre's uplink",
+            "bandwidth of the data centre's uplink",
         ),
         Dimension(
             "tor",
             ("shared", "own"),
             _switches_today,
             data_centre.switches,
-            "the workers' switch: one for all, or one each",
-            says="a spec has the switch as a link of the data centre to itself, which costs nothing and parts machines "
-            "from each other; as a device it is bought, and what hangs on it is down with it",
+            "top-of-rack switches: one shared, or one per worker",
+            says="the spec models the top-of-rack switch as a free link whose failure only partitions the machines; "
+            "here it is a device with a price, whose failure takes its machines down",
         ),
     )
 }
@@ -150,9 +148,9 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
             chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *found)))
     for name in chosen:
         if DIMENSIONS[name].today(topology) is None:
-            hint = "leave it out"
+            hint = "omit this dimension"
             problems.append(
-                Problem(f"--vary {name}", 0, 0, f"{topology.name} has nothing that it changes", hint)
+                Problem(f"--vary {name}", 0, 0, f"this dimension does not apply to {topology.name}", hint)
             )
     if problems:
         raise InputError(problems)
@@ -175,19 +173,19 @@ def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
     name, sign, values = word.partition("=")
     if name not in DIMENSIONS:
         near = get_close_matches(name, DIMENSIONS, n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"there are {', '.join(DIMENSIONS)}"
-        problems.append(Problem(where, 0, 0, f"there is no dimension {name!r}", hint))
+        hint = f"did you mean {near[0]!r}?" if near else f"choose from {', '.join(DIMENSIONS)}"
+        problems.append(Problem(where, 0, 0, f"unknown dimension {name!r}", hint))
         return "", ()
     known = DIMENSIONS[name].values
     found = tuple(value.strip() for value in values.split(",") if value.strip())
     if not sign or not found:
-        problems.append(Problem(where, 0, 0, "no values", f"write {name}={','.join(known)}"))
+        problems.append(Problem(where, 0, 0, "no values given", f"use {name}={','.join(known)}"))
         return "", ()
     for value in found:
         if value not in known:
             near = get_close_matches(value, known, n=1)
-            hint = f"did you mean {near[0]!r}?" if near else f"{name} can be {', '.join(known)}"
-            problems.append(Problem(where, 0, 0, f"{name} cannot be {value!r}", hint))
+            hint = f"did you mean {near[0]!r}?" if near else f"choose from {', '.join(known)}"
+            problems.append(Problem(where, 0, 0, f"unknown {name} value {value!r}", hint))
     return name, tuple(value for value in found if value in known)
 
 

@@ -172,11 +172,13 @@ def explore(
     """
     asked = asked or Limits()
     if not 0 <= load < float("inf"):
-        raise InputError.single("--load", f"{load:g} requests a second are no load", "for example --load 200")
+        raise InputError.single(
+            "--load", f"must be finite and at least 0, got {load:g}", "for example --load 200"
+        )
     _answerable(topology, service)
     if apart := [machine.name for machine in topology.machines if stranded(topology, machine)]:
-        message = f"{apart[0]} has no way to any control-plane machine, so there is no cluster to vary"
-        raise InputError.single(topology.origin, message, "`meshlab review` says what would join them")
+        message = f"cannot compare designs: {apart[0]} cannot reach any control-plane node"
+        raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
     measure = Measurer(samples, seed, load, day)
     few = measure(topology)
@@ -202,11 +204,11 @@ def explore(
     )
     advice = recommend(chosen, measured, misses, front, services, asked)
     method = (
-        f"availability exact; {samples} worlds of latency, growth and prices, seed {seed}, alike in every design; "
-        f"today's own numbers from {worlds}, on top of which the differences of the others are shown"
+        f"exact availability; {samples} samples of latency, growth and prices shared by all designs, seed {seed}; "
+        f"differences are added to the current design's results from {worlds} samples"
     )
     if load:
-        method += f"; p99 at {load:g} requests of each kind a second, one kind at a time"
+        method += f"; p99 at {load:g} requests per second, one request type at a time"
     return Exploration(found, services, asked, advice, method, load)
 
 
@@ -252,9 +254,9 @@ def _answered(measures: Measures, asked: Limits) -> None:
     """Refuses a limit on a kind of request that nothing in the design answers."""
     for kind in asked.latency:
         if kind not in measures.latency:
-            there = ", ".join(measures.latency) or "none that is compared"
+            there = ", ".join(measures.latency) or "none"
             raise InputError.single(
-                f"--max-latency {kind}", "nothing in the design answers it", f"there are: {there}"
+                f"--max-latency {kind}", "the cluster does not serve this request type", f"available: {there}"
             )
 
 

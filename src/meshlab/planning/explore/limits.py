@@ -77,17 +77,17 @@ def _read(
         where, (name, _, text) = f"{option} {word}", word.partition("=")
         if name not in known:
             near = get_close_matches(name, known, n=1)
-            hint = f"did you mean {near[0]!r}?" if near else f"there are {', '.join(known)}"
-            problems.append(Problem(where, 0, 0, f"there is no {name!r}", hint))
+            hint = f"did you mean {near[0]!r}?" if near else f"choose from {', '.join(known)}"
+            problems.append(Problem(where, 0, 0, f"unknown name {name!r}", hint))
             continue
         try:
             found[name] = parse(text, what)
         except UnitError as error:
-            problems.append(Problem(where, 0, 0, str(error), f"write {name}={example}"))
+            problems.append(Problem(where, 0, 0, str(error), f"use {name}={example}"))
             continue
         if what == "share" and not 0 < found[name] < 1:
             problems.append(
-                Problem(where, 0, 0, "an availability is between 0 and 1", f"write {name}={example}")
+                Problem(where, 0, 0, "availability must be between 0 and 1", f"use {name}={example}")
             )
     return found
 
@@ -109,7 +109,7 @@ def missed(
     for what, count in measures.unpriced.items():
         there = today.unpriced.get(what, 0.0)
         if count > there:
-            words = f"what it costs is not known, it has {count - there:g} more than today's of {what}"
+            words = f"cost unknown: adds {count - there:g} of an unpriced item ({what})"
             found.append(Rejected("price", count, there, words, count / there - 1 if there else float("inf")))
     for checks in (_overloads(measures), _checks(measures, asked)):
         out = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])
@@ -132,8 +132,8 @@ def _overloads(measures: Measures) -> Iterable[tuple[float, Rejected]]:
     for kind, one in measures.latency.items():
         if one.saturated:
             words = (
-                f"cannot carry the load: {one.saturated} cannot keep up with {one.load:,g} {kind} requests a second, "
-                f"the way carries at most {one.most:,.0f}"
+                f"overloaded: {one.saturated} cannot sustain {one.load:,g} {kind} requests per second; the maximum is "
+                f"{one.most:,.0f}"
             )
             # At the brink the load is the most there is: it is missed, by next to nothing.
             yield max(one.load / one.most - 1, 1e-9), Rejected(f"load {kind}", one.most, one.load, words)
@@ -143,26 +143,26 @@ def _checks(measures: Measures, asked: Limits) -> Iterable[tuple[float, Rejected
     for service, least in asked.availability.items():
         down, most = measures.downtime[service].point, 1 - least
         words = (
-            f"{service} is available {1 - down:.5%} of the time, {down * MINUTES_PER_YEAR:,.0f} minutes down a year, "
-            f"asked are {least:.5%}, at most {most * MINUTES_PER_YEAR:,.0f} minutes"
+            f"{service} availability is {1 - down:.5%} ({down * MINUTES_PER_YEAR:,.0f} minutes of downtime per year), "
+            f"below the required {least:.5%} ({most * MINUTES_PER_YEAR:,.0f} minutes)"
         )
         yield down / most - 1, Rejected(f"min-availability {service}", 1 - down, least, words)
     for kind, limit in asked.latency.items():
         if measures.latency[kind].saturated:
             continue  # missed by its load, which says more
         value = measures.latency[kind].p99
-        words = f"{kind} takes {duration(value)} at the 99th percentile, asked are {duration(limit)}"
+        words = f"{kind} p99 latency is {duration(value)}, above the limit of {duration(limit)}"
         yield value / limit - 1, Rejected(f"max-latency {kind}", value, limit, words)
     if asked.budget < float("inf"):
         value = measures.cost_mid
-        words = f"costs {value:,.0f} USD a month (median), the budget is {asked.budget:,.0f}"
+        words = f"costs {value:,.0f} USD per month (median), above the budget of {asked.budget:,.0f}"
         yield value / asked.budget - 1, Rejected("budget", value, asked.budget, words)
     early = measures.exhaustion_quantile(1 - CONFIDENCE)
-    first, words = measures.first_exhausted, "is used up"
+    first = measures.first_exhausted
     if early < asked.horizon:
         words = (
-            f"{first} is used up within {early:.1f} months with a probability of {1 - CONFIDENCE:.0%}, "
-            f"the horizon is {asked.horizon:.4g} months"
+            f"{first} has a {1 - CONFIDENCE:.0%} chance of running out within {early:.1f} months, before the "
+            f"{asked.horizon:.4g}-month horizon"
         )
         if more := remedy(measures, asked):
             words += f"; try --vary {more}"

@@ -14,18 +14,16 @@ def _count(noun: str) -> Callable[[str], str]:
 
 
 _PHRASES: dict[str, Callable[[str], str]] = {
-    "masters": _count("control-plane machine"),
+    "masters": _count("control-plane node"),
     "zones": lambda value: (
-        "the control plane over three regions"
+        "the control plane across three regions"
         if value == "regions"
-        else f"the control plane over {_count('zone')(value)}"
+        else f"the control plane in {_count('zone')(value)}"
     ),
     "disk": lambda value: f"{value} system disks for the control plane",
-    "vault": lambda value: f"Vault on the {value}",
-    "chain-replicas": lambda value: f"{_count('node')(value)} of each chain",
-    "worker-memory": lambda value: (
-        f"{value.removesuffix('x')} times the memory in the workers that carry chains"
-    ),
+    "vault": lambda value: f"Vault on the {'control-plane nodes' if value == 'masters' else value}",
+    "chain-replicas": lambda value: f"{_count('replica')(value)} of each chain node",
+    "worker-memory": lambda value: f"{value.removesuffix('x')} times the memory on chain workers",
     "spare-workers": _count("spare worker"),
     "uplink": lambda value: f"an uplink of {value.removesuffix('Gbps')} Gbps",
     "tor": lambda value: "a switch for each worker" if value == "own" else "one switch for all workers",
@@ -37,6 +35,6 @@ def phrase(found: Exploration, one: Explored) -> str:
     now = found.base.design.choices
     changed = {name: value for name, value in one.design.choices.items() if now[name] != value}
     if not changed:
-        return "the design as it is"
+        return "the current design"
     said = ", ".join(_PHRASES[name](value) for name, value in changed.items())
     return f"{said} ({', '.join(f'{name}={value}' for name, value in changed.items())})"

@@ -127,8 +127,8 @@ def option(name: str, one: Measures, today: Measures, services: Sequence[str]) -
         _difference(together, point),
         float(np.mean(together > 0)),
         {kind: _slower(one, today, kind) for kind in one.latency if _both_answer(one, today, kind)},
-        _apart(months, later if np.isfinite(later) else 0.0, "the same worlds"),
-        _apart(one.cost - today.cost, one.cost_mid - today.cost_mid, "the same prices in each world"),
+        _apart(months, later if np.isfinite(later) else 0.0, "paired samples"),
+        _apart(one.cost - today.cost, one.cost_mid - today.cost_mid, "paired price samples"),
     )
 
 
@@ -145,7 +145,7 @@ def _difference(worlds: NDArray[np.float64], point: float) -> Estimate:
     low, high = np.quantile(worlds, [0.05, 0.95]) * MINUTES_PER_YEAR
     mid = point * MINUTES_PER_YEAR
     return Estimate(
-        min(float(low), mid), mid, max(float(high), mid), 0.9, "exact; rates of failure in their intervals"
+        min(float(low), mid), mid, max(float(high), mid), 0.9, "exact; interval from sampled failure rates"
     )
 
 
@@ -161,7 +161,7 @@ def _slower(one: Measures, today: Measures, kind: str) -> Estimate:
     blocks = one.latency[kind].blocks - today.latency[kind].blocks
     mid = one.latency[kind].p99 - today.latency[kind].p99
     half = _T_95 * float(np.std(blocks, ddof=1)) / BLOCKS**0.5
-    return Estimate(mid - half, mid, mid + half, 0.95, f"{BLOCKS} blocks of the same seed")
+    return Estimate(mid - half, mid, mid + half, 0.95, f"{BLOCKS} batches of paired samples")
 
 
 def recommend(
@@ -190,7 +190,7 @@ def recommend(
     allowed = [i for i, why in enumerate(out) if why is None and (i == today or i != base)]
     if not allowed:
         near = _nearest(designs, measured, misses)
-        return Recommendation(None, "no design keeps to the limits", None, (), _CHEAPEST, near)
+        return Recommendation(None, "no design meets all limits", None, (), _CHEAPEST, near)
     losses = [_loss(m, measured[base], services, asked) for m in measured]
     missed = out[today]
     if missed is not None:
@@ -199,9 +199,9 @@ def recommend(
             harmless or allowed,
             key=lambda i: (round(measured[i].cost_mid), -options[i].saved_in_all.mid, i),
         )
-        rule, why = _CHEAPEST, f"today's design is out: {missed.reason}"
+        rule, why = _CHEAPEST, f"the current design misses a limit: {missed.reason}"
         if not harmless:
-            why += f"; every design within the limits makes something worse, here: {losses[chosen]}"
+            why += f"; every design within the limits has a regression, in this case: {losses[chosen]}"
     else:
         rule = _MOST_FOR_THE_MONEY
         better = [
@@ -216,13 +216,13 @@ def recommend(
         free = [i for i in better if options[i].costs.mid <= 0]
         if free:
             chosen = max(free, key=lambda i: (options[i].saved_in_all.mid, -i))
-            why = "it has less downtime than today's, costs no more, and makes nothing worse"
+            why = "it reduces downtime at no extra cost and without regressions"
         elif better:
             chosen = max(better, key=lambda i: (options[i].per_dollar or 0.0, -i))
-            why = "of all that make nothing worse but the bill it buys most uptime for a dollar"
+            why = "it gives the best uptime per dollar without regressions"
         else:
             chosen = today
-            why = "no other design within the limits surely has less downtime and makes nothing worse"
+            why = "no other design within the limits reliably reduces downtime without regressions"
     if chosen == today:  # it buys nothing, whatever its spec leaves out
         options[today] = replace(options[base], design=designs[today].name)
     others = _alternatives(designs, measured, out, options, losses, base if chosen == today else chosen)
@@ -253,15 +253,13 @@ def _nearest(
 
 
 _CHEAPEST = (
-    "today's design misses a limit: the cheapest design that keeps to all of them and makes nothing worse but the "
-    "bill; where every one makes something worse, the cheapest"
+    "if the current design misses a limit, pick the cheapest that meets all, without regressions if possible"
 )
 _MOST_FOR_THE_MONEY = (
-    f"within the limits, on the front, at least {MATERIAL:g} service-minute a year less downtime than today, less in "
-    f"{SURE:.0%} of the worlds, and nothing worse but "
-    f"the bill (no service less available, no p99 more than {SLOWER - 1:.0%} slower unless --max-latency allows it, "
-    "nothing used up sooner): first those that cost no more, by minutes saved; then by minutes of all services a "
-    "year for a dollar a month"
+    f"a candidate meets all limits, is Pareto-optimal, saves at least {MATERIAL:g} minute of downtime per year "
+    f"(summed over services), beats the current design in {SURE:.0%} of samples, and has no regressions (lower "
+    f"availability, a resource running out sooner, or a p99 over {SLOWER - 1:.0%} slower unless --max-latency allows "
+    "it). Candidates at no extra cost rank first, by downtime saved; the rest by downtime saved per dollar"
 )
 
 
@@ -270,20 +268,20 @@ def _loss(one: Measures, today: Measures, services: Sequence[str], asked: Limits
     for name in services:
         more = one.downtime[name].point - today.downtime[name].point
         if more > 1e-12:
-            return f"{name} would be down {more * MINUTES_PER_YEAR:,.1f} minutes a year more"
+            return f"{name} downtime would rise by {more * MINUTES_PER_YEAR:,.1f} minutes per year"
     for kind, waiting in one.latency.items():
         if kind in asked.latency or kind not in today.latency:
             continue
         if waiting.saturated:
-            return f"{kind} could not be asked {waiting.load:,g} times a second"
+            return f"{kind} could not sustain {waiting.load:,g} requests per second"
         if waiting.p99 > SLOWER * today.latency[kind].p99:
             return (
-                f"{kind} would take {duration(waiting.p99)} instead of {duration(today.latency[kind].p99)} (p99); "
-                f"say --max-latency {kind}=... if that is enough"
+                f"{kind} p99 would rise from {duration(today.latency[kind].p99)} to {duration(waiting.p99)}; set "
+                f"--max-latency {kind}=... to accept this"
             )
     if one.exhaustion_quantile(0.5) < 0.99 * today.exhaustion_quantile(0.5):
         months = one.exhaustion_quantile(0.5)
-        return f"{one.first_exhausted} would be used up in {months:.0f} months"
+        return f"{one.first_exhausted} would run out in {months:.0f} months"
     return ""
 
 
@@ -308,17 +306,17 @@ def _alternatives(
             continue
         minutes = options[i].saved_in_all.mid - options[chosen].saved_in_all.mid
         dollars = measured[i].cost_mid - measured[chosen].cost_mid
-        words = f"{_amount(abs(minutes))} service-minutes a year {'less' if minutes > 0 else 'more'} downtime"
+        words = f"{_amount(abs(minutes))} minutes {'less' if minutes > 0 else 'more'} total downtime per year"
         if abs(minutes) < 1e-6:
-            words = "no less downtime"
+            words = "same downtime"
         more = "more" if dollars >= 0 else "less"
-        words += " for the same money" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD a month {more}"
+        words += " at the same cost" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD {more} per month"
         if minutes > 1e-6 and dollars >= 1:
-            words += f" ({minutes / dollars:.2g} minutes a dollar)"
+            words += f" ({minutes / dollars:.2g} minutes per dollar)"
         if losses[i]:
             words += f"; {losses[i]}"
         elif options[i].saved_in_all.mid > 0 and options[i].sure < SURE:
-            words += f"; less downtime than today in {options[i].sure:.0%} of the worlds"
+            words += f"; reduces downtime in only {options[i].sure:.0%} of samples"
         found.append(Alternative(design.name, different[0], words))
     return tuple(found)
 

@@ -58,8 +58,8 @@ def over_regions(topology: Topology) -> Topology:
         known = ", ".join(sorted({end for w in ways for end in (w.a, w.b)}))
         raise InputError.single(
             "zones=regions",
-            f"data/regions.csv has no two other regions that {home} reaches",
-            f"it knows {known}; add the round trips from {home}",
+            f"data/regions.csv lacks round-trip times from {home} to two other regions",
+            f"add rows for {home}; the file covers {known}",
         )
     changed = over_zones(topology, 1)
     places = [changed.control_plane[0].zone]

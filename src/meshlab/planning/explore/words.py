@@ -20,10 +20,10 @@ def columns(found: Exploration) -> list[str]:
     kinds = found.today.measures.latency
     return [
         "design",
-        "worst service, min/y",
+        "most downtime, min/year",
         *(f"{k} p99{' under load' if found.load else ''}" for k in kinds),
-        "used up after",
-        "USD a month",
+        "capacity lasts",
+        "USD per month",
         "verdict",
     ]
 
@@ -68,7 +68,7 @@ def row(one: Explored, found: Exploration) -> list[str]:
     from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 
     m, kinds = one.measures, found.today.measures.latency
-    verdict = "on the front" if one.front else f"dominated by {one.dominated_by}"
+    verdict = "Pareto-optimal" if one.front else f"dominated by {one.dominated_by}"
     if one.rejected:
         verdict = f"rejected: {one.rejected.constraint}"
     if one.design.name == found.recommendation.design:
@@ -78,7 +78,7 @@ def row(one: Explored, found: Exploration) -> list[str]:
         one.design.name,
         f"{one.worst} {down:,.3g}",
         *(_p99(m.latency[kind]) if kind in m.latency else "" for kind in kinds),
-        f"{_months(m.exhaustion_quantile(0.5))} ({_months(m.exhaustion_quantile(0.1))} at 10 %)",
+        f"{_months(m.exhaustion_quantile(0.5))} (p10: {_months(m.exhaustion_quantile(0.1))})",
         _dollars(one),
         verdict,
     ]
@@ -87,7 +87,7 @@ def row(one: Explored, found: Exploration) -> list[str]:
 def _p99(one: Waiting) -> str:
     from meshlab.model.units import duration
 
-    return f"carries at most {one.most:,.0f} a second" if one.saturated else duration(one.p99)
+    return f"saturates at {one.most:,.0f} requests/s" if one.saturated else duration(one.p99)
 
 
 def _dollars(one: Explored) -> str:
@@ -100,14 +100,14 @@ def not_priced(found: Exploration) -> list[str]:
     from meshlab.planning.cost import borrowed
 
     missing = dict.fromkeys(what for one in found.designs for what in one.measures.unpriced)
-    lines = [f"not in the bills: {what}" for what in missing]
+    lines = [f"costs exclude {what}" for what in missing]
     if missing and found.limits.budget < float("inf"):
-        lines.append("so a design within the budget may still cost more than it")
+        lines.append("unpriced items may push a design over the budget")
     return [*lines, *dict.fromkeys(text for one in found.designs for text in borrowed(one.design.topology))]
 
 
 def _months(value: float) -> str:
-    return "never" if value == float("inf") else f"{value:.0f} mo"
+    return "indefinitely" if value == float("inf") else f"{value:.0f} mo"
 
 
 def advice(advice: Recommendation) -> list[str]:
@@ -117,14 +117,14 @@ def advice(advice: Recommendation) -> list[str]:
     lines = [f"recommended: {advice.design}, because {advice.why}"]
     if advice.design != TODAY:
         lines += [f"  {line}" for line in _bought(advice.buys)]
-    lines += [f"  not {one.differs}: {one.why}" for one in advice.alternatives]
-    lines.append(f"  the rule: {advice.rule}")
+    lines += [f"  alternative {one.differs}: {one.why}" for one in advice.alternatives]
+    lines.append(f"  selection rule: {advice.rule}")
     return lines
 
 
 def _bought(buys: Option) -> list[str]:
     lines = [
-        f"{name}: {_minutes(saved)} downtime a year"
+        f"{name} downtime per year: {_minutes(saved)}"
         for name, saved in buys.saved.items()
         if abs(saved.mid) >= 0.05
     ]
@@ -134,23 +134,23 @@ def _bought(buys: Option) -> list[str]:
         if change.low > 0 or change.high < 0
     ]
     if abs(buys.longer.mid) >= 0.5:
-        lines.append(f"used up {buys.longer.mid:+.0f} months later")
+        lines.append(f"time until a resource runs out: {buys.longer.mid:+.0f} months")
     costs = buys.costs
     lines.append(
-        f"costs {round(costs.mid):+,} USD a month (90 %: {round(costs.low):+,} to {round(costs.high):+,})"
+        f"costs {round(costs.mid):+,} USD per month (90 %: {round(costs.low):+,} to {round(costs.high):+,})"
     )
     if abs(buys.saved_in_all.mid) < 0.05:
-        return [*lines, "no less downtime than today"]
+        return [*lines, "same downtime as the current design"]
     if buys.per_dollar is not None:
-        lines.append(f"that is {buys.per_dollar:.2g} service-minutes a year for each dollar a month")
-    return [*lines, f"less downtime than today in {buys.sure:.0%} of the worlds"]
+        lines.append(f"saves {buys.per_dollar:.2g} minutes of total annual downtime per monthly dollar")
+    return [*lines, f"less downtime than the current design in {buys.sure:.0%} of samples"]
 
 
 def _nearest(advice: Recommendation) -> list[str]:
     near = advice.nearest
     if near is None:
         return []
-    lines = [f"nearest to the limits: {near.design}, which misses {' and '.join(near.misses)}"]
+    lines = [f"closest design: {near.design}, which misses {' and '.join(near.misses)}"]
     return [*lines, *(f"  {reason}" for reason in near.reasons)]
 
 
@@ -167,12 +167,12 @@ def said_in_full(found: Exploration) -> list[str]:
     service = max(down, key=lambda name: abs(down[name]), default="")
     more = down.get(service, 0.0) * MINUTES_PER_YEAR
     longest = (
-        f"; {service} is down {abs(more):,.2g} min a year {'more' if more > 0 else 'less'}" if more else ""
+        f"; {service} is down {abs(more):,.2g} min {'more' if more > 0 else 'less'} per year" if more else ""
     )
     return [
-        f"{base.design.name} is today's design, said in full: {base.design.told}. "
-        f"That alone is {dollars:+,.0f} USD a month{longest}",
-        f"differences, and what is recommended, are against {base.design.name}",
+        f"the baseline {base.design.name} is the current design in more detail: {base.design.told}. "
+        f"This alone changes the cost by {dollars:+,.0f} USD per month{longest}",
+        f"differences and the recommendation are relative to {base.design.name}",
     ]
 
 

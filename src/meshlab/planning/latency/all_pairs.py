@@ -57,9 +57,9 @@ def all_pairs(direct: Matrix, *, threads: int = 0) -> Matrix:
 
     count = direct.shape[0]
     if direct.shape != (count, count) or count == 0:
-        raise ValueError(f"delays between machines are a square matrix, not {direct.shape}")
+        raise ValueError(f"delays must be a non-empty square matrix, got shape {direct.shape}")
     if not (direct >= 0).all():
-        raise ValueError("a delay is a number that is not negative")
+        raise ValueError("delays must be non-negative numbers")
     size = -(-count // TILE) * TILE
     delay = np.full((size, size), np.inf)
     delay[:count, :count] = direct
@@ -107,7 +107,7 @@ def relays(direct: Matrix, quickest: Matrix, a: int, b: int) -> tuple[int, ...]:
     import numpy as np
 
     if not np.isfinite(quickest[a, b]):
-        raise ValueError(f"there is no way from {a} to {b}")
+        raise ValueError(f"no network path from {a} to {b}")
     found: list[int] = []
     here = a
     while here != b and len(found) < direct.shape[0]:

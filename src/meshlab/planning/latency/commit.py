@@ -21,7 +21,7 @@ __all__ = ["WIREGUARD_DELAY", "CommitLatency", "commit_latency", "commit_under_l
 
 @dataclass(frozen=True)
 class CommitLatency:
-    """Time from a leader's proposal to its commit, in seconds; `dominant` is what most of the median is."""
+    """Seconds from a leader's proposal to its commit; `dominant` is ``network`` or ``disk``."""
 
     leader: str
     p50: float
@@ -34,11 +34,10 @@ class CommitLatency:
 def commit_latency(
     topology: Topology, group: str = "etcd", *, samples: int = WORLDS, seed: int = 0
 ) -> tuple[CommitLatency, ...]:
-    """Gives the unloaded commit latency of a raft group for each possible leader.
+    """Return a Raft group's commit latency for each possible leader, without load or queueing.
 
-    The leader writes to its own disk while it sends to all followers; a follower writes to its disk and answers.
-    The entry is committed when a quorum has it: the (quorum - 1)-th fastest follower, or the leader's own disk,
-    whichever is later (etcd performance documentation; raft thesis section 10.2.1). Queueing is not in it.
+    The leader writes to disk while replicating. An entry commits once the leader and the fastest (quorum - 1)
+    followers have written it (etcd performance documentation; Raft thesis, section 10.2.1).
     """
     import numpy as np
 

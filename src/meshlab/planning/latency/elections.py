@@ -105,11 +105,11 @@ def _choice(
     )
     played = failovers(settings, n=samples, seed=seed)
     served = np.isfinite(played.serving)
-    method = f"{samples} kills of a leader, seed {seed}"
+    method = f"{samples} simulated leader failures, seed {seed}"
     against = _against(heartbeat, election, trip, float(served.mean()))
     false = timers(topology, group, heartbeat, election).false_elections
     if not against and false > MOST_FALSE:
-        against = f"{false:.2g} false alarms a day"
+        against = f"up to {false:.2g} spurious elections per day"
     elected, serving = played.elected[served], played.serving[served]
     if not served.any():
         elected = serving = np.full(1, np.inf)
@@ -129,11 +129,11 @@ def _against(heartbeat: float, election: float, trip: float, served: float) -> s
     if served < 1:
         return f"no leader within a minute in {1 - served:.1%} of the failovers"
     if heartbeat < 0.5 * trip:
-        return f"heartbeat below half the round trip of {trip * 1e3:.0f} ms"
+        return f"heartbeat interval is below half the {trip * 1000.0:.0f} ms round-trip time"
     if heartbeat > max(0.1, 1.5 * trip):
-        return f"heartbeat above one and a half round trips of {trip * 1e3:.0f} ms"
+        return f"heartbeat interval is above 1.5 times the {trip * 1000.0:.0f} ms round-trip time"
     if election < 10 * trip:
-        return f"election time-out below ten round trips of {trip * 1e3:.0f} ms"
+        return f"election timeout is below 10 times the {trip * 1000.0:.0f} ms round-trip time"
     if election < 5 * heartbeat:
-        return "election time-out below five heartbeats"
+        return "election timeout is below 5 heartbeat intervals"
     return ""

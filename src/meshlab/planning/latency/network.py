@@ -24,7 +24,7 @@ WIREGUARD_OVERHEAD = 80
 """Bytes per packet: 40 IPv6 + 8 UDP + 32 [D E.wireguard overhead_ipv6]."""
 SEGMENT_OVERHEAD = 52
 """Bytes per packet inside the tunnel: 20 IPv4 + 32 TCP with time stamps."""
-LOOPBACK = Distribution.lognormal(20e-6, 0.3, source="one machine to itself [E]")
+LOOPBACK = Distribution.lognormal(20e-6, 0.3, source="loopback latency [E]")
 
 
 class Ways:

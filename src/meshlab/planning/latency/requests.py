@@ -124,7 +124,7 @@ def walk(
     import numpy as np
 
     if request not in REQUESTS:
-        raise NoSuchRequest(f"there is no request kind {request!r}; known: {', '.join(REQUESTS)}")
+        raise NoSuchRequest(f"unknown request type {request!r}; choose from {', '.join(REQUESTS)}")
     rng = np.random.default_rng([seed, *request.encode()])
     path = Walk(topology, Ways(topology, down, samples, rng, relayed), load, latencies(), [])
     REQUESTS[request](path)

@@ -39,7 +39,7 @@ def stretched(topology: Topology, *, masters: float = 0.0, workers: float = 0.0)
 
 
 def _longer(topology: Topology, a: Machine, b: Machine, round_trip: float) -> Link:
-    source = f"round trip {round_trip:g} s, asked for"
+    source = f"requested round-trip time of {round_trip:g} s"
     latency = Distribution.lognormal(round_trip / 2, SPREAD, source=source)
     now = topology.link_between(a.name, b.name)
     loss = latencies()["long-haul-loss"]

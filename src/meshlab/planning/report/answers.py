@@ -108,7 +108,16 @@ class _Asked:
     day: date
 
 
-_QUESTIONS = ("review", "availability", "commits", "room", "dates", "recovery", "bill", "quorums")
+_QUESTIONS = (
+    "review",
+    "availability",
+    "commit latency",
+    "capacity",
+    "forecast",
+    "recovery",
+    "cost",
+    "quorums",
+)
 
 
 def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> Answers:
@@ -129,11 +138,11 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
     questions: dict[str, Callable[[], Any]] = {
         "review": lambda: review(topology),
         "availability": lambda: availability(topology, seed=seed),
-        "commits": lambda: {
+        "commit latency": lambda: {
             g.name: commit_latency(topology, g.name, samples=samples, seed=seed) for g in topology.raft_groups
         },
-        "room": lambda: fits(topology, asked.day),
-        "dates": lambda: runouts(
+        "capacity": lambda: fits(topology, asked.day),
+        "forecast": lambda: runouts(
             topology,
             horizon=asked.horizon,
             growth=asked.growth,
@@ -142,14 +151,14 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
             day=asked.day,
         ),
         "recovery": lambda: recoveries(topology, samples=samples, seed=seed),
-        "bill": lambda: monthly_cost(topology, samples=samples, seed=seed),
+        "cost": lambda: monthly_cost(topology, samples=samples, seed=seed),
         "quorums": lambda: advise(topology),
     }
     found: dict[str, Any] = {}
     for name in _QUESTIONS:
         steps.begin(f"{which}{name}")
         found[name] = questions[name]()
-    *bill, total = found["bill"]
+    *bill, total = found["cost"]
     return Answers(
         topology=topology,
         horizon=asked.horizon,
@@ -161,9 +170,9 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
         findings=found["review"],
         services=found["availability"],
         requests=tuple(requests),
-        commits=found["commits"],
-        fits=found["room"],
-        runouts=found["dates"],
+        commits=found["commit latency"],
+        fits=found["capacity"],
+        runouts=found["forecast"],
         recoveries=found["recovery"],
         bill=tuple(bill),
         total=total,

@@ -67,18 +67,18 @@ def asked(a: Answers, s: Sources, note: str) -> Line:
     """What the plan was asked for."""
     horizon = words.span(a.horizon)
     basis = s.basis("asked", s.asked("horizon", horizon))
-    worlds = s.basis("asked", s.asked("worlds and seed", f"{a.samples:,} worlds, seed {a.seed}"))
+    worlds = s.basis("asked", s.asked("samples and seed", f"{a.samples:,} samples, seed {a.seed}"))
     told = numbered(f", changed: {note}", s.basis("asked", s.asked("changes", note))) if note else ()
     return (
         s.design,
         *told,
-        ", for ",
+        ", planning horizon ",
         Number(horizon, basis),
-        ", computed in ",
-        Number(f"{a.samples:,} worlds", worlds),
+        ", ",
+        Number(f"{a.samples:,} Monte Carlo samples", worlds),
         " (seed ",
         Number(str(a.seed), worlds),
-        "). Follow a number to see how it was obtained and from what.",
+        "). Each number links to its method and sources.",
     )
 
 
@@ -88,10 +88,10 @@ def drawn(a: Answers, s: Sources) -> Section:
     counted = s.basis("asked", s.stated("components", f"{len(t.components)} components"))
     masters, workers = len(t.control_plane), len(t.workers)
     line: Line = (
-        Number(f"{masters} control-plane machines", counted),
+        Number(words.counted(masters, "control-plane node"), counted),
         " and ",
-        Number(f"{workers} workers", counted),
-        f" in {', '.join(site.name for site in t.sites)}; on the workers "
-        f"{', '.join(w.name for w in t.workloads if not w.group) or 'nothing'}.",
+        Number(words.counted(workers, "worker"), counted),
+        f" in {', '.join(site.name for site in t.sites)}. Chain workloads: "
+        f"{', '.join(w.name for w in t.workloads if not w.group) or 'none'}.",
     )
-    return Section("The design", (Sentence(line), Figure("design", ("What is there, and what joins it?",))))
+    return Section("Cluster design", (Sentence(line), Figure("design", ("Machines and network links",))))

@@ -25,6 +25,11 @@ def service(name: str) -> str:
     return _SERVICES.get(name, name)
 
 
+def cost_item(name: str) -> str:
+    """Return the label of a cost item; its name is a stable key."""
+    return name.replace("members made anew", "member resync").replace("at rest", "keepalives")
+
+
 def minutes(value: float) -> str:
     """Minutes a year, with two or three digits."""
     if value >= 100:

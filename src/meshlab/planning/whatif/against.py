@@ -40,7 +40,7 @@ def held_against(plan: Latency, before: Latency, now: Latency) -> Latency:
         p95=_times(plan.p95, before.p95, now.p95),
         p99=_times(plan.p99, before.p99, now.p99),
         dominant=dominant,
-        method=f"{plan.method}, times the change in {now.method}",
+        method=f"{plan.method}, scaled by the relative change over {now.method}",
     )
 
 

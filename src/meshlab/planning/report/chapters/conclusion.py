@@ -18,7 +18,7 @@ from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Line, Number, Section, Sentence, Table, numbered, plain
 
 MOST = 8
-NOT_PRICED = "not priced here"
+NOT_PRICED = "not priced"
 
 
 @dataclass(frozen=True)
@@ -46,35 +46,35 @@ def proposals(a: Answers, s: Sources, found: Exploration | None) -> tuple[Propos
 def decision(made: tuple[Proposal, ...]) -> Sentence:
     """Gives the first things to do in one sentence, for the head of the answer."""
     if not made:
-        return Sentence(("Recommended: keep the design as it is.",), lead=True)
+        return Sentence(("Recommended: keep the current design.",), lead=True)
     first = made[0]
     priced = next((one for one in made[1:] if plain(one.price) != NOT_PRICED), None)
     line: Line = ("Recommended: ", *first.what, *_at(first))
     if priced is not None:
-        line = (*line, ". Then ", *_lowered(priced.what), *_at(priced), ", for ", *priced.gain)
+        line = (*line, ". Then ", *_lowered(priced.what), *_at(priced), ": ", *priced.gain)
     return Sentence((*line, "."), lead=True)
 
 
 def conclusion(made: tuple[Proposal, ...], s: Sources) -> Section:
     """Gives the list."""
     if not made:
-        return Section("What to do", (Sentence(("Nothing: the design does as it is.",)),))
-    counted = s.basis("asked", s.stated("proposals", f"{len(made)} made of the sections below"))
+        return Section("Recommended changes", (Sentence(("No changes are needed.",)),))
+    counted = s.basis("asked", s.stated("proposals", str(len(made))))
     rows = tuple(
         ((Number(str(n), counted),), one.what, one.gain, one.price) for n, one in enumerate(made[:MOST], 1)
     )
-    caption: Line = ("In this order",)
+    caption: Line = ("Highest priority first",)
     if len(made) > MOST:
-        caption = (*caption, "; ", Number(str(len(made) - MOST), counted), " more are in the review below")
+        caption = (*caption, "; ", Number(str(len(made) - MOST), counted), " more are in the sections below")
     return Section(
-        "What to do, in order",
-        (Table(caption, ("no.", "what to do", "what it gives or prevents", "USD a month"), rows),),
+        "Recommended changes",
+        (Table(caption, ("no.", "action", "reason", "USD per month"), rows),),
     )
 
 
 def _at(one: Proposal) -> Line:
     """The price in brackets, where there is one."""
-    return () if plain(one.price) == NOT_PRICED else (" (", *one.price, " USD a month)")
+    return () if plain(one.price) == NOT_PRICED else (" (", *one.price, " USD per month)")
 
 
 def _lowered(line: Line) -> Line:
@@ -94,9 +94,9 @@ def _reviewed(a: Answers, s: Sources, severity: str) -> Iterator[Proposal]:
 def _short(a: Answers, s: Sources) -> Iterator[Proposal]:
     for one in lacking(a.fits, (out.resource for out in a.runouts)):
         where, basis = one.machine if isinstance(one, Fit) else one.subject, demand.short_basis(one, s)
-        what = f"Give {where} more {one.resource}, or move something"
+        what = f"Add {one.resource} to {where}, or move a workload"
         if isinstance(one, Fit) and one.used <= one.available:
-            what = f"Ask for as much {one.resource} on {where} as is needed"
+            what = f"Raise the {one.resource} requests on {where} to the required minimum"
         yield Proposal((what,), numbered(one.reason, basis), (NOT_PRICED,))
 
 
@@ -105,10 +105,10 @@ def _of_search(found: Exploration, s: Sources) -> Iterator[Proposal]:
     if advice.design is None or advice.buys is None or advice.design == found.today.design.name:
         return
     basis = searched_basis(found, s)
-    text = f"Build {phrase(found, found[advice.design])}"
+    text = f"Use {phrase(found, found[advice.design])}"
     price = Number(dollars(advice.buys.costs.mid), basis)
     missed = found.today.rejected
-    kept = numbered(f"; today {missed.reason}", basis) if missed else ()
+    kept = numbered(f"; current design: {missed.reason}", basis) if missed else ()
     yield Proposal(numbered(text, basis), (*less_downtime(found, s), *kept), (price,))
 
 
@@ -116,13 +116,13 @@ def less_downtime(found: Exploration, s: Sources) -> Line:
     """Gives what the recommended design saves, of which services."""
     buys, basis = found.recommendation.buys, searched_basis(found, s)
     if buys is None or abs(buys.saved_in_all.mid) < 0.01:
-        return ("as much downtime as now",)
+        return ("no change in downtime",)
     saved = buys.saved_in_all
     low, high = sorted((abs(saved.low), abs(saved.high)))
     amount = f"{words.minutes(abs(saved.mid))} min ({words.minutes(low)} to {words.minutes(high)})"
     names = [words.service(name) for name, one in buys.saved.items() if abs(one.mid) >= 0.05]
-    whose = f" of {', '.join(names)} together" if len(names) > 1 else f" of {names[0]}" if names else ""
-    return (Number(amount, basis), f" a year {'less' if saved.mid > 0 else 'more'} downtime{whose}")
+    whose = f", summed over {', '.join(names)}" if len(names) > 1 else f" for {names[0]}" if names else ""
+    return (Number(amount, basis), f" {'less' if saved.mid > 0 else 'more'} downtime per year{whose}")
 
 
 def _beside(a: Answers, s: Sources) -> Iterator[Proposal]:
@@ -133,12 +133,15 @@ def _beside(a: Answers, s: Sources) -> Iterator[Proposal]:
         saved = MINUTES_PER_YEAR * sum(
             a.services[x].unavailability - other.services[x].unavailability for x in both
         )
-        beside = money.with_source(basis, s.asked(f"the design {name}", "held beside"))
+        beside = money.with_source(basis, s.asked(f"design {name}", "included for comparison"))
         more = other.total.monthly.mid - a.total.monthly.mid
-        gain = f"{words.minutes(abs(saved))} min a year {'less' if saved > 0 else 'more'} downtime of all services"
+        gain = (
+            f"{words.minutes(abs(saved))} min {'less' if saved > 0 else 'more'} downtime per year, summed over "
+            "services"
+        )
         if abs(saved) < 0.01:
-            gain = "as much downtime as now; what else differs is in the comparison below"
-        yield Proposal((f"Decide on {name}",), numbered(gain, beside), (Number(dollars(more), beside),))
+            gain = "no change in downtime; see the design comparison for other differences"
+        yield Proposal((f"Consider {name}",), numbered(gain, beside), (Number(dollars(more), beside),))
 
 
 def _running_out(a: Answers, s: Sources) -> Iterator[Proposal]:
@@ -148,13 +151,13 @@ def _running_out(a: Answers, s: Sources) -> Iterator[Proposal]:
             basis = demand.resource_basis(one, s)
             yield Proposal(
                 (
-                    f"Give {one.subject} more {one.resource} within ",
+                    f"Increase {one.subject}'s {one.resource} within ",
                     Number(words.years(out.p10), basis),
                 ),
                 (
-                    f"else {one.consequence}: used up within ",
+                    f"If it runs out, {one.consequence}. The probability within ",
                     Number(words.span(a.horizon), basis),
-                    " with a probability of ",
+                    " is ",
                     Number(words.share(one.within_horizon), basis),
                 ),
                 (NOT_PRICED,),
@@ -163,4 +166,4 @@ def _running_out(a: Answers, s: Sources) -> Iterator[Proposal]:
 
 def dollars(value: float) -> str:
     """Gives a difference of the monthly bill, with its sign."""
-    return "no more" if abs(value) < 0.5 else f"{value:+,.0f}".replace("-", "−")
+    return "+0" if abs(value) < 0.5 else f"{value:+,.0f}".replace("-", "−")

@@ -42,7 +42,7 @@ def latency(a: Answers, s: Sources) -> Section:
         basis = request_basis(one, a, s)
         hop = next((h for h in one.shares if h.name == one.dominant), None)
         trouble = f"saturated: {one.saturated}" if one.saturated else ""
-        most = Number(f"{one.most:,.0f} a second", basis) if one.most < MANY else "no limit known"
+        most = Number(f"{one.most:,.0f} requests/s", basis) if one.most < MANY else "no known limit"
         rows.append(
             (
                 (one.request,),
@@ -53,10 +53,10 @@ def latency(a: Answers, s: Sources) -> Section:
             )
         )
     blocks: list[Block] = [
-        Figure("latency", ("How long does each request take, and where does the time go?",)),
+        Figure("latency", ("Request latency by hop",)),
         Table(
-            ("Each kind of request, from its client to its answer, ", *load(a, s)),
-            ("request", "p50", "p95", "p99", "dominating hop", "its share", "saturates at"),
+            ("End-to-end request latency, ", *load(a, s)),
+            ("request", "p50", "p95", "p99", "slowest hop", "share of mean", "saturates at"),
             tuple(rows),
         ),
     ]
@@ -72,17 +72,17 @@ def latency(a: Answers, s: Sources) -> Section:
         )
         beat = s.topology.raft_group(group).heartbeat
         caption: Line = (
-            f"Commit of {group}, by leader; its heartbeat is ",
+            f"Commit latency of {group}, by leader; its heartbeat is ",
             Number(words.milliseconds(beat), basis),
         )
-        blocks.append(Table(caption, ("leader", "p50", "p95", "p99", "mostly"), lines))
-    return Section("Is it fast enough?", tuple(blocks))
+        blocks.append(Table(caption, ("leader", "p50", "p95", "p99", "dominated by"), lines))
+    return Section("Latency", tuple(blocks))
 
 
 def load(a: Answers, s: Sources) -> tuple[str | Number, ...]:
     if not a.load:
-        return ("at rest",)
-    return ("at ", Number(f"{a.load:g} a second", s.basis("asked", s.asked("load", f"{a.load:g} /s"))))
+        return ("without load",)
+    return ("at ", Number(f"{a.load:g} requests/s", s.basis("asked", s.asked("load", f"{a.load:g} /s"))))
 
 
 def request_basis(one: Latency, a: Answers, s: Sources) -> Basis:
@@ -109,7 +109,7 @@ def commit_basis(group: str, s: Sources) -> Basis:
 def room(a: Answers, s: Sources) -> Section:
     """Whether it fits today, and when each resource is used up."""
     written = [fit for fit in a.fits if " of " in fit.resource]
-    today = _held("What each machine's workloads take today, of what it has", "machine", a.fits, written, s)
+    today = _held("Current demand and capacity per machine", "machine", a.fits, written, s)
     disks = _on_disks(written, s)
     ahead: list[tuple[Line, ...]] = []
     for out in a.runouts:
@@ -130,13 +130,13 @@ def room(a: Answers, s: Sources) -> Section:
             )
         )
     until = Table(
-        ("When each resource is used up, the soonest first",),
-        ("where", "what", "used now", "used up in (p10 to p90)", "within the horizon", "growth", "then"),
+        ("Time until each resource runs out, soonest first",),
+        ("where", "resource", "used", "time left (p10 to p90)", "risk in horizon", "growth data", "impact"),
         tuple(ahead),
     )
     return Section(
-        "Is it big enough, and until when?",
-        (Figure("runout", ("When is each resource used up?",)), until, today, *disks, *_needed(a, s)),
+        "Capacity",
+        (Figure("runout", ("Time until each resource runs out",)), until, today, *disks, *_needed(a, s)),
     )
 
 
@@ -163,8 +163,8 @@ def _on_disks(written: Sequence[Fit], s: Sources) -> list[Table]:
         basis = fit_basis(fit.machine, s)
         verdict = numbered(_judged([fit]), basis)
         rows.append(((f"{fit.machine}, {disk}",), (what,), (Number(filled(fit), basis),), verdict))
-    caption = ("What is written on each disk, at the least, of what it does",)
-    return [Table(caption, ("disk", "", "needed", "verdict"), tuple(rows))] if rows else []
+    caption = ("Required and available disk performance",)
+    return [Table(caption, ("disk", "metric", "needed", "verdict"), tuple(rows))] if rows else []
 
 
 def _judged(fits: Iterable[Fit]) -> str:
@@ -173,14 +173,14 @@ def _judged(fits: Iterable[Fit]) -> str:
     unknown = "; ".join(fit.unknown for fit in found if fit.unknown)
     scarce = "; ".join(fit.advice for fit in found if fit.advice)
     if short or unknown:
-        return f"✖ {short}" if short else f"▲ not known: {unknown}"
-    return f"▲ fits, but {scarce}" if scarce else "● fits"
+        return f"✖ {short}" if short else f"▲ unknown: {unknown}"
+    return f"▲ fits; {scarce}" if scarce else "● fits"
 
 
 def filled(fit: Fit) -> str:
     """What is taken of what there is."""
     if not fit.available:
-        return "not known"
+        return "unknown"
     taken, there = (shown(fit.resource, value) for value in (fit.used, fit.available))
     return f"{taken} of {there}, {fit.used / fit.available:.0%}".replace("%", " %")
 
@@ -192,12 +192,12 @@ def _needed(a: Answers, s: Sources) -> list[Table]:
         basis = s.basis("fit", *s.workloads((node.workload,), "; ".join(node.sources), node.runs))
         stated = basis if basis.sources else fit_basis(s.topology.workload(node.workload).machines[0], s)
         cells = [
-            (Number(shown(name, need.least), stated),) if need.least else ("not known",)
+            (Number(shown(name, need.least), stated),) if need.least else ("unknown",)
             for name, need in (("cores", node.cores), ("memory", node.memory), ("storage", node.storage))
         ]
         rows.append(((node.workload,), numbered(node.runs, stated), *cells))
     on = Number(f"{a.day.day} {a.day:%B %Y}", s.basis("asked", s.asked("day", a.day.isoformat())))
-    caption: Line = ("What each workload needs at the least, and what it stores on ", on)
+    caption: Line = ("Minimum workload requirements, and data size on ", on)
     return [Table(caption, ("workload", "runs", "cores", "memory", "storage"), tuple(rows))] if rows else []
 
 
@@ -273,13 +273,11 @@ def recovery(a: Answers, s: Sources) -> Section | None:
             )
         )
     table = Table(
-        (
-            "From the outage's end, or the disk's loss, until the node has caught up, or the voter has everything",
-        ),
-        ("workload", "after", "back in (interval)", "by", "replay never ends"),
+        ("Time to catch up, from the end of an outage or the loss of a disk",),
+        ("workload", "after", "time (90 % interval)", "method", "risk that replay never catches up"),
         tuple(rows),
     )
-    return Section("How long is a node away?", (table,))
+    return Section("Recovery time", (table,))
 
 
 def recovery_basis(one: Recovery, s: Sources) -> Basis:
@@ -301,13 +299,12 @@ def _members(s: Sources, group: str) -> tuple[str, ...]:
 def limits(topology: Topology) -> Section:
     """What a plan of this kind does not know."""
     said = (
-        "Elections, restarts, unsealing and planned work are not in the availability: they are short and "
-        "depend on what is done. Play them with meshlab simulate.",
-        "Parts fail independently unless the design names what they share. A cause that is in no model (a bad release "
-        "rolled out everywhere, a mistake of a person) is in no number here.",
-        "Growth is linear in each world. A fork, a new fee market or a pruning option changes it at once.",
-        "Estimates are marked in the list of sources. Replace those that decide something with your own "
-        "numbers, in the tables or in the design, and make the plan again.",
+        "Availability excludes elections, restarts, unsealing and maintenance. Use meshlab simulate for those.",
+        "Components fail independently unless the spec defines a shared failure domain. Other common causes, such as "
+        "a bad release or operator error, are not modelled.",
+        "Growth is assumed to be linear. A chain fork, fee change or pruning option can alter it abruptly.",
+        "Estimates are marked under Sources. Replace those that affect a decision with your own figures, in the spec "
+        "or the data tables, and regenerate the plan.",
         *(f"{text[0].upper()}{text[1:]}." for text in borrowed(topology)),
     )
-    return Section("What is not in it", tuple(Sentence((text,)) for text in said))
+    return Section("Limitations", tuple(Sentence((text,)) for text in said))

@@ -7,81 +7,76 @@ from meshlab.planning.report.document import Method
 METHODS = {
     "availability": Method(
         "Exact availability",
-        "Each service's structure function (which parts must work) is compiled into a binary decision "
-        "diagram, and the probability that it does not hold is computed on that exactly, with each part's "
-        "long-run unavailability: rate x mean repair / (1 + rate x mean repair). Minimal cut sets are the "
-        "smallest sets of failures that take the service; their share is the probability of the set over "
-        "that of the service. Parts fail and are repaired independently; what they share (zone, site, "
-        "link, provider) is a part of its own. The interval is 90 %: every uncertain rate is drawn from "
-        "its own bounds, parts of one class together. Elections, restarts and planned work are not in it: "
-        "meshlab simulate adds them.",
+        "Each service's dependencies are compiled into a binary decision diagram and evaluated exactly. A "
+        "component's steady-state unavailability is r / (1 + r), where r = failure rate x mean repair time. "
+        "Components fail and are repaired independently; a shared zone, site, link or provider is a separate "
+        "component. A minimal cut set is a smallest combination of failures that takes a service down; its share is "
+        "its probability divided by the service's unavailability. The 90 % interval samples each uncertain rate "
+        "within its bounds, once per component class. Elections, restarts and maintenance are excluded; meshlab "
+        "simulate covers them.",
     ),
     "latency": Method(
-        "Latency along a request's way",
-        "A request is a list of hops (network, processor, disk, quorum). In each of many worlds every hop "
-        "is drawn from its distribution and the hops are added; the quantiles are of the sums. The quorum "
-        "hop is a simulation of the leader's and followers' batches. Waiting for processors follows "
-        "Erlang's formula, with Allen and Cunneen's correction. The dominating hop is the one with the "
-        "largest share of the mean. The load is that of one kind of request at a time.",
+        "Request latency",
+        "A request is a sequence of hops (network, CPU, disk, quorum). Each Monte Carlo sample draws and sums the "
+        "hop delays. The quorum hop simulates batching on the leader and followers. CPU queueing uses the Erlang C "
+        "formula with the Allen-Cunneen correction. The slowest hop is the one with the largest mean. Load is "
+        "applied to one request type at a time.",
     ),
     "commit": Method(
-        "Commit latency of the raft group",
-        "The leader writes to its disk while it sends to its followers; the entry is committed when a "
-        "quorum has it on disk: the later of the leader's own write and the fastest sufficient followers. "
-        "Drawn in many worlds for each member that may lead; nothing else is in the queue.",
+        "Raft commit latency",
+        "The leader writes to disk while replicating. An entry commits once the leader and enough followers for a "
+        "quorum have written it. Latency is sampled for each possible leader, without queueing.",
     ),
     "fit": Method(
-        "Does it fit today",
-        "Per machine: the sum of what its workloads ask for, half a core and 512 MiB (a worker: 384 MiB) "
-        "for the system, against what the machine has; pods against min(110, 10 x cores).",
+        "Current capacity",
+        "Each machine's capacity is compared with the sum of its workloads (the larger of request and client "
+        "minimum) plus a system reserve: the Talos minimum on a control-plane node, 0.5 cores and 384 MiB on a "
+        "worker. The pod limit is min(110, 10 x cores).",
     ),
     "forecast": Method(
-        "When a resource is used up",
-        "In each world size and growth of every workload are drawn once from their triangles and used in "
-        "every resource they enter; the date is (limit - used) / growth. Growth is linear within a world. "
-        "p10, p50 and p90 are those of the date over the worlds; the probability within the horizon is the share "
-        "of worlds in which it comes sooner.",
+        "Growth forecast",
+        "Each sample draws every workload's size and linear growth rate from triangular distributions and applies "
+        "them to all resources. Time left is (limit - used) / growth; p10, p50 and p90 are its percentiles. The risk "
+        "is the fraction of samples in which the resource runs out within the planning horizon.",
     ),
     "recovery": Method(
-        "How long a chain node is away",
-        "After an outage the node replays what it missed (blocks behind / (replay rate - chain rate)) or "
-        "restores a snapshot, whichever is faster in that world; after a lost disk the disk is replaced "
-        "and the node synced anew. A voter whose disk is lost boots anew and is sent the whole database by "
-        "the leader over the slowest of interface, link and one core of WireGuard. The interval is 90 %.",
+        "Recovery time",
+        "After an outage, a chain node replays missed blocks (blocks behind / (replay rate - chain rate)) or "
+        "restores a snapshot, whichever is faster. Disk loss costs a replacement and a full resync. A Raft voter "
+        "that loses its disk reboots and receives the database from the leader, limited by the slowest of its "
+        "network interface, the link and single-core WireGuard throughput. Intervals are 90 %.",
     ),
     "cost": Method(
-        "The monthly bill",
-        "Items are counted in the design and priced from a table; consensus and watch traffic is counted "
-        "message by message. Prices and volumes are drawn once per world, and the total adds the items of "
-        "the same world, so its interval is narrower than the sum of theirs. The interval is 90 %. "
-        "Servers are depreciated in a straight line. Not in it: people, taxes, discounts, and the Omni "
-        "subscription where the design does not state it.",
+        "Monthly cost",
+        "Items in the spec are priced from a table; Raft and watch traffic is counted per message. Prices and "
+        "volumes are drawn and summed per sample, so the total's 90 % interval is narrower than the sum of the item "
+        "intervals. Servers use straight-line depreciation. Staff, taxes and discounts are excluded, as is the Omni "
+        "subscription unless the spec sets its price.",
     ),
     "explore": Method(
-        "Designs compared",
-        "Every combination of the choices is a design of its own, and each is asked the same questions: exact "
-        "availability, p99 latency (at rest, or under the load that was asked for, one kind of request at a time), "
-        "the date of exhaustion, the bill. All are measured on the same random "
-        "numbers, so a difference between two has its own interval, narrower than both. A design that breaks a "
-        "limit is rejected with its number, first by what does not fit, then by a load that it cannot carry, else by "
-        "the limit that it misses by most; one that another beats in everything is not on the Pareto front. "
-        "Recommended is what makes nothing worse but the bill and buys most minutes for a dollar.",
+        "Design search",
+        "Every combination of options is evaluated for exact availability, p99 latency (idle or at the requested "
+        "load, one request type at a time), time until a resource runs out, and cost. All designs share the same "
+        "random numbers, which narrows the intervals of their differences. A design that misses a limit is rejected; "
+        "the reason shown is insufficient capacity, an unknown price, overload, or else the limit missed by most. A "
+        "design is Pareto-optimal if no other is better on one measure and no worse on the rest. The recommendation "
+        "is the best uptime per dollar without regressions or, if the current design misses a limit, the cheapest "
+        "fix.",
     ),
     "margin": Method(
         "Quorum margin",
-        "How many more voters may be lost, whichever they are, with the quorum kept, found by trying "
-        "every set on the settled state of the model; the parts whose loss alone would end the quorum, "
-        "with their failure rates.",
+        "The margin is the number of further voter failures, in any combination, that quorum survives in steady "
+        "state. Single points of failure are components whose failure alone loses quorum; their failure rates are "
+        "summed.",
     ),
     "review": Method(
         "Design review",
-        "Each rule is a check of the design against documented behaviour of the systems in it. An error "
-        "does not work or loses data as it is; a warning works until a foreseeable thing happens; an info "
-        "was checked and holds.",
+        "Each rule checks the spec against documented vendor behaviour. An error means the design does not work or "
+        "loses data; a warning means a foreseeable event will break it; info records a check that passed.",
     ),
     "asked": Method(
-        "As asked",
-        "What this plan was asked for, or counted in the design as it is written.",
+        "Input value",
+        "A setting of this plan, or a count taken from the spec.",
     ),
 }
 """By key."""

@@ -24,7 +24,7 @@ def cost(a: Answers, s: Sources) -> Section:
         unknown = bool(item.missing)
         rows.append(
             (
-                numbered(item.item, basis),
+                numbered(words.cost_item(item.item), basis),
                 (Number(f"{item.count:,.4g} {item.unit}".removesuffix("piece").strip(), basis),),
                 (item.source,) if unknown else (Number(words.money(item.monthly.mid), basis),),
                 ("",) if unknown else (Number(_between(item), basis),),
@@ -44,11 +44,11 @@ def cost(a: Answers, s: Sources) -> Section:
         )
     )
     table = Table(
-        ("The bill of a month in US dollars, cloud and rack alike, the biggest item first",),
-        ("item", "how many", "USD a month", "p05 to p95", "share"),
+        ("Monthly cost in USD, cloud and on-premises, largest item first",),
+        ("item", "quantity", "USD per month", "p05 to p95", "share"),
         tuple(rows),
     )
-    return Section("What does it cost?", (Figure("cost", ("Where does the money of a month go?",)), table))
+    return Section("Cost", (Figure("cost", ("Monthly cost by item",)), table))
 
 
 def _between(item: CostItem) -> str:
@@ -75,34 +75,34 @@ def changes(a: Answers, s: Sources) -> Section | None:
     """The designs that were held beside this one; None where there are none."""
     if not a.changed:
         return None
-    beside = {name: s.asked(f"the design {name}", "held beside") for name in a.changed}
+    beside = {name: s.asked(f"design {name}", "included for comparison") for name in a.changed}
     rows: list[tuple[Line, ...]] = []
     for service, one in a.services.items():
         cells: list[Line] = [
-            (f"{words.service(service)}, down a year",),
+            (f"{words.service(service)}, downtime per year",),
             (Number(downtime(one), basis_of(one, s)),),
         ]
         for name, other in a.changed.items():
             there = other.services.get(service)
             found = with_source(basis_of(there, s), beside[name]) if there else None
-            cells.append((Number(downtime(there), found),) if there and found else ("is not there",))
+            cells.append((Number(downtime(there), found),) if there and found else ("not in this design",))
         rows.append(tuple(cells))
     priced = total_basis(a, s)
     columns = [(a, None), *((other, beside[name]) for name, other in a.changed.items())]
     rows.append(
         (
-            ("USD a month (p05 to p95)",),
+            ("USD per month (p05 to p95)",),
             *((Number(words.least(d.total), with_source(priced, key)),) for d, key in columns),
         )
     )
     rows.append((("first to run out",), *(_first(d, s, key) for d, key in columns)))
     rows.append((("does not fit",), *(_short(d) for d, _ in columns)))
     table = Table(
-        ("The same questions of each design, answered with the same worlds",),
-        ("", "as it is", *a.changed),
+        ("Results by design, computed from the same samples",),
+        ("", "current", *a.changed),
         tuple(_kept(rows)),
     )
-    return Section("What would a change buy?", (table,))
+    return Section("Design comparison", (table,))
 
 
 def _kept(rows: list[tuple[Line, ...]]) -> list[tuple[Line, ...]]:

@@ -31,9 +31,9 @@ def searched(found: Exploration, s: Sources) -> Section:
     if (chosen := found.recommendation.design) is not None:
         lines[0] = f"recommended: {phrase(found, found[chosen])}, because {found.recommendation.why}"
     if found.load:
-        lines.append(f"the p99 of each design is that under {found.load:,g} requests a second of each kind")
+        lines.append(f"p99 latencies are at {found.load:,g} requests per second of each type")
     return Section(
-        "Which design of those searched?",
+        "Design search",
         (
             *(Sentence(numbered(_sentence(line), basis)) for line in lines),
             Table(
@@ -60,8 +60,8 @@ def _limits(limits: Iterable[Bound], basis: Basis) -> Table:
         for one in limits
     ]
     return Table(
-        ("What every design was asked to keep to, and which of it bound",),
-        ("limit", "asked", "designs that miss it", "rejected by it", "miss nothing else", "verdict"),
+        ("Limits applied to every design",),
+        ("limit", "requirement", "designs that miss it", "rejected by it", "miss only this", "verdict"),
         _rows(rows, basis),
     )
 
@@ -77,8 +77,8 @@ def _rejected(found: Exploration, basis: Basis) -> list[Table]:
         return []
     caption = f"{len(rows)} of {len(found.designs)} designs are rejected"
     if len(rows) > MOST_ROWS:
-        caption += f"; the first {MOST_ROWS}"
-    headings = ("design", "rejected by", "why", "misses too")
+        caption += f"; showing the first {MOST_ROWS}"
+    headings = ("design", "rejected by", "reason", "also misses")
     return [Table(numbered(caption, basis), headings, _rows(rows[:MOST_ROWS], basis))]
 
 

@@ -53,7 +53,7 @@ class Sources:
         row = self._tables[table].get(name)
         if row is None:
             return None
-        spread = quantity(row.low, row.mid, row.high, row.unit)
+        spread = quantity(row.low, row.mid, max(row.mid, row.high), row.unit)
         return self._cite(f"data/{table}: {name}", spread, row.source)
 
     def all_rows(self, table: str) -> tuple[str, ...]:
@@ -107,18 +107,18 @@ class Sources:
         part = self.topology[name]
         if part.reliability is None:
             return None
-        said = part.reliability.source or part.source or "no source is stated"
+        said = part.reliability.source or part.source or "no source given"
         return self._cite(f"{self.design}: {name}, failures", _rate(part.reliability), said)
 
     def links(self) -> tuple[str, ...]:
         """Cites the latencies of the design's links, those of one provenance together."""
         kinds: dict[str, list[str]] = {}
         for link in self.topology.links:
-            said = link.latency.source or link.source or "no source is stated"
+            said = link.latency.source or link.source or "no source given"
             kinds.setdefault(said, []).append(
                 f"{link.a} to {link.b} {1000 * link.latency.quantile(0.5):.3g} ms"
             )
-        place = f"{self.design}: links, one way"
+        place = f"{self.design}: one-way link latency"
         return tuple(
             self._cite(place if n == 0 else f"{place} ({n + 1})", _listed(values), said)
             for n, (said, values) in enumerate(kinds.items())
@@ -129,22 +129,22 @@ class Sources:
         kinds: dict[str, list[str]] = {}
         for name in machines:
             fsync = self.topology.machine(name).fsync
-            kinds.setdefault(fsync.source or "no source is stated", []).append(
+            kinds.setdefault(fsync.source or "no source given", []).append(
                 f"{name} {1000 * fsync.quantile(0.5):.3g} ms"
             )
-        place = f"{self.design}: synchronous writes"
+        place = f"{self.design}: fsync latency"
         return tuple(
             self._cite(place if n == 0 else f"{place} ({n + 1})", _listed(values), said)
             for n, (said, values) in enumerate(kinds.items())
         )
 
-    def stated(self, what: str, value: str, text: str = "[T] as the design says") -> str:
+    def stated(self, what: str, value: str, text: str = "[T]") -> str:
         """Cites a statement of the design."""
         return self._cite(f"{self.design}: {what}", value, text)
 
     def asked(self, what: str, value: str) -> str:
         """Cites what the plan was asked for."""
-        return self._cite(f"the question: {what}", value, "as asked")
+        return self._cite(f"plan setting: {what}", value, "chosen for this plan")
 
     def evidence(self, finding: Finding) -> str:
         """Cites what a finding of the review was seen in; a rule that finds several things has one each."""
@@ -157,7 +157,7 @@ class Sources:
 
 
 def _rate(r: Reliability) -> str:
-    value = f"{r.rate * YEAR:.3g} a year"
+    value = f"{r.rate * YEAR:.3g} per year"
     if r.high > r.low:
         value += f" ({r.low * YEAR:.3g} to {r.high * YEAR:.3g})"
     return f"{value}, mean repair {duration(round(r.repair.mean))}"

@@ -82,15 +82,15 @@ def availability(a: Answers, s: Sources) -> Section:
                 )
             )
     blocks: list[Block] = [
-        Figure("availability", ("How many minutes a year is each service down, and what limits it?",)),
+        Figure("availability", ("Annual downtime of each service, by cause",)),
         Table(
-            ("Expected downtime of each service in a year, with what is not known of the rates",),
-            ("service", "available", "nines", "down a year (interval)", "outages a year", "mostly by"),
+            ("Expected downtime of each service per year, with 90 % intervals",),
+            ("service", "availability", "nines", "downtime per year", "outages per year", "main cause"),
             tuple(rows),
         ),
         Table(
-            ("The smallest sets of failures that take each service, the likeliest first",),
-            ("service", "what has to fail", "share of the downtime", "a year", "sets in all"),
+            ("Minimal cut sets: the failures that take each service down, most likely first",),
+            ("service", "failed components", "share of downtime", "downtime per year", "total cut sets"),
             tuple(cuts),
         ),
     ]
@@ -98,7 +98,7 @@ def availability(a: Answers, s: Sources) -> Section:
         Sentence(numbered(note, s.basis("availability", s.stated("failure rates", note))))
         for note in availability_notes(a.services)
     ]
-    return Section("Is it available, and what limits that?", (*notes, *(blocks if rows else ())))
+    return Section("Availability", (*notes, *(blocks if rows else ())))
 
 
 def margin(a: Answers, s: Sources) -> Section:
@@ -107,7 +107,7 @@ def margin(a: Answers, s: Sources) -> Section:
     for advice in a.advice:
         now = advice.now
         basis = margin_basis(advice.group, [b.component for b in now.breakers], s)
-        enders = ", ".join(b.component for b in now.breakers) or "nothing alone"
+        enders = ", ".join(b.component for b in now.breakers) or "none"
         rate = sum(b.reliability.rate for b in now.breakers) * words.YEAR
         rows.append(
             (
@@ -116,15 +116,15 @@ def margin(a: Answers, s: Sources) -> Section:
                 (Number(f"{now.group.quorum}", basis),),
                 (Number(f"{now.margin}", basis),),
                 (enders,),
-                (Number(f"{rate:.2g} a year", basis),),
+                (Number(f"{rate:.2g} per year", basis),),
             )
         )
     table = Table(
-        ("Each raft group with nothing down",),
-        ("group", "voters up", "needed", "may lose", "ended by one failure of", "which comes"),
+        ("Raft groups with nothing down",),
+        ("group", "voters up", "quorum", "can lose", "single points of failure", "their failure rate"),
         tuple(rows),
     )
-    return Section("How near is it to losing a quorum?", (table,))
+    return Section("Quorum margin", (table,))
 
 
 def margin_basis(group: str, breakers: Iterable[str], s: Sources) -> Basis:
@@ -150,9 +150,9 @@ def review(a: Answers, s: Sources) -> Section:
             )
         )
     if not rows:
-        return Section("What does the design review say?", (Sentence(("It found nothing to say.",)),))
+        return Section("Design review", (Sentence(("The review has no findings.",)),))
     graver = [f for f in a.findings if f.severity != "info"]
     counted = s.basis("review", *(s.evidence(f) for f in graver[:1]))
-    caption: Line = (*numbered(words.counted(len(a.findings), "finding"), counted), ", the gravest first")
-    table = Table(caption, ("severity", "rule", "what", "what to do"), tuple(rows))
-    return Section("What does the design review say?", (table,))
+    caption: Line = (*numbered(words.counted(len(a.findings), "finding"), counted), ", most severe first")
+    table = Table(caption, ("severity", "rule", "finding", "fix"), tuple(rows))
+    return Section("Design review", (table,))

@@ -19,7 +19,7 @@ GOOD, LOOK, BAD = "● yes", "▲ look at it", "✖ no"
 
 
 def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = None) -> Section:
-    """The decision, then question, answer, mark."""
+    """Return the summary. Its questions and marks are stable values of ``report --json``."""
     rows = [
         available(a, s),
         fast(a, s),
@@ -31,11 +31,11 @@ def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = 
         sound(a, s),
     ]
     table = Table(
-        ("Question by question; each number leads to its method and its sources",),
+        ("Key results; each number links to its method and its sources",),
         ("question", "verdict", "answer"),
         tuple(row for row in rows if row),
     )
-    return Section("The answer", (lead, table))
+    return Section("Summary", (lead, table))
 
 
 Row = tuple[Line, ...]
@@ -47,7 +47,7 @@ def available(a: Answers, s: Sources) -> Row | None:
     ranked = sorted(a.services.values(), key=lambda one: -one.unavailability)
     worst = ranked[0]
     if never := [words.service(one.service) for one in ranked if one.unavailability == 1]:
-        said = f"With nothing down, this does not serve: {', '.join(never)}; see the review"
+        said = f"Unavailable even with all components up: {', '.join(never)}; see the design review"
         return (("Is it available?",), (BAD,), (said,))
     if worst.unknown:
         return (
@@ -56,16 +56,18 @@ def available(a: Answers, s: Sources) -> Row | None:
             ("Unknown: the spec has no failure rates (`fails`, `repair`)",),
         )
     line: Line = (
-        f"{words.service(worst.service)} is down the longest, ",
+        f"{words.service(worst.service)} has the most downtime: ",
         Number(standing.downtime(worst), standing.basis_of(worst, s)),
-        f" a year, mostly by {standing.parts(worst.cut_sets[0].events)}" if worst.cut_sets else "",
+        f" per year, mainly from failures of {standing.parts(worst.cut_sets[0].events)}"
+        if worst.cut_sets
+        else "",
     )
     api = next((a.services.get(one.name) for one in a.topology.services if one.role == "api"), None)
     if api is not None and api is not worst:
-        line = (*line, "; the Kubernetes API ", Number(standing.downtime(api), standing.basis_of(api, s)))
+        line = (*line, "; the Kubernetes API has ", Number(standing.downtime(api), standing.basis_of(api, s)))
     alone = any(len(cut.events) == 1 for one in ranked for cut in one.cut_sets[:1])
     if alone:
-        line = (*line, ". One failure is enough to take a service: see what limits each")
+        line = (*line, ". A single failure can take a service down; see Availability")
     return (("Is it available?",), (LOOK if alone or any(one.unrated for one in ranked) else GOOD,), line)
 
 
@@ -76,20 +78,20 @@ def fast(a: Answers, s: Sources) -> Row | None:
     if stuck:
         basis = demand.request_basis(stuck[0], a, s)
         line: Line = (
-            f"{stuck[0].request}: {stuck[0].saturated} cannot keep up beyond ",
-            Number(f"{stuck[0].most:,.0f} a second", basis),
+            f"{stuck[0].request}: {stuck[0].saturated} saturates at ",
+            Number(f"{stuck[0].most:,.0f} requests/s", basis),
         )
         return (("Is it fast enough?",), (BAD,), line)
     if lost := [one.request for one in a.requests if one.failing > 0]:
-        said = f"With nothing down, some of these find no way: {', '.join(lost)}; see the review"
+        said = f"Some requests have no network path even with all components up: {', '.join(lost)}; see the review"
         return (("Is it fast enough?",), (BAD,), (said,))
     inside = [one for one in a.requests if one.request != "kubectl-omni"] or list(a.requests)
     slow = max(inside, key=lambda one: one.p99.value)
     basis = demand.request_basis(slow, a, s)
     line = (
-        f"The slowest within the cluster is {slow.request}: p99 ",
+        f"The slowest in-cluster request is {slow.request}: p99 ",
         Number(words.milliseconds(slow.p99.value), basis),
-        f", mostly “{slow.dominant}”",
+        f", dominated by the hop “{slow.dominant}”",
     )
     mark = GOOD
     for group, found in a.commits.items():
@@ -102,7 +104,7 @@ def fast(a: Answers, s: Sources) -> Row | None:
                 *line,
                 f"; {group} commits in ",
                 Number(words.milliseconds(worst), commit),
-                " (p99), its heartbeat is ",
+                " (p99), against a heartbeat interval of ",
                 Number(words.milliseconds(beat), commit),
             )
     return (("Is it fast enough?",), (mark,), line)
@@ -114,9 +116,9 @@ def big(a: Answers, s: Sources) -> Row:
     if not short:
         said = room(a.fits, resources)
         if said.unknown:
-            basis = s.basis("fit", s.stated("what it does not say", "; ".join(said.unknown)))
+            basis = s.basis("fit", s.stated("missing inputs", "; ".join(said.unknown)))
             told = numbered("; ".join(said.unknown), basis)
-            return (("Is it big enough?",), (LOOK,), ("What is known fits. Not known: ", *told))
+            return (("Is it big enough?",), (LOOK,), ("No shortfall found. Unknown: ", *told))
         tight = max(a.fits, key=lambda fit: fit.used / (fit.available or 1), default=None)
         line: Line = ("Everything fits",)
         if tight is not None:
@@ -124,9 +126,8 @@ def big(a: Answers, s: Sources) -> Row:
             part = f"{tight.used / tight.available:.0%}".replace("%", " %")
             line = (
                 *line,
-                f"; the tightest is {tight.machine}'s {tight.resource}, ",
+                f"; the highest utilisation is {tight.machine}'s {tight.resource}, at ",
                 Number(part, basis),
-                " used",
             )
         return (("Is it big enough?",), (GOOD,), line)
     pieces: list[str | Number] = []
@@ -142,29 +143,29 @@ def lasting(a: Answers, s: Sources) -> Row | None:
     basis = demand.resource_basis(out.resource, s)
     horizon = s.basis("asked", s.asked("horizon", words.span(a.horizon)))
     line: Line = (
-        f"{out.resource.subject}'s {out.resource.resource} is used up first, in ",
+        f"{out.resource.subject}'s {out.resource.resource} runs out first; time left: ",
         Number(f"{words.years(out.p50)} (p10 {words.years(out.p10)}, p90 {words.years(out.p90)})", basis),
-        "; within ",
+        ". The risk of running out within ",
         Number(words.span(a.horizon), horizon),
-        " with a probability of ",
+        " is ",
         Number(words.share(out.resource.within_horizon), basis),
-        f" (its growth: {out.resource.rests_on})",
+        f" (growth data: {out.resource.rests_on})",
     )
     if a.growth != 1:
         line = (
             *line,
-            ", all growing ",
+            ", at ",
             Number(f"{a.growth:g} times", s.basis("asked", s.asked("growth", f"{a.growth:g} times"))),
-            " as fast",
+            " the default growth rate",
         )
     likely = max(a.runouts, key=lambda one: one.resource.within_horizon)
     worst = likely.resource.within_horizon
     if worst > out.resource.within_horizon and worst > demand.LIKELY:
         line = (
             *line,
-            f"; likelier within it: {likely.resource.subject}'s {likely.resource.resource}, ",
+            f"; the highest risk is {likely.resource.subject}'s {likely.resource.resource}, ",
             Number(words.share(worst), demand.resource_basis(likely.resource, s)),
-            f" (its growth: {likely.resource.rests_on})",
+            f" (growth data: {likely.resource.rests_on})",
         )
     mark = GOOD if worst <= demand.LIKELY else LOOK if worst <= 0.5 else BAD
     return (("Until when?",), (mark,), line)
@@ -173,12 +174,12 @@ def lasting(a: Answers, s: Sources) -> Row | None:
 def priced(a: Answers, s: Sources) -> Row:
     basis = money.total_basis(a, s)
     least = ("at least ",) if a.total.missing else ()
-    line: Line = (*least, Number(f"{words.money_between(a.total.monthly)} USD", basis), " a month")
+    line: Line = (*least, Number(f"{words.money_between(a.total.monthly)} USD", basis), " per month")
     biggest = sorted(a.bill, key=lambda item: (-item.monthly.mid, item.item))[:2]
     named = [item for item in biggest if item.monthly.mid]
     for k, item in enumerate(named):
         own = money.item_basis(item, s)
-        joint = "; the biggest items are " if k == 0 else " and "
+        joint = "; the largest items are " if k == 0 else " and "
         line = (
             *line,
             joint,
@@ -189,7 +190,7 @@ def priced(a: Answers, s: Sources) -> Row:
         )
     unknown = [item for item in a.bill if item.missing]
     if unknown:
-        line = (*line, ". Not in it: ")
+        line = (*line, ". Excludes ")
         for k, item in enumerate(unknown):
             line = (*line, "; " if k else "", *numbered(item.missing[0], money.item_basis(item, s)))
     return (("At what price?",), (LOOK if unknown else "● known",), line)
@@ -206,8 +207,8 @@ def safe(a: Answers, s: Sources) -> Row | None:
         if one.now.breakers:
             rate = sum(b.reliability.rate for b in one.now.breakers) * words.YEAR
             pieces += [
-                f", but not that of {' or '.join(b.component for b in one.now.breakers)}, where its quorum is (",
-                Number(f"{rate:.2g} times a year", basis),
+                f", but loses quorum if {' or '.join(b.component for b in one.now.breakers)} fails (",
+                Number(f"{rate:.2g} times per year", basis),
                 ")",
             ]
     least = min(one.now.margin for one in a.advice)
@@ -221,7 +222,7 @@ def _kept(margin: int, voters: int, basis: Basis) -> list[str | Number]:
     if margin < 0:
         return ["has no quorum now"]
     if margin == 0:
-        return ["survives the loss of no voter"]
+        return ["loses quorum if any voter fails"]
     return ["survives the loss of any ", Number(f"{margin} of its {voters} voters", basis)]
 
 
@@ -232,29 +233,29 @@ def which(a: Answers, found: Exploration, s: Sources) -> Row:
     if advice.design is None:
         out = " and ".join(f"{n} by {limit}" for limit, n in rejected_by(found).items())
         near = advice.nearest
-        text = f"None of {count} keeps to the limits: rejected are {out}"
+        text = f"None of {count} designs meets all limits (rejected: {out})"
         if near is not None:
             misses = f"misses {' and '.join(near.misses)}: {'; '.join(near.reasons)}"
-            text += f". Nearest: {phrase(found, found[near.design])}, which {misses}"
+            text += f". Closest: {phrase(found, found[near.design])}, which {misses}"
         mark = "✖ none"
     elif advice.design == found.today.design.name:
-        text, mark = f"Of {count} designs none is surely better for its money", "● as it is"
+        text, mark = f"Of {count} designs, none is reliably better value", "● as it is"
     else:
-        text, mark = f"{phrase(found, found[advice.design])}, of {count} designs", "▲ another"
+        text, mark = f"{phrase(found, found[advice.design])}, out of {count} designs", "▲ another"
     line = numbered(text[:1].upper() + text[1:], basis)
     if mark == "▲ another" and advice.buys is not None:
         price = Number(dollars(advice.buys.costs.mid), basis)
-        line = (*line, ": ", *less_downtime(found, s), ", for ", price, " USD a month; because ")
+        line = (*line, ": ", *less_downtime(found, s), ", for ", price, " USD per month, because ")
         line = (*line, *numbered(advice.why, basis))
     if found.today.design.topology != a.topology:
-        own = f"{words.money(found.today.measures.cost_mid)} USD a month"
-        line = (*line, ". The search begins at another design than this one, of ", Number(own, basis))
+        own = f"{words.money(found.today.measures.cost_mid)} USD per month"
+        line = (*line, ". The search started from a different design, which costs ", Number(own, basis))
     return (("Which design?",), (mark,), line)
 
 
 def sound(a: Answers, s: Sources) -> Row | None:
     if not a.findings:
-        return (("What to change first?",), ("● nothing",), ("The review found nothing to say.",))
+        return (("What to change first?",), ("● nothing",), ("The review has no findings.",))
     first = a.findings[0]
     basis = s.basis("review", s.evidence(first))
     grave = sum(f.severity == "error" for f in a.findings)
@@ -263,7 +264,7 @@ def sound(a: Answers, s: Sources) -> Row | None:
         *numbered(first.message[:1].upper() + first.message[1:], basis),
         ". ",
         *numbered(first.fix.split(". ")[0].rstrip("."), basis),
-        ". In all: ",
+        ". Total: ",
         Number(f"{words.counted(grave, 'error')} and {words.counted(warned, 'warning')}", basis),
     )
     mark = f"✖ {words.counted(grave, 'error')}" if grave else LOOK if warned else "● nothing"
