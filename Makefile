@@ -9,7 +9,7 @@ READY := $(VENV)/.ready
 # What Python compiles is kept, also where the environment says otherwise: each command here starts many processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo compiled test test-busy test-long test-vendor crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
+.PHONY: demo docs compiled test test-busy test-long test-vendor crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
 
 # What is imported is compiled then; all the rest never.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
@@ -18,16 +18,16 @@ INSTALLED := locks/installer.txt locks/dev.txt locks/counting.txt locks/compare.
 # Every file in locks/ demands the hash of each package; what is not what was locked is not installed.
 $(READY): pyproject.toml $(INSTALLED)
 	@test -n "$(PYTHON)" && $(PYTHON) $(NEW_ENOUGH) || \
-	  { echo "meshlab needs Python 3.11 or later; say where it is: make PYTHON=/path/to/python3.12"; exit 2; }
+	  { echo "meshlab needs Python 3.11 or later; set its path: make PYTHON=/path/to/python3.12"; exit 2; }
 	@test -x $(BIN)/python || $(PYTHON) -m venv $(VENV)
 	@echo "installing meshlab into $(VENV) (once; a few minutes)"
 	@$(PIP) --no-deps -r locks/installer.txt
 	@$(PIP) --no-deps -r locks/dev.txt
 	@$(PIP) --no-deps --no-build-isolation --editable .
 	@$(call optional,counting) || \
-	  echo "there is no model counter for this machine; only fault trees that are too wide for diagrams need it"
+	  echo "no model counter for this machine (optional; needed only for very large fault trees)"
 	@$(call optional,compare) || \
-	  echo "there is no CUDD for this machine; only a test and a benchmark that compare with it need it"
+	  echo "no CUDD for this machine (optional; needed only for one test and one benchmark)"
 	@touch $@
 
 # What not every machine can have: it may be missing, but a package that is not what was locked stops everything.
@@ -70,6 +70,10 @@ test-long: $(READY)
 test-vendor: $(READY)
 	@$(PYTEST) -m vendor
 
+# Strict and offline (mkdocs.yml); writes build/docs/index.html.
+docs: $(READY)
+	@NO_MKDOCS_2_WARNING=1 $(BIN)/mkdocs build
+
 lab: $(READY)
 	@$(BIN)/meshlab lab
 
@@ -106,4 +110,4 @@ wheel-check: $(READY)
 	@$(BIN)/python scripts/wheel_check.py
 
 clean:
-	rm -rf $(VENV) out .mypy_cache .pytest_cache .ruff_cache .hypothesis
+	rm -rf $(VENV) out build .mypy_cache .pytest_cache .ruff_cache .hypothesis

@@ -1,7 +1,7 @@
 """Writes `docs/faults.md`: the faults that meshlab knows by name, and what to do about each.
 
 python scripts/faults.py            # writes it
-python scripts/faults.py --check    # ends with 1 where it is not what the table says
+python scripts/faults.py --check    # ends with 1 where it is outdated
 """
 
 from __future__ import annotations
@@ -28,27 +28,21 @@ PARTS = {
     "Kubernetes": kubernetes,
     "Chain nodes": chains,
 }
-HEAD = """# Faults, and what to do about each
+HEAD = """# Fault catalog
 
-What `meshlab incident` names as a cause, and what `meshlab advise` goes by; NAME stands for what is broken.
-This page is made by `scripts/faults.py` of the table in `incident/causes/faults/`.
+The causes that `meshlab incident` can report, with recommended actions. NAME is the affected component.
+`python scripts/faults.py` generates this page.
 
-*Scenario* is how the simulator plays a fault, by an example on the reference cluster ([the kinds](reference.md#the-
-scenario-file)); *embedded* how the embedded cluster is given it. Where no process there can have it, its words are
-put *only in what is collected* (`data/said.yaml` has them, with their sources). A scenario says what happens to the
-parts and not why, so several faults are played alike. One without a scenario is ranked by what lines say, and nothing
-is predicted of it.
+*Scenario* is an example [simulator fault](reference/scenario.md) on the reference cluster. Faults without one are
+ranked from logs and have no predicted outage. *Emulator* injects the fault; *log text only* injects just its messages.
 """
-EXAMS = """## Beside the faults of SREGym and ITBench
+EXAMS = """## Comparison with SREGym and ITBench
 
-Their problems of nodes, network, control plane and certificates (SREGym/SREGym at ba07faf1, itbench-hub/ITBench at
-8949d5b2); those of applications and their manifests are left out. Which of ours is meant is model-labelled from their
-names and descriptions: none of them was run. *Modelled* and *injectable* are said of what a fault does to the parts,
-not of its mechanism; *ranked* says that the vocabulary has it, not that their instance of it would be found.
-A *watch* tells a fault apart where it is among the [candidates](explain.md); the others need a
-line that names them.
+These are the infrastructure faults of SREGym/SREGym at ba07faf1 and itbench-hub/ITBench at 8949d5b2. The mapping is
+model-labelled from their descriptions; **neither benchmark was run**. *Modeled* and *injectable* refer to a fault's
+effect, not its mechanism. *Ranked* means that the catalog has it, not that their instance would be diagnosed.
 
-| theirs | ours | modelled | injectable | ranked | told apart by |
+| Benchmark fault | meshlab fault | Modeled | Injectable | Ranked | Identified from |
 |---|---|---|---|---|---|"""
 THEIRS = {
     "SREGym kubelet_crash": "kubelet-away",
@@ -91,9 +85,9 @@ def _beside_theirs() -> Iterator[str]:
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     for theirs, ours in THEIRS.items():
         played = PLAYED[ours]
-        given = ["its effect"] * bool(played.injected) + ["its words"] * bool(played.said)
+        given = ["effect"] * bool(played.injected) + ["log text"] * bool(played.said)
         modelled, ranked = ("yes" if one else "no" for one in (played.faults, ours in FAULTS))
-        apart = "a watch, or lines" if ours in watched else "lines"
+        apart = "recording or logs" if ours in watched else "logs"
         cells = (theirs, ours, modelled, ", ".join(given) or "no", ranked, apart)
         yield f"| {' | '.join(cells)} |"
 
@@ -101,12 +95,12 @@ def _beside_theirs() -> Iterator[str]:
 def _told(name: str, fault: Fault) -> Iterator[str]:
     advice = fault.advice.of("NAME")
     yield f"**{name}**: {fault.name.format('NAME')}.\n"
-    yield f"- Do: {advice['do']}. Why: {advice['why']}."
+    yield f"- Action: {advice['do']}. Reason: {advice['why']}."
     if advice["never"]:
-        yield f"- But {advice['never']}."
-    yield f"- Look: `{fault.look.format('NAME')}`"
+        yield f"- Caution: {advice['never']}."
+    yield f"- Check: `{fault.look.format('NAME')}`"
     if fault.leads_to:
-        yield f"- Leads to: {', '.join(dict.fromkeys(fault.leads_to))}."
+        yield f"- Can cause: {', '.join(dict.fromkeys(fault.leads_to))}."
     yield f"- {' '.join(_played(PLAYED[name]))}"
     yield ""
 
@@ -114,9 +108,9 @@ def _told(name: str, fault: Fault) -> Iterator[str]:
 def _played(played: Played) -> Iterator[str]:
     yield f"Scenario: {' and '.join(f'`{one}`' for one in played.faults) or 'none'}."
     if played.injected:
-        yield f"Embedded: `meshlab emulate {played.injected}`"
+        yield f"Emulator: `meshlab emulate {played.injected}`"
     if played.said:
-        yield f"Only in what is collected: `meshlab emulate {played.said}`"
+        yield f"Log text only: `meshlab emulate {played.said}`"
     if played.but:
         yield f"(but {played.but})."
 
@@ -130,7 +124,7 @@ def main() -> int:
         return 0
     if PAGE.exists() and PAGE.read_text(encoding="utf-8") == page():
         return 0
-    print(f"{PAGE.name} is not what the table says: run scripts/faults.py")
+    print(f"{PAGE.name} is outdated: run scripts/faults.py")
     return 1
 
 

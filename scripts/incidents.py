@@ -1,7 +1,7 @@
 """Writes `docs/published-incidents.md`: incidents that others published, and what the model says of each.
 
 python scripts/incidents.py            # writes it
-python scripts/incidents.py --check    # ends with 1 where it is not what the data and the model say
+python scripts/incidents.py --check    # ends with 1 where it is outdated
 """
 
 from __future__ import annotations
@@ -17,22 +17,15 @@ from meshlab.model.units import duration
 from meshlab.validation.published.incidents import Lasted, Published, predicted, published
 
 PAGE = Path(__file__).parents[1] / "docs" / "published-incidents.md"
-HEAD = """# Published incidents, and what the model says of them
+HEAD = """# Published incidents
 
-Each is a scenario in `data/published/`, played on the reference cluster. Which fault it was and how long it lasted is
-taken from the source (a model cannot know how long people need); what follows from it is the model's. So "agrees" says
-that the model makes no more and no less of the same fault than happened. Try one:
+Each incident is simulated on the reference cluster. **The fault and its duration are inputs** taken from the source, so
+agreement shows only that the model derives the same consequences.
 
-```sh
-meshlab simulate data/reference.yaml --scenario data/published/github-partition-2018.yaml
-```
-
-"Not said" is what the source does not say; nothing stands in its place. Where the model says otherwise, the reason is
-below the table. A stalled disk is not among them: [validation](validation.md) tries it on real processes.
-
-This page is made by `scripts/incidents.py` of `data/published/history.yaml`, with 20 replicates of each.
+`python scripts/incidents.py` generates this page from `data/published/`, with 20 replicates per incident. Pass a
+scenario from that folder to `meshlab simulate reference --scenario FILE` to repeat it.
 """
-COLUMNS = ("incident", "what lasted", "how long it did", "in the model", "")
+COLUMNS = ("Incident", "Effect", "Reported", "Simulated", "Result")
 
 Ranges = Sequence[tuple[float, float]]
 
@@ -47,15 +40,15 @@ def page(said: Sequence[tuple[Published, Ranges]]) -> str:
 def _rows(incident: Published, ranges: Ranges) -> Iterator[tuple[str, ...]]:
     for number, (one, (low, high)) in enumerate(zip(incident.held, ranges, strict=True)):
         name = "" if number else f"[{incident.name}](#{incident.name})"
-        verdict = {True: "agrees", False: "**otherwise**", None: ""}[one.agrees(low, high)]
+        verdict = {True: "agrees", False: "**differs**", None: ""}[one.agrees(low, high)]
         yield name, one.what, _lasted(one), _range(low, high), verdict
 
 
 def _lasted(one: Lasted) -> str:
     if one.least is None and one.most is None:
-        return "not said"
+        return "not reported"
     if one.least == inf:
-        return "had not ended"
+        return "unresolved"
     if one.least is None or one.most is None:
         known = one.least if one.most is None else one.most
         return f"{'at least' if one.most is None else 'at most'} {duration(known or 0.0)}"
@@ -71,9 +64,9 @@ def _told(incident: Published) -> Iterator[str]:
     yield f"## {incident.name}\n"
     yield f"{incident.who}, {incident.date}. {incident.happened} [Source]({incident.source}).\n"
     told = [
-        f"- {one.what[:1].upper()}{one.what[1:]}: known {one.known}." for one in incident.held if one.known
+        f"- {one.what[:1].upper()}{one.what[1:]}: reported {one.known}." for one in incident.held if one.known
     ]
-    told += [f"- The model says otherwise, because {one.because}." for one in incident.held if one.because]
+    told += [f"- The model differs because {one.because}." for one in incident.held if one.because]
     yield from [*told, ""] if told else []
 
 
@@ -88,7 +81,7 @@ def main() -> int:
         return 0
     if PAGE.exists() and PAGE.read_text(encoding="utf-8") == made:
         return 0
-    print(f"{PAGE.name} is not what the data and the model say: run scripts/incidents.py")
+    print(f"{PAGE.name} is outdated: run scripts/incidents.py")
     return 1
 
 

@@ -42,11 +42,11 @@ def _chapters(found: dict[str, Document]) -> Iterable[tuple[str, list[Document]]
     def those(test: Callable[[Document], bool]) -> list[Document]:
         return [d for d in found.values() if test(d["setting"])]
 
-    yield "etcd: a new leader", those(lambda s: s["system"] == "etcd" and s["measure"] == "leadership")
-    yield "etcd: what a client sees", those(lambda s: s["system"] == "etcd" and s["measure"] == "outage")
-    yield "etcd: latency of a put", those(lambda s: s["measure"] == "commit")
+    yield "etcd leader election", those(lambda s: s["system"] == "etcd" and s["measure"] == "leadership")
+    yield "etcd client outage", those(lambda s: s["system"] == "etcd" and s["measure"] == "outage")
+    yield "etcd commit latency", those(lambda s: s["measure"] == "commit")
     yield "Vault (OpenBao)", those(lambda s: s["system"] == "vault")
-    yield "Kubernetes API on etcd: what a client sees", those(lambda s: s["system"] == "api")
+    yield "Kubernetes API client outage", those(lambda s: s["system"] == "api")
     yield "WireGuard peers (KubeSpan)", those(lambda s: s["system"] == "mesh")
 
 
@@ -54,7 +54,7 @@ def _table(chosen: list[Document]) -> list[str]:
     if not chosen:
         return ["Not measured yet."]
     lines = [
-        "| cell | quantity | real n | real p50 / p90 / p99, ms | simulated p50 / p90 / p99, ms "
+        "| configuration | quantity | real n | real p50 / p90 / p99, ms | simulated p50 / p90 / p99, ms "
         "| errors, % | KS | p | load |",
         "|---|---|---|---|---|---|---|---|---|",
     ]
@@ -104,7 +104,7 @@ def _share_row(cell: str, title: str, c: Document) -> str:
 
 
 def _targets(found: dict[str, Document]) -> list[str]:
-    lines = ["| target | cells | reached in | worst |", "|---|---|---|---|"]
+    lines = ["| target | runs | met in | worst result |", "|---|---|---|---|"]
     return lines + ["| " + " | ".join(target(*row)) + " |" for row in goals(found)]
 
 
@@ -142,7 +142,7 @@ def main() -> int:
     elif told.do == "write":
         PAGE.write_text(page())
     elif not PAGE.exists() or PAGE.read_text() != page():
-        print("docs/validation.md is not what the result files say: python scripts/validation.py write")
+        print("docs/validation.md is outdated: python scripts/validation.py write")
         return 1
     return 0
 

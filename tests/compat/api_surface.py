@@ -64,7 +64,7 @@ def commands(label: str = "meshlab", command: Any = None) -> Iterator[tuple[str,
 
 def _public_names(tree: Path) -> set[str]:
     """Return what packages export and what the documentation, notebooks and docstring examples import."""
-    pages = (tree / "README.md", *tree.glob("docs/*.md"), *tree.glob("notebooks/**/*.py"))
+    pages = (tree / "README.md", *tree.glob("docs/**/*.md"), *tree.glob("notebooks/**/*.py"))
     texts = [page.read_text() for page in pages]
     names = set()
     for path in tree.glob("src/meshlab/**/*.py"):

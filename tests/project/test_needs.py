@@ -56,8 +56,9 @@ def test_a_reason_that_is_not_of_the_list_is_found() -> None:
 
 
 def test_the_page_for_contributors_has_the_list_with_how_to_get_each() -> None:
-    rows = dict(re.findall(r"^\| ([^|]+?) \| [^|]+ \| ([^|]+?) \|$", PAGE, re.MULTILINE))
-    del rows["What the tests need"], rows["---"]
+    table = PAGE.partition("## Optional test dependencies")[2]
+    rows = dict(re.findall(r"^\| ([^|]+?) \| [^|]+ \| ([^|]+?) \|$", table, re.MULTILINE))
+    del rows["Dependency"], rows["---"]
     assert rows.keys() == NEEDS.keys()
     for name, how in NEEDS.items():
         assert how in rows[name].replace("`", ""), name

@@ -28,6 +28,7 @@ SMALL_RUN = {
     "faults": ("--check",),
     "growth": ("--small",),
     "incidents": ("--check",),
+    "manual": (),
     "mutants": ("check",),
     "notebooks": ("check",),
     "observer": (),

@@ -40,7 +40,7 @@ def options(command: Command) -> dict[str, Any]:
         name: option.default
         for option in command.params
         if option.param_type_name == "option"
-        for name in option.opts
+        for name in (*option.opts, *option.secondary_opts)
     }
 
 

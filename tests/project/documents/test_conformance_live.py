@@ -11,7 +11,7 @@ PAGE = (ROOT / "docs/conformance-live.md").read_text()
 TALOS_CLIENT = (ROOT / "src/meshlab/live/talos/client.py").read_text()
 
 
-@pytest.mark.parametrize("page", ["conformance-live.md", "threat-model.md", "reliability.md"])
+@pytest.mark.parametrize("page", ["conformance-live.md", "threat-model.md", "accuracy.md"])
 def test_each_test_that_is_named_exists(page: str) -> None:
     files = (ROOT / "tests").rglob("test_*.py")
     there = {name for file in files for name in re.findall(r"def (test_\w+)", file.read_text())}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import importlib
 import re
-from collections.abc import Iterator
+import runpy
 from dataclasses import replace
 from pathlib import Path
 from types import ModuleType
@@ -39,24 +39,22 @@ def blocks(heading: str) -> list[dict[str, Any]]:
 
 
 @pytest.fixture
-def isolate(monkeypatch: pytest.MonkeyPatch) -> Iterator[dict[str, Any]]:
-    example, its_test = blocks("A kind of fault")
+def isolate(monkeypatch: pytest.MonkeyPatch) -> dict[str, Any]:
+    example, its_test = blocks("Add a fault")
     monkeypatch.setitem(kinds.KINDS, "isolate", example["Isolate"]())
-    importlib.reload(scenario_file)  # its keys are read from the table once
-    its_test["parse_scenario"] = scenario_file.parse_scenario
-    yield its_test
-    monkeypatch.undo()
-    importlib.reload(scenario_file)
+    # The parser reads KINDS on import. Use a copy: a reload would replace exceptions that other modules catch.
+    its_test["parse_scenario"] = runpy.run_path(scenario_file.__file__)["parse_scenario"]
+    return its_test
 
 
 def test_a_kind_of_fault_is_its_file_and_a_line_in_the_table(isolate: dict[str, Any]) -> None:
-    isolate["test_a_master_that_is_cut_off_takes_no_quorum_with_it"]()
+    isolate["test_isolating_one_voter_keeps_quorum"]()
 
 
 def test_a_notation_is_its_file_and_a_line_in_the_table(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    example, its_test = blocks("A notation of designs")
+    example, its_test = blocks("Add an importer")
     monkeypatch.setattr(notations, "IMPORTERS", (example["Hosts"](), *notations.IMPORTERS))
     its_test["test_a_list_of_hosts_gives_machines"](tmp_path)
 
@@ -64,7 +62,7 @@ def test_a_notation_is_its_file_and_a_line_in_the_table(
 def test_a_rule_is_its_file_a_line_in_the_table_and_two_examples(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(ROOT / "tests" / "model" / "review"))
     examples = importlib.import_module("examples")
-    [rule] = blocks("A rule of the review")
+    [rule] = blocks("Add a review rule")
     module = ModuleType("meshlab.model.review.quorum.behind_one_switch")
     vars(module).update(rule)
     monkeypatch.setattr(rules, "RULES", (*rules.RULES, module))
@@ -77,7 +75,7 @@ def test_a_rule_is_its_file_a_line_in_the_table_and_two_examples(monkeypatch: py
 def test_a_step_is_an_operation_and_its_place_in_the_plan(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    operation, planned, its_test = blocks("A step of the plan")
+    operation, planned, its_test = blocks("Add a plan step")
     monkeypatch.setitem(operations.OPERATIONS, "kubernetes.quiet", operation["Quiet"])
 
     def with_the_step(draft: Draft) -> None:
@@ -89,10 +87,10 @@ def test_a_step_is_an_operation_and_its_place_in_the_plan(
         for system in bringup.SYSTEMS
     ]
     monkeypatch.setattr(bringup, "SYSTEMS", tuple(systems))
-    its_test["test_a_pod_without_a_place_is_named"](tmp_path)
+    its_test["test_pending_pods_are_reported"](tmp_path)
 
 
 def test_a_reader_is_its_file_and_a_line_in_the_table() -> None:
-    example, its_test = blocks("A reader of evidence")
+    example, its_test = blocks("Add a log parser")
     its_test["READERS"] = (example["Notes"](), *READERS)
-    its_test["test_a_note_is_of_the_component_that_it_names"]()
+    its_test["test_a_note_names_its_component"]()

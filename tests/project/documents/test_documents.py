@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import shutil
 import subprocess
@@ -10,6 +11,7 @@ import sys
 from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from pathlib import Path
+from unittest.mock import create_autospec
 
 import pytest
 from command_tree import commands as known_commands
@@ -18,10 +20,13 @@ from documents import DOCUMENTS, ROOT, Block, Said, blocks, commands, inline
 
 import amber
 import saved_night
-from meshlab import cli
+from meshlab import Cluster, cli, load
+from meshlab.api.provisioning.plans import ClusterPlan
+from meshlab.api.provisioning.runs import Run
 from meshlab.cli import GROUPS
 from meshlab.commands.incidents.group import USUAL
 from meshlab.live.target import Patience, Target
+from whole_road import moved_reference
 
 # Kernels are compiled at their first use, on a busy machine for minutes.
 pytestmark = pytest.mark.timeout(900)
@@ -58,7 +63,7 @@ OTHER_PROGRAMS = {
     "cp": "copies the credentials of a cluster",
     "dask": "starts a cluster that does not end",
     "source": "of the shell itself",
-    "echo": "of the shell itself",
+    "cd": "of the shell itself",
     "kill": "needs the supervisor of an embedded cluster; tests/emulate",
     "tail": "needs the supervisor of an embedded cluster",
 }
@@ -98,7 +103,8 @@ def to_run(block: Block) -> list[Said]:
     run, left_out = [], False
     for said in commands(block.text):
         ours = said.words[0] == "meshlab" and not only_parsed(said.words[1:])
-        if ours or (said.words[0] == "python" and not left_out):
+        python = said.words[0] == "python" and said.words[1:3] != ("-m", "venv")
+        if ours or said.words[0] == "cd" or (python and not left_out):
             run.append(said)
         else:
             left_out = True
@@ -117,11 +123,10 @@ def the_block(language: str, words: str) -> Block:
 
 @pytest.fixture
 def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Gives a folder with what the documents take for granted: the data, and a reader's own files."""
-    (tmp_path / "data").symlink_to(ROOT / "data")
-    for name in ("your.yaml", "cheaper.yaml", "cluster.yaml"):
-        shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / name)
-    shutil.copy(ROOT / "tests" / "cli" / "own-design.yaml", tmp_path / "second-tron.yaml")
+    """Return a folder with a reader's own files, and nothing from a checkout."""
+    shutil.copytree(ROOT / "data" / "scenarios", tmp_path / "scenarios")
+    shutil.copy(ROOT / "data" / "reference.yaml", tmp_path / "cluster.yaml")
+    shutil.copy(ROOT / "tests" / "cli" / "own-design.yaml", tmp_path / "cheaper.yaml")
     shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
     (tmp_path / "pair.yaml").write_text(the_block("yaml", "two-things-at-once").text)
     (tmp_path / "tree.xml").write_text(TREE)
@@ -152,6 +157,9 @@ def run(monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]) -> C
 
     def one(said: Said) -> str:
         program, *rest = said.words
+        if program == "cd":
+            os.chdir(*rest)
+            return ""
         if program == "python":
             return subprocess.run([sys.executable, *rest], check=True, capture_output=True, text=True).stdout
         monkeypatch.setattr(sys, "argv", ["meshlab", *small(rest)])
@@ -194,8 +202,9 @@ def exists(words: Sequence[str]) -> None:
     elif name == "make":
         assert re.search(rf"^{rest[0]}:", (ROOT / "Makefile").read_text(), re.M), f"no target {rest[0]}"
     elif name == "pip":
-        [extra] = re.findall(r"^meshlab\[(\w+)\]$", rest[1])
-        assert re.search(rf"^{extra} = \[", (ROOT / "pyproject.toml").read_text(), re.M), f"no extra {extra}"
+        [extras] = re.findall(r"^[./][\w/]*\[([\w,]+)\]$", rest[1])  # a path: meshlab is not on PyPI
+        for extra in extras.split(","):
+            assert f"\n{extra} = [" in (ROOT / "pyproject.toml").read_text(), f"no extra {extra}"
     elif name == "python":
         assert rest[0] in ("-c", "-m") or (ROOT / rest[0]).exists(), f"no file {rest[0]}"
     else:
@@ -257,11 +266,40 @@ def test_every_script_and_target_within_a_sentence_exists() -> None:
 
 
 @pytest.mark.parametrize("block", blocks("python"), ids=lambda block: block.name)
-def test_every_snippet_runs(block: Block, folder: Path) -> None:
+def test_every_snippet_runs(block: Block, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Plans are offline here and only the signatures of a run are checked; the next test uses the emulator."""
+    run = create_autospec(Run, instance=True)
+    run.resume.return_value = run
+    monkeypatch.setattr(Cluster, "emulate", lambda cluster: cluster)
+    monkeypatch.setattr(ClusterPlan, "apply", create_autospec(ClusterPlan.apply, return_value=run))
     exec(compile(block.text, block.name, "exec"), {"__name__": "snippet"})
 
 
-def test_the_target_file_of_the_how_to_is_one_and_shows_the_defaults(tmp_path: Path) -> None:
+@pytest.mark.long
+@pytest.mark.nightly
+@pytest.mark.embedded
+def test_the_bring_up_snippet_runs_on_the_emulator(folder: Path) -> None:
+    shutil.copy(moved_reference(folder).origin, "cluster.yaml")
+    try:
+        exec(the_block("python", ".emulate()").text, {"__name__": "snippet"})
+    finally:
+        load("cluster.yaml").stop_emulator()
+
+
+def test_every_page_named_in_the_source_exists() -> None:
+    files = [
+        path
+        for top in ("src", "data", "scripts", "notebooks/source")
+        for path in (ROOT / top).rglob("*")
+        if path.suffix in (".py", ".yaml", ".csv")
+    ]
+    pattern = re.compile(r"docs/(?<![\w/-]docs/)(?:reference/)?[a-z-]+\.md")
+    named = {(path.name, page) for path in files for page in pattern.findall(path.read_text())}
+    assert named
+    assert [(file, page) for file, page in sorted(named) if not (ROOT / page).exists()] == []
+
+
+def test_the_example_target_file_loads_and_shows_the_defaults(tmp_path: Path) -> None:
     block = the_block("json", '"patience"')
     file = tmp_path / "prod.json"
     file.write_text(block.text)

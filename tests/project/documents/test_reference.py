@@ -1,100 +1,87 @@
-"""The program and docs/reference.md say the same: commands, arguments, options, defaults."""
+"""The references cover every command, option, spec key, fault kind and public name."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from pathlib import Path
+import runpy
+from typing import Any
 
 import pytest
 from command_tree import EVERYWHERE, commands, options, parse, program
+from documents import ROOT, inline
 
-ROOT = Path(__file__).parents[3]
-TEXT = (ROOT / "docs" / "reference.md").read_text()
-COMMANDS = commands()
-OPTION = re.compile(r"(?<![\w-])--[a-z][a-z-]*")
+import meshlab
+from meshlab.model.spec.schema import json_schema
+from meshlab.simulate.scenario.kinds.table import KINDS
 
-
-@dataclass(frozen=True)
-class Row:
-    """What the reference says of one command: its arguments, and the cell with its options."""
-
-    arguments: tuple[str, ...]
-    cell: str
-
-    @property
-    def options(self) -> set[str]:
-        return set(OPTION.findall(self.cell)) | set(re.findall(r"`(-\w)`", self.cell))
-
-    @property
-    def defaults(self) -> dict[str, str]:
-        return dict(re.findall(r"`(--[a-z-]+) ([^`]+)`", self.cell))
+COMMANDS = {name: command for name, command in commands().items() if not command.hidden}
+GROUPS = {name: command for name, command in program().commands.items() if hasattr(command, "commands")}
+HEADINGS = {"meshlab": program()} | {f"meshlab {name}": one for name, one in (COMMANDS | GROUPS).items()}
+OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
+OTHER_PROGRAMS_OPTIONS = {"--bdd", "--probability", "-l", "--strict"}
 
 
-def rows() -> dict[str, Row]:
-    """Gives the rows of the tables of commands, by the words of the command."""
-    chapter = TEXT.split("### Exit codes")[0]
-    found = {}
-    head, *groups = re.split(r"### `meshlab (\w+)`", chapter)
-    parts = [("", head), *((f"{name} ", part) for name, part in zip(groups[::2], groups[1::2], strict=True))]
-    for prefix, part in parts:
-        for line in part.splitlines():
-            cells = [cell.strip() for cell in re.split(r"(?<!\\)\|", line.strip("|"))]
-            if len(cells) == 3 and cells[0].startswith("`"):
-                for signature in re.findall(r"`([^`]+)`", cells[0]):
-                    name, *arguments = signature.split()
-                    found[prefix + name] = Row(tuple(arguments), cells[1])
-    return found
+@pytest.fixture(scope="module")
+def pages() -> dict[str, str]:
+    expand = runpy.run_path(str(ROOT / "scripts" / "manual.py"))["on_page_markdown"]
+    return {page.stem: expand(page.read_text()) for page in (ROOT / "docs" / "reference").glob("*.md")}
 
 
-ROWS = rows()
-
-
-def test_the_reference_has_every_command_and_no_other() -> None:
-    assert set(ROWS) == set(COMMANDS)
-
-
-@pytest.mark.parametrize("name", COMMANDS)
-def test_the_reference_has_every_option_of_a_command_and_no_other(name: str) -> None:
-    assert ROWS[name].options == set(options(COMMANDS[name])) - EVERYWHERE
-
-
-@pytest.mark.parametrize("name", COMMANDS)
-def test_the_reference_states_the_defaults_that_hold(name: str) -> None:
-    chosen = {
-        option: str(default)
-        for option, default in options(COMMANDS[name]).items()
-        if option.startswith("--") and option not in EVERYWHERE and default not in (None, "", False)
-    }
-    said = ROWS[name].defaults
-    assert {option: _plain(said.get(option)) for option in chosen} == {
-        option: _plain(default) for option, default in chosen.items()
+def tables(page: str, level: str) -> dict[str, list[list[str]]]:
+    """Return the cells of the table rows under each heading of one level."""
+    _, *parts = re.split(rf"(?m)^{level} (.+)$", page)
+    return {
+        heading: [row.split(" | ") for row in re.findall(r"(?m)^\| (`.*) \|$", body)]
+        for heading, body in zip(parts[::2], parts[1::2], strict=True)
     }
 
 
-def _plain(value: str | None) -> str | float | None:
-    """A number by its value: 1 and 1.0 are one default."""
-    try:
-        return value if value is None else float(value)
-    except ValueError:
-        return value
+def visible_options(command: Any) -> set[str]:
+    return set(options(command)) - {flag for one in command.params if one.hidden for flag in one.opts}
 
 
-@pytest.mark.parametrize("name", COMMANDS)
-def test_the_reference_has_the_arguments_of_a_command(name: str) -> None:
-    taken = [p for p in COMMANDS[name].params if p.param_type_name == "argument"]
-    said = ROWS[name].arguments
-    assert sum(p.required for p in taken) <= len(said) <= len(taken)
+def test_the_reference_has_every_command_and_no_other(pages: dict[str, str]) -> None:
+    assert set(tables(pages["cli"], "###")) == set(HEADINGS)
 
 
-def test_the_reference_has_the_options_of_the_program_itself() -> None:
-    assert set(options(program())) - EVERYWHERE - set(OPTION.findall(TEXT)) == set()
+@pytest.mark.parametrize("name", HEADINGS)
+def test_the_reference_has_arguments_options_and_defaults(name: str, pages: dict[str, str]) -> None:
+    command, rows = HEADINGS[name], tables(pages["cli"], "###")[name]
+    listed = {flag: row[1] for row in rows for flag in OPTION.findall(row[0])}
+    assert set(listed) == visible_options(command) - EVERYWHERE
+    for flag, cell in listed.items():
+        if default := options(command)[flag]:
+            assert cell == f"`{default}`"
+    arguments = [one for one in command.params if one.param_type_name == "argument"]
+    assert len([row for row in rows if not row[0].startswith("`-")]) == len(arguments)
 
 
-def test_every_option_that_the_reference_speaks_of_exists() -> None:
-    known = set(options(program())) | {"--help"}
-    known |= {name for command in COMMANDS.values() for name in options(command)}
-    assert set(OPTION.findall(TEXT)) - known == set()
+def test_every_option_in_a_sentence_exists_under_that_name() -> None:
+    known = EVERYWHERE.union(OTHER_PROGRAMS_OPTIONS, *map(visible_options, HEADINGS.values()))
+    ours = [
+        (page, code) for page, code in inline() if code[0] == "-" or code.split()[0] in program().commands
+    ]
+    assert len(ours) > 50
+    assert [(page, code) for page, code in ours if set(OPTION.findall(code)) - known] == []
+
+
+def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
+    schema, found = json_schema(), tables(pages["spec"], "##")
+    assert [row[0] for rows in found.values() for row in rows if not (row[1] and row[3])] == []
+    keys = {heading: {row[0].strip("`") for row in rows} for heading, rows in found.items()}
+    listed = [*keys.values(), *(own | keys["Common keys"] for own in keys.values())]
+    for part in (schema, *schema["$defs"].values()):
+        assert set(part["properties"]) in listed, part["title"]
+
+
+def test_the_reference_has_every_export_and_the_result_classes(pages: dict[str, str]) -> None:
+    listed = set(re.findall(r"(?m)^::: [\w.]+\.(\w+)$", pages["python"]))
+    assert listed >= {*meshlab.__all__, "Simulation", "ClusterPlan", "Run", "Status"} - {"__version__"}
+
+
+def test_the_reference_has_every_fault_kind(pages: dict[str, str]) -> None:
+    rows = tables(pages["scenario"], "##")["Fault kinds"]
+    assert {row[0].strip("`").partition(":")[0] for row in rows} == set(KINDS)
 
 
 @pytest.mark.parametrize("name", COMMANDS)

@@ -1,10 +1,9 @@
-"""The searches that the how-to shows find a design."""
+"""The searches that the capacity planning guide shows find a design."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Sequence
-from pathlib import Path
 
 import pytest
 from documents import ROOT, blocks, commands
@@ -18,7 +17,7 @@ SEARCHES = [
 
 def as_explore(words: Sequence[str]) -> list[str]:
     """Gives the search of a report as `explore` does it: without the page."""
-    rest = list(words[1:])
+    rest = ["reference" if word == "cluster.yaml" else word for word in words[1:]]
     if "-o" in rest:
         at = rest.index("-o")
         del rest[at : at + 2]
@@ -33,10 +32,9 @@ def test_both_commands_are_shown_with_a_search() -> None:
 def test_a_search_that_is_shown_recommends_what_the_text_says(
     words: Sequence[str], monkeypatch: pytest.MonkeyPatch, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    monkeypatch.chdir(ROOT)
     monkeypatch.setattr("sys.argv", ["meshlab", *as_explore(words), "--json"])
     with pytest.raises(SystemExit):
         cli.main()
     recommended = json.loads(capfd.readouterr().out)["recommendation"]["design"]
     assert recommended == "worker-memory=1.5x"
-    assert f"recommends `{recommended}`" in Path("docs/how-to.md").read_text()
+    assert f"recommends `{recommended}`" in (ROOT / "docs/capacity-planning.md").read_text()

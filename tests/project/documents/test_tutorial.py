@@ -27,21 +27,22 @@ def test_what_is_down_after_a_lost_master() -> None:
         (name, f"{o.mean:.1f}", f"{o.p05:.1f}", f"{o.p50:.1f}", f"{o.p95:.1f}", f"{o.availability:.6f}")
         for name, o in down.items()
     ]
-    assert "The other five are not down at all" in TEXT
+    assert "The other five services stay available" in TEXT
     assert len(services) - len(down) == 5
 
 
 def test_how_many_findings_the_review_has() -> None:
-    assert "Eighteen findings, the worst first: an Auto Scaling group" in TEXT
+    assert "18 findings; the most severe is an Auto Scaling group" in TEXT
     findings = review(reference())
     assert len(findings) == 18
     assert "Auto Scaling group" in findings[0].message
 
 
 def test_how_long_services_are_down_in_a_year() -> None:
-    assert "6.6 minutes a year for etcd" in TEXT
-    assert "about two hours for each\nchain" in TEXT
+    assert "6.6 minutes for etcd" in TEXT
+    assert "about two hours for each chain" in TEXT
     found = availability(reference())
     minutes = {name: one.unavailability * 525_960 for name, one in found.items()}
     assert f"{minutes['etcd']:.1f}" == "6.6"
+    assert f"{minutes['mesh']:.0f} minutes for the mesh" in TEXT
     assert all(100 < minutes[chain] < 140 for chain in ("solana", "ethereum", "tron"))

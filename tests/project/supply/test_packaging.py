@@ -39,7 +39,7 @@ def test_every_data_file_and_every_file_that_is_no_code_has_an_origin() -> None:
 
 def test_what_the_documents_have_people_write_in_the_checkout_is_not_for_git() -> None:
     """A kubeconfig is an admin's credential, an incident holds what was logged: neither belongs in a commit."""
-    pages = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))]
+    pages = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
     asked = {
         name
         for page in pages

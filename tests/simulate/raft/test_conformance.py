@@ -29,22 +29,14 @@ FILES = sorted(TRACES.rglob("*.txt"))
 THERE = pytest.mark.skipif(not FILES, reason=lacking("shared data", "etcd-raft-traces"))
 
 INTRODUCTION = """\
-# Conformance of the raft member
+# Raft conformance
 
-The state machine in `src/meshlab/simulate/raft/` is held against the data-driven test files that etcd-io/raft
-publishes (Apache-2.0; read from `../shared/data/etcd-raft-traces`, not copied here). Each file is a sequence of
-directives (`campaign 1`, `stabilize`, `deliver-msgs drop=(3)`, …), each with the text that the real implementation
-printed: log lines at their level, every message, every batch of writes with the term, vote and commit index to be
-stored, entries to be applied, and on demand each member's role, log and progress. A directive *matches* when our
-text is the same, character for character; so the state after it is the same wherever the trace shows it, and what
-follows from it later has to be the same too. *Not applicable* would be a directive that stands for something that
-we do not have; there is none.
+The state machine in `src/meshlab/simulate/raft/` replays the data-driven tests of etcd-io/raft (Apache-2.0). A
+directive matches if its logs, messages, writes and state are identical to the recorded output. The traces do not cover
+reads or timing, and hashicorp/raft publishes none.
 
-What the files do not test: reads (no directive asks for one; tests/simulate/raft/test_member.py does), and time,
-which only the groups in time add. hashicorp/raft publishes no such files.
-
-This page is written by `REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py`; the same test fails
-when it is no longer true.
+`REWRITE_CONFORMANCE=1 pytest tests/simulate/raft/test_conformance.py` generates this page. It needs the traces in
+`../shared/data/etcd-raft-traces`, which are not distributed with meshlab.
 
 """
 
@@ -85,7 +77,7 @@ def row_of(file: Path) -> Row:
 
 def page() -> str:
     rows = [row_of(file) for file in FILES]
-    lines = ["| file | directives | matched | not applicable | most of them |", "|---|---:|---:|---:|---|"]
+    lines = ["| File | Directives | Matched | Not applicable | Most frequent |", "|---|---:|---:|---:|---|"]
     lines += [f"| {row.name} | {row.directives} | {row.matched} | 0 | {row.commands} |" for row in rows]
     total, matched = sum(row.directives for row in rows), sum(row.matched for row in rows)
     lines.append(f"| **{len(rows)} files** | **{total}** | **{matched}** | **0** | |")

@@ -1,0 +1,73 @@
+site_name: meshlab
+site_dir: build/docs
+strict: true
+use_directory_urls: false  # links also work from file://
+hooks: [scripts/manual.py]
+extra_css: [manual.css]
+
+theme:
+  name: material
+  font: false  # no CDN
+  features: [navigation.sections, content.code.copy]
+
+validation:
+  omitted_files: warn
+  absolute_links: warn
+  unrecognized_links: warn
+  anchors: warn
+
+markdown_extensions:
+  - pymdownx.highlight
+  - pymdownx.superfences
+  - toc: {permalink: true}
+
+plugins:
+  - search
+  - mkdocstrings:
+      handlers:
+        python:
+          paths: [src]
+          options:
+            docstring_style: numpy
+            docstring_section_style: list
+            filters: ["!^_"]
+            heading_level: 3
+            show_root_heading: true
+            show_root_full_path: false
+            show_source: false
+
+nav:
+  - Overview: index.md
+  - tutorial.md
+  - Guides:
+      - python.md
+      - capacity-planning.md
+      - bring-up.md
+      - bind.md
+      - post-mortem.md
+      - operations.md
+  - Reference:
+      - reference/python.md
+      - reference/cli.md
+      - reference/spec.md
+      - reference/scenario.md
+      - reference/target.md
+      - reference/import.md
+      - reference/json.md
+      - reference/models.md
+      - reference/emulator.md
+      - faults.md
+  - Evidence:
+      - accuracy.md
+      - validation.md
+      - conformance.md
+      - conformance-live.md
+      - published-incidents.md
+      - data-sources.md
+  - Project:
+      - changelog.md
+      - compatibility.md
+      - threat-model.md
+      - security.md
+      - architecture.md
+      - contributing.md

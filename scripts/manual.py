@@ -1,0 +1,175 @@
+"""MkDocs hooks: add the pages kept outside docs/, and expand each ``<!-- generated: NAME -->`` from the code."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import os
+import pkgutil
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from importlib import import_module
+from pathlib import Path
+from typing import Any, get_args
+
+import typer
+from mkdocs.structure.files import File, Files
+from pydantic.fields import FieldInfo
+
+import meshlab
+import meshlab.api
+from meshlab.cli import app
+from meshlab.model import Distribution
+from meshlab.model.spec.schema import Named, Part, Spec, json_schema
+
+ROOT = Path(__file__).resolve().parent.parent
+DOCS = ROOT / "docs"
+OUTSIDE = {
+    ROOT / "README.md": "index.md",
+    ROOT / "CHANGELOG.md": "changelog.md",
+    ROOT / "SECURITY.md": "security.md",
+    ROOT / "data" / "README.md": "data-sources.md",
+}
+OTHER_RESULTS = ("meshlab.api.incidents.drill.Drill", "meshlab.api.live.machine.BoundMachine")
+
+
+def on_files(files: Files, config: Any) -> Files:
+    """Add the pages in `OUTSIDE` to the site."""
+    for source, name in OUTSIDE.items():
+        files.append(File.generated(config, name, content=_relinked(source)))
+    return files
+
+
+def on_page_markdown(markdown: str, **_: Any) -> str:
+    """Expand the markers of one page."""
+    sections = {"cli": cli_reference, "python": python_reference, "spec": spec_reference, "targets": targets}
+    return re.sub(r"<!-- generated: (\w+) -->", lambda match: "\n\n".join(sections[match[1]]()), markdown)
+
+
+def _relinked(source: Path) -> str:
+    def relink(match: re.Match[str]) -> str:
+        target = (source.parent / match[0]).resolve()
+        return OUTSIDE.get(target) or os.path.relpath(target, DOCS)
+
+    return re.sub(r"(?<=\]\()[\w./-]+(?=[)#])", relink, source.read_text(encoding="utf-8"))
+
+
+def targets() -> Iterator[str]:
+    """Yield the summary table of the validation page."""
+    yield (DOCS / "validation.md").read_text(encoding="utf-8").split("## Targets\n\n")[1].split("\n\n")[0]
+
+
+def python_reference() -> Iterator[str]:
+    """Yield mkdocstrings directives for the root exports and all result classes."""
+    exported = {f"meshlab.{name}": getattr(meshlab, name) for name in meshlab.__all__ if name[0] != "_"}
+    functions = [name for name, value in exported.items() if not inspect.isclass(value)]
+    main = ["meshlab.Cluster", "meshlab.Incident"]
+    results = ["meshlab.Result", *OTHER_RESULTS]
+    for module in pkgutil.walk_packages(meshlab.api.__path__, "meshlab.api."):
+        results += [
+            f"{module.name}.{name}"
+            for name, value in inspect.getmembers(import_module(module.name), inspect.isclass)
+            if issubclass(value, meshlab.Result)
+            and value.__module__ == module.name
+            and value not in exported.values()
+        ]
+    results.sort(key=lambda name: (name != "meshlab.Result", name.rpartition(".")[2]))
+    others = [name for name in exported if name not in (*functions, *main, *results)]
+    groups = {"Functions": functions, "Main classes": main, "Results": results, "Other classes": others}
+    for title, names in groups.items():
+        yield f"## {title}"
+        for name in names:
+            options = {"inherited_members": name in main, "show_if_no_docstring": name not in results}
+            yield f"::: {name}\n    options: {json.dumps(options)}"
+
+
+def cli_reference(command: Any = None, name: str = "meshlab") -> Iterator[str]:
+    """Yield the help, arguments and options of a command and its visible subcommands."""
+    command = command or typer.main.get_command(app)
+    yield f"### {name}"
+    yield inspect.cleandoc(command.help or "")
+    context = command.context_class(command)
+    visible = [one for one in command.params if not one.hidden and "--json" not in one.opts]
+    if rows := [_parameter(one, context) for one in visible]:
+        yield _table(("Argument or option", "Default", "Description"), rows)
+    for word, subcommand in getattr(command, "commands", {}).items():
+        if not subcommand.hidden:
+            yield from cli_reference(subcommand, f"{name} {word}")
+
+
+def _parameter(parameter: Any, context: Any) -> tuple[str, str, str]:
+    usage, _ = parameter.get_help_record(context)
+    unset = parameter.default is False or parameter.default in (None, "", (), [])
+    default = "required" if parameter.required else "" if unset else f"`{parameter.default}`"
+    return f"`{usage}`", default, parameter.help or ""
+
+
+def spec_reference() -> Iterator[str]:
+    """Yield a table of keys for each part of the spec."""
+    schema = json_schema()
+    yield "## Top level"
+    yield _keys(Spec.model_fields, schema)
+    yield "## Common keys"
+    yield _keys(Named.model_fields, Named.model_json_schema())
+    for path, model in _parts(Spec):
+        yield f"## {path}"
+        fields = model.model_fields
+        if issubclass(model, Named):
+            yield "Also takes the [common keys](#common-keys)."
+            fields = {name: field for name, field in fields.items() if name in inspect.get_annotations(model)}
+        yield _keys(fields, schema["$defs"][model.__name__])
+
+
+def _parts(model: type[Part], prefix: str = "") -> Iterator[tuple[str, type[Part]]]:
+    for field in model.model_fields.values():
+        for inner in (field.annotation, *get_args(field.annotation)):
+            if inspect.isclass(inner) and issubclass(inner, Part):
+                yield f"{prefix}{field.alias}", inner
+                yield from _parts(inner, f"{prefix}{field.alias}.")
+
+
+def _keys(fields: dict[str, FieldInfo], schema: dict[str, Any]) -> str:
+    rows = []
+    for field in fields.values():
+        entry = schema["properties"][field.alias]
+        rows.append((f"`{field.alias}`", _type(entry), _default(field), entry.get("description", "")))
+    return _table(("Key", "Type", "Default", "Description"), rows)
+
+
+def _type(entry: dict[str, Any]) -> str:
+    if "anyOf" in entry:
+        return " or ".join(dict.fromkeys(kind for one in entry["anyOf"] if (kind := _type(one))))
+    if "enum" in entry or "const" in entry:
+        return ", ".join(f"`{value}`" for value in entry.get("enum") or [entry["const"]] if value)
+    if "prefixItems" in entry:
+        return f"[{', '.join(map(_type, entry['prefixItems']))}]"
+    if "items" in entry:
+        return f"list of {_type(entry['items'])}"
+    if "oneOf" in entry:
+        return "distribution"
+    kind = entry.get("type", "mapping")
+    if kind == ["string", "number"]:
+        return "quantity"
+    return " or ".join(kind) if isinstance(kind, list) else "" if kind == "null" else kind
+
+
+def _default(field: FieldInfo) -> str:
+    value = field.default
+    if field.is_required():
+        return "required"
+    if isinstance(value, Distribution):
+        return f"{value.kind}, median {value.quantile(0.5):g} s"
+    if isinstance(value, Part) or value in (None, "", ()):
+        return ""
+    return f"`{value if isinstance(value, str) else json.dumps(value).removesuffix('.0')}`"
+
+
+def _table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
+    lines = (header, ["---"] * len(header), *rows)
+    return "\n".join(f"| {' | '.join(map(_cell, line))} |" for line in lines)
+
+
+def _cell(text: str) -> str:
+    """Escape column separators and tags outside code spans."""
+    escapes = {"|": r"\|", "<": "&lt;"}
+    return re.sub(r"`[^`]*`|[|<]", lambda match: escapes.get(match[0], match[0]), " ".join(text.split()))
