@@ -1,6 +1,6 @@
 """Public incidents, read by one command and judged: is every line understood, are the facts said, and nothing false?
 
-    make field          # prints a table; docs/post-mortem.md has it
+    make field          # prints a table; docs/accuracy.md summarizes it
 
 A case is a folder with ``case.json`` beside the files that people saved. What must be said counts as said where all
 its numbers, names and words stand in the facts that were found, or in one line that has a kind; what must not be said
@@ -23,7 +23,7 @@ CASES = Path(__file__).parents[2].parent / "shared" / "data" / "field" / "post"
 PRECISION_S = 1.5
 """How far from the published instant a fact may begin."""
 KNOWN = ("06", "16")
-"""Cases whose files do not support the published beginning; why: docs/post-mortem.md."""
+"""Cases whose files do not support the published beginning; why: docs/accuracy.md."""
 _WORD = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
 _NUMBERS = {"two": "2", "three": "3", "twice": "2"}
 _OWN_WORDS = {

@@ -1,7 +1,7 @@
 """Incidents of real etcd on emulated machines, read after a clock was put off in what was collected.
 
 All of them ran by one clock, so each line's true time is known. `make test-long` has one; MESHLAB_INCIDENTS=30 and
-``-s`` give the table of docs/post-mortem.md.
+``-s`` give the table of docs/accuracy.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Hidden faults on five designs. MESHLAB_INCIDENTS=2000 and ``-s`` give the table of docs/explain.md."""
+"""Hidden faults on five designs. MESHLAB_INCIDENTS=2000 and ``-s`` give the table of docs/accuracy.md."""
 
 from __future__ import annotations
 

@@ -48,7 +48,7 @@ def owners(narrow: Target) -> Target:
 
 
 def allow_on_kubernetes(plan: Plan, topology: Topology, narrow: Target) -> None:
-    """Does what docs/how-to.md tells the cluster's owner: applies the roles, and hands out the account's token."""
+    """Does what docs/operations.md tells the cluster's owner: applies the roles, and hands out the account's token."""
     with opened(owners(narrow), topology.name) as context:
         until(lambda: context.connections.kubernetes.ready(), "the Kubernetes API")
         api = context.connections.kubernetes

@@ -33,7 +33,7 @@ OTHERS = 0.05
 """Share of faults that are none of the candidates."""
 MISLED = 0.04
 """How often the model is sure and wrong: so much of each entry goes to none of them. On incidents that the simulator
-made it was 2 %, on real ones 8 % (docs/explain.md)."""
+made it was 2 %, on real ones 8 % (docs/accuracy.md)."""
 
 
 @dataclass(frozen=True)
