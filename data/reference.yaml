@@ -1,10 +1,12 @@
 # yaml-language-server: $schema=../docs/spec.schema.json
 #
 # The reference cluster: Omni manages six Talos machines, KubeSpan joins three EC2 control-plane nodes in three
-# zones with three bare-metal workers. It is the user's design as drawn, what is doubtful in it included:
-# `meshlab review data/reference.yaml` says what, why, and the way out.
+# zones with three bare-metal workers. The design deliberately keeps some weaknesses:
+# `meshlab review reference` explains each one and how to fix it.
 #
-# `source` says where a number comes from: [S] read in the named source, [D] derived, [R] recalled, [E] estimate.
+# `source` cites each number: [S] stated in the document, [D] derived, [R] recalled but not rechecked, [E] estimate.
+# Documents: https://github.com/atlarge-research/cloud-uptime-archive, https://doi.org/10.1145/1807128.1807161 (SoCC),
+# https://doi.org/10.1145/2018436.2018477 (SIGCOMM), https://openbao.org/docs/configuration/storage/raft/
 meshlab: v1
 name: hybrid
 
@@ -13,7 +15,7 @@ versions: {talos: v1.13.9, kubernetes: v1.36.3, cni: flannel, vault: openbao}
 networks:
   pods: 10.244.0.0/16
   services: 10.96.0.0/12
-  operators: [10.50.0.0/24]            # people come through the VPN, never from the open internet
+  operators: [10.50.0.0/24]            # administrators connect through the VPN only
   endpoint: https://kubernetes.hybrid.internal:6443
 
 sites:
@@ -24,18 +26,18 @@ sites:
     fails: 0.02/y
     fails-between: [0.002/y, 0.1/y]
     repair: {median: 4h, sigma: 0.8}
-    source: "[E] no whole-region data-plane outage in public lists; control-plane impairments are 0.5/y and leave machines running"
+    source: "meshlab estimate: public lists show no region-wide data-plane outage, and AWS API incidents (0.5 per year) leave instances running [E]"
     zones:
-      - {name: us-east-1a, zone-id: use1-az1, subnet: 10.20.1.0/24, fails: 0.1/y, fails-between: [0.05/y, 0.8/y], repair: {median: 98m, sigma: 0.92}, source: "F.aws az_major_outage_rate [E]; its interval and repair F.aws az_events_2018_2020 [D]"}
-      - {name: us-east-1b, zone-id: use1-az2, subnet: 10.20.2.0/24, fails: 0.1/y, fails-between: [0.05/y, 0.8/y], repair: {median: 98m, sigma: 0.92}, source: "F.aws az_major_outage_rate [E]; its interval and repair F.aws az_events_2018_2020 [D]"}
-      - {name: us-east-1c, zone-id: use1-az6, subnet: 10.20.3.0/24, fails: 0.1/y, fails-between: [0.05/y, 0.8/y], repair: {median: 98m, sigma: 0.92}, source: "F.aws az_major_outage_rate [E]; its interval and repair F.aws az_events_2018_2020 [D]"}
+      - {name: us-east-1a, zone-id: use1-az1, subnet: 10.20.1.0/24, fails: 0.1/y, fails-between: [0.05/y, 0.8/y], repair: {median: 98m, sigma: 0.92}, source: "meshlab estimate of the rate [E]; interval and repair time from the Cloud Uptime Archive, EC2 events 2018-2020 [D]"}
+      - {name: us-east-1b, zone-id: use1-az2, subnet: 10.20.2.0/24, fails: 0.1/y, fails-between: [0.05/y, 0.8/y], repair: {median: 98m, sigma: 0.92}, source: "meshlab estimate of the rate [E]; interval and repair time from the Cloud Uptime Archive, EC2 events 2018-2020 [D]"}
+      - {name: us-east-1c, zone-id: use1-az6, subnet: 10.20.3.0/24, fails: 0.1/y, fails-between: [0.05/y, 0.8/y], repair: {median: 98m, sigma: 0.92}, source: "meshlab estimate of the rate [E]; interval and repair time from the Cloud Uptime Archive, EC2 events 2018-2020 [D]"}
   - name: dc-1
     place: datacentre
     network: 10.40.0.0/24
     fails: 0.3/y
     fails-between: [0.1/y, 1/y]
     repair: {median: 2h, sigma: 1.0}
-    source: "[E] power and cooling of one hall; G.dc and G.mttr priors"
+    source: "meshlab estimate: power and cooling of one data hall [E]"
 
 machines:
   - &master
@@ -44,18 +46,18 @@ machines:
     zone: us-east-1a
     address: 10.20.1.11
     public-address: true
-    elastic-ip: true                   # the racks, behind their NAT, always find it at the same address
+    elastic-ip: true                   # a stable address for the workers behind NAT
     instance-type: m6i.xlarge
     cores: 4
     memory: 16GiB
     network-rate: 1.562Gbps
     disks:
-      - {name: xvda, size: 100GiB, medium: gp3, system: true, fsync: {median: 0.66ms, sigma: 0.33, source: "F.aws gp3_fdatasync_m6i_xlarge [S]"}}
-    boot: {median: 90s, sigma: 0.35, source: "F.aws ec2_boot_to_talos_ready [E]"}
+      - {name: xvda, size: 100GiB, medium: gp3, system: true, fsync: {median: 0.66ms, sigma: 0.33, source: "Besthub, Why upgrading EBS volumes boosted etcd write performance, 2023 [S]"}}
+    boot: {median: 90s, sigma: 0.35, source: "meshlab estimate: Talos boot on EC2 [E]"}
     fails: 0.5/y
     fails-between: [0.1/y, 1.5/y]
     repair: {median: 10m, sigma: 0.9}
-    source: "[E] one EC2 instance: retirement, host failure; the instance SLA of 99.5 % is only a floor"
+    source: "meshlab estimate: EC2 instance retirement and host failure (the 99.5 % instance SLA is only a lower bound) [E]"
   - <<: *master
     name: master-2
     zone: us-east-1b
@@ -76,11 +78,11 @@ machines:
     disks: &disks
       - {name: sda, size: 480GB, medium: ssd, system: true}
       - {name: nvme0n1, size: 7.68TB, medium: nvme, endurance: 14PB}
-    boot: {median: 4m, sigma: 0.4, source: "facts 5.3: install and server POST, assumption [E]"}
+    boot: {median: 4m, sigma: 0.4, source: "meshlab estimate: server POST and installation [E]"}
     fails: 0.08/y
     fails-between: [0.03/y, 0.1/y]
     repair: {median: 8h, sigma: 1.0}
-    source: "G.dc server_annual_failure_prob [R], repair by remote hands [E]"
+    source: "Vishwanath and Nagappan, Characterizing cloud computing hardware reliability, SoCC 2010 [R]; meshlab estimate of repair by remote hands [E]"
   - <<: *worker
     name: worker-2
     address: 10.40.0.12
@@ -93,17 +95,17 @@ machines:
     memory: 64GiB
 
 links:
-  - {between: [us-east-1a, us-east-1b], latency: {median: 0.4ms, sigma: 0.35, source: "F.aws az_rtt_model halved [E]"}, bandwidth: 5Gbps, fails: 0.02/y, repair: {median: 10m, sigma: 1.0}, source: "[E]"}
-  - {between: [us-east-1a, us-east-1c], latency: {median: 0.45ms, sigma: 0.35, source: "F.aws az_rtt_model halved [E]"}, bandwidth: 5Gbps, fails: 0.02/y, repair: {median: 10m, sigma: 1.0}, source: "[E]"}
-  - {between: [us-east-1b, us-east-1c], latency: {median: 0.35ms, sigma: 0.35, source: "F.aws az_rtt_model halved [E]"}, bandwidth: 5Gbps, fails: 0.02/y, repair: {median: 10m, sigma: 1.0}, source: "[E]"}
-  - {between: [dc-1, dc-1], latency: {median: 0.05ms, sigma: 0.3, source: "[E] one top-of-rack switch"}, bandwidth: 10Gbps, fails: 0.05/y, fails-between: [0.04/y, 0.06/y], repair: {median: 20m, sigma: 1.5}, source: "G.dc tor_switch_annual_failure_prob [S], tor_repair_time [E]"}
-  - {between: [us-east-1, dc-1], latency: {median: 4ms, sigma: 0.2, source: "G.wan Ashburn metro and one internet hop [E]"}, loss: 0.05%, bandwidth: 1Gbps, mtu: 1500, fails: 3/y, fails-between: [1/y, 6/y], repair: {median: 30m, sigma: 1.2}, source: "G.wan ISP priors [E]"}
+  - {between: [us-east-1a, us-east-1b], latency: {median: 0.4ms, sigma: 0.35, source: "meshlab estimate: half the round trip between zones [E]"}, bandwidth: 5Gbps, fails: 0.02/y, repair: {median: 10m, sigma: 1.0}, source: "meshlab estimate [E]"}
+  - {between: [us-east-1a, us-east-1c], latency: {median: 0.45ms, sigma: 0.35, source: "meshlab estimate: half the round trip between zones [E]"}, bandwidth: 5Gbps, fails: 0.02/y, repair: {median: 10m, sigma: 1.0}, source: "meshlab estimate [E]"}
+  - {between: [us-east-1b, us-east-1c], latency: {median: 0.35ms, sigma: 0.35, source: "meshlab estimate: half the round trip between zones [E]"}, bandwidth: 5Gbps, fails: 0.02/y, repair: {median: 10m, sigma: 1.0}, source: "meshlab estimate [E]"}
+  - {between: [dc-1, dc-1], latency: {median: 0.05ms, sigma: 0.3, source: "meshlab estimate: one top-of-rack switch [E]"}, bandwidth: 10Gbps, fails: 0.05/y, fails-between: [0.04/y, 0.06/y], repair: {median: 20m, sigma: 1.5}, source: "Gill, Jain and Nagappan, Understanding network failures in data centers, SIGCOMM 2011 [S]; meshlab estimate of the repair time [E]"}
+  - {between: [us-east-1, dc-1], latency: {median: 4ms, sigma: 0.2, source: "meshlab estimate: Ashburn metro area plus one internet hop [E]"}, loss: 0.05%, bandwidth: 1Gbps, mtu: 1500, fails: 3/y, fails-between: [1/y, 6/y], repair: {median: 30m, sigma: 1.2}, source: "meshlab estimate: ISP outages [E]"}
 
 overlay:
   name: kubespan
   mtu: 1420
   discovery: discovery
-  claimed-prefix: 24                   # "a single, private /24 overlay": what the design says; KubeSpan has none
+  claimed-prefix: 24                   # the design expects a /24 overlay, which KubeSpan does not provide
 
 discovery:
   name: discovery
@@ -111,7 +113,7 @@ discovery:
   fails: 1/y
   fails-between: [0.2/y, 4/y]
   repair: {median: 30m, sigma: 1.0}
-  source: "T.discovery public_service_outage_rate [E]"
+  source: "meshlab estimate: no public incident history found for the discovery service [E]"
 
 orchestrator:
   name: omni
@@ -120,11 +122,11 @@ orchestrator:
   fails: 2/y
   fails-between: [0.5/y, 6/y]
   repair: {median: 45m, sigma: 0.9}
-  source: "T.omni saas_outage_rate, saas_outage_duration [E]"
+  source: "meshlab estimate: no public incident history found for Omni [E]"
 
 raft-groups:
   - {name: etcd, engine: etcd, voters: [master-1, master-2, master-3], heartbeat: 100ms, election: 1s}
-  - {name: vault, engine: hashicorp, voters: [master-1, master-2, master-3], source: "C.vault performance_multiplier 5 [S]"}
+  - {name: vault, engine: hashicorp, voters: [master-1, master-2, master-3], source: "OpenBao documentation, integrated storage: performance_multiplier 5 [S]"}
 
 services:
   - {name: kubernetes-api, role: api, members: [master-1, master-2, master-3], needs: [etcd]}
@@ -133,7 +135,7 @@ services:
   - {name: mesh, role: mesh, members: [kubespan]}
   - {name: management, role: management, members: [omni]}
 
-# Anza publishes no image of Agave since 3.1: docs/how-to.md has the recipe of your own.
+# Anza publishes no Agave images after 3.1; docs/bring-up.md explains how to build one.
 workloads:
   - {name: vault-server, role: vault, group: vault, replicas: 3, machines: [master-1, master-2, master-3], storage: 10GiB, audit-storage: 2GiB, snapshot-storage: 4GiB, snapshot-every: 6h, seal: shamir, image: "openbao/openbao:2.7.2", cores: 0.5, memory: 1GiB}
   - {name: solana, role: solana, machines: [worker-1], storage: 2TiB, image: "registry.hybrid.internal/agave:v4.2.2", cores: 16, memory: 384GiB}

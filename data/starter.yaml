@@ -1,6 +1,6 @@
 # Your cluster: edit this file, then check it with `meshlab review cluster.yaml`.
 # It starts as three control-plane nodes on EC2 and two bare-metal workers, joined by KubeSpan and managed by Omni.
-# All numbers are estimates, marked [E] in `source`: replace them with your own.
+# All numbers are estimates: replace them with your own.
 # For Vault, workloads and more keys, see `meshlab show reference --format yaml`.
 meshlab: v1
 name: starter
@@ -20,12 +20,12 @@ sites:
     network: 10.21.0.0/16
     fails: 0.02/y
     repair: {median: 4h, sigma: 0.8}
-    source: "[E]"
+    source: "meshlab estimate [E]"
     zones:
-      - &zone {name: us-east-1a, subnet: 10.21.1.0/24, fails: 0.1/y, repair: {median: 98m, sigma: 0.9}, source: "[E]"}
+      - &zone {name: us-east-1a, subnet: 10.21.1.0/24, fails: 0.1/y, repair: {median: 98m, sigma: 0.9}, source: "meshlab estimate [E]"}
       - {<<: *zone, name: us-east-1b, subnet: 10.21.2.0/24}
       - {<<: *zone, name: us-east-1c, subnet: 10.21.3.0/24}
-  - {name: on-prem, place: datacentre, network: 10.41.0.0/24, fails: 0.3/y, repair: {median: 2h, sigma: 1}, source: "[E]"}
+  - {name: on-prem, place: datacentre, network: 10.41.0.0/24, fails: 0.3/y, repair: {median: 2h, sigma: 1}, source: "meshlab estimate [E]"}
 
 machines:
   - &cp
@@ -41,7 +41,7 @@ machines:
     disks: [{name: xvda, size: 100GiB, medium: gp3, system: true}]
     fails: 0.5/y
     repair: {median: 10m, sigma: 0.9}
-    source: "[E]"
+    source: "meshlab estimate [E]"
   - {<<: *cp, name: cp-2, zone: us-east-1b, address: 10.21.2.11}
   - {<<: *cp, name: cp-3, zone: us-east-1c, address: 10.21.3.11}
   - &worker
@@ -55,20 +55,20 @@ machines:
     disks: [{name: sda, size: 480GB, medium: ssd, system: true}, {name: nvme0n1, size: 2TB}]
     fails: 0.08/y
     repair: {median: 8h, sigma: 1}
-    source: "[E]"
+    source: "meshlab estimate [E]"
   - {<<: *worker, name: worker-2, address: 10.41.0.12}
 
 # Latency is one way. A link from a site to itself is its internal network.
 links:
-  - &az {between: [us-east-1a, us-east-1b], latency: 0.4ms, bandwidth: 5Gbps, fails: 0.02/y, repair: 15m, source: "[E]"}
+  - &az {between: [us-east-1a, us-east-1b], latency: 0.4ms, bandwidth: 5Gbps, fails: 0.02/y, repair: 15m, source: "meshlab estimate [E]"}
   - {<<: *az, between: [us-east-1a, us-east-1c]}
   - {<<: *az, between: [us-east-1b, us-east-1c]}
-  - {between: [on-prem, on-prem], latency: 0.05ms, bandwidth: 10Gbps, fails: 0.05/y, repair: 1h, source: "[E]"}
-  - {between: [cloud, on-prem], latency: {median: 4ms, sigma: 0.2}, bandwidth: 1Gbps, fails: 3/y, repair: 1h, source: "[E]"}
+  - {between: [on-prem, on-prem], latency: 0.05ms, bandwidth: 10Gbps, fails: 0.05/y, repair: 1h, source: "meshlab estimate [E]"}
+  - {between: [cloud, on-prem], latency: {median: 4ms, sigma: 0.2}, bandwidth: 1Gbps, fails: 3/y, repair: 1h, source: "meshlab estimate [E]"}
 
 overlay: {name: kubespan, discovery: discovery}
-discovery: {name: discovery, fails: 1/y, repair: 50m, source: "[E]"}
-orchestrator: {name: omni, endpoint: "https://omni.example.com", fails: 2/y, repair: 1h, source: "[E]"}
+discovery: {name: discovery, fails: 1/y, repair: 50m, source: "meshlab estimate [E]"}
+orchestrator: {name: omni, endpoint: "https://omni.example.com", fails: 2/y, repair: 1h, source: "meshlab estimate [E]"}
 
 # Availability is reported for these.
 raft-groups:
