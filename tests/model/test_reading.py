@@ -42,7 +42,7 @@ def refused(call: Callable[[], object], *words: str) -> InputError:
 
 def test_a_pipe_that_has_a_name_is_refused_at_once_and_not_waited_for(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "spec.yaml")
-    refused(lambda: load(tmp_path / "spec.yaml"), "is a pipe that has a name")
+    refused(lambda: load(tmp_path / "spec.yaml"), "named pipe")
 
 
 @pytest.mark.parametrize("device", ["/dev/zero", "/dev/urandom", "/dev/full"])
@@ -63,7 +63,7 @@ def test_a_folder_and_a_socket_are_refused(tmp_path: Path) -> None:
 def test_what_is_not_there_names_what_is_near(tmp_path: Path) -> None:
     (tmp_path / "cluster.yaml").write_text("")
     refused(lambda: read_text(tmp_path / "clustre.yaml"), "no such file", "did you mean", "cluster.yaml")
-    refused(lambda: read_text(tmp_path / "none" / "x"), "nor is there a folder")
+    refused(lambda: read_text(tmp_path / "none" / "x"), "none does not exist")
     refused(lambda: read_text(tmp_path / "a\0b"), "cannot be read")
     refused(lambda: read_text(tmp_path / ("x" * 300)), "cannot be read: file name too long")
 
@@ -80,7 +80,7 @@ def test_what_the_shell_gives_for_a_process_is_read_to_its_end() -> None:
 def test_a_pipe_that_never_ends_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv(VARIABLE, "time=50ms")
     theirs, ours = os.pipe()
-    refused(lambda: read_text(f"/dev/fd/{theirs}"), "did not end within 0.05 s", "--limits time=")
+    refused(lambda: read_text(f"/dev/fd/{theirs}"), "timed out after 0.05 s", "--limits time=")
     os.close(theirs)
     os.close(ours)
 
@@ -90,9 +90,9 @@ def test_a_file_over_the_size_says_how_the_limit_is_raised(
 ) -> None:
     path = tmp_path / "big.yaml"
     path.write_bytes(b"#" * (9 * 2**20))
-    refused(lambda: load(path), "is 9 MiB large", "at most 8 MiB", "meshlab --limits size=200MB")
+    refused(lambda: load(path), "is 9 MiB", "limit is 8 MiB", "meshlab --limits size=200MB")
     monkeypatch.setenv(VARIABLE, "size=20MB")
-    refused(lambda: load(path), "a spec is a map of keys")
+    refused(lambda: load(path), "YAML mapping")
 
 
 def test_a_file_that_says_it_is_empty_is_read_no_further_than_the_limit(
@@ -100,7 +100,7 @@ def test_a_file_that_says_it_is_empty_is_read_no_further_than_the_limit(
 ) -> None:
     """Those of /proc have size 0."""
     monkeypatch.setenv(VARIABLE, "size=10B")
-    refused(lambda: read_bytes("/proc/self/smaps"), "is longer than 10 B")
+    refused(lambda: read_bytes("/proc/self/smaps"), "larger than 10 B")
 
 
 def test_a_large_file_comes_in_parts_and_its_limits_are_those_that_are_given(
@@ -110,7 +110,7 @@ def test_a_large_file_comes_in_parts_and_its_limits_are_those_that_are_given(
     path.write_bytes(b"x" * 3_000_000)
     monkeypatch.setenv(VARIABLE, "size=10B")
     assert [len(part) for part in file_parts(path, Limits())] == [1 << 20, 1 << 20, 3_000_000 - (2 << 20)]
-    refused(lambda: next(file_parts(path, Limits(size=1e6))), "at most 976.6 KiB are read")
+    refused(lambda: next(file_parts(path, Limits(size=1e6))), "limit is 976.6 KiB")
     refused(lambda: next(file_parts(tmp_path, Limits())), "is a folder")
 
 
@@ -123,7 +123,7 @@ def test_what_powershell_writes_is_read(tmp_path: Path) -> None:
 def test_a_byte_that_is_not_utf_8_is_named_with_its_line(tmp_path: Path) -> None:
     path = tmp_path / "latin.yaml"
     path.write_bytes("eins: 1\nzwei: für\n".encode("latin-1"))
-    problem = refused(lambda: load(path), "not UTF-8 text: the byte 0xfc").problems[0]
+    problem = refused(lambda: load(path), "not UTF-8 text: invalid byte 0xfc").problems[0]
     assert (problem.line, problem.column) == (2, 8)
 
 
@@ -144,11 +144,11 @@ def test_json_as_deep_as_the_limit_is_read() -> None:
 @pytest.mark.parametrize(
     ("text", "words"),
     [
-        ('{\n"a": NaN}', "NaN is no finite number"),
-        ('{\n"a": 1e999}', "1e999 is no finite number"),
-        ('{\n"a": -Infinity}', "-Infinity is no finite number"),
-        ('{\n"a": ' + "9" * 5_000 + "}", "is no finite number"),
-        ('{"a": 1,\n"a": 2}', 'the key "a" stands twice'),
+        ('{\n"a": NaN}', "NaN is not a finite number"),
+        ('{\n"a": 1e999}', "1e999 is not a finite number"),
+        ('{\n"a": -Infinity}', "-Infinity is not a finite number"),
+        ('{\n"a": ' + "9" * 5_000 + "}", "is not a finite number"),
+        ('{"a": 1,\n"a": 2}', 'duplicate key "a"'),
         ('{\n"a" 1}', "expecting ':' delimiter"),
     ],
 )
@@ -178,19 +178,19 @@ BOMB = "a: &a [x, x, x, x, x, x, x, x, x, x]\n" + "".join(
     [
         ("a: " + "[" * 300, 1, "nests deeper than 100"),
         ("a:\n" + "".join("  " * i + "- \n" for i in range(1, 300)), 101, "nests deeper than 100"),
-        (BOMB, 6, "holds more than 250000 values, its aliases written out"),
-        ("a: &a {<<: *a}", 1, "an alias stands inside what it refers to"),
-        ("a: &a\n  - *a", 2, "an alias stands inside what it refers to"),
+        (BOMB, 6, "250000 values"),
+        ("a: &a {<<: *a}", 1, "recursive"),
+        ("a: &a\n  - *a", 2, "recursive"),
         (
             "a: &a0 [x]\n" + "".join(f"b{i}: &a{i + 1} [*a{i}]\n" for i in range(200)),
             100,
             "nests deeper than 100",
         ),
-        ("a: 1\nb: !!python/object:os.system x", 2, "the tag 'python/object:os.system' is not read"),
-        ("a: 1\n[x, y]: 2", 2, "a key is a word"),
+        ("a: 1\nb: !!python/object:os.system x", 2, "tag 'python/object:os.system'"),
+        ("a: 1\n[x, y]: 2", 2, "scalar"),
         ("a: 1\na: 2", 2, 'duplicate key "a"'),
-        ("a: 1\nb: \x07", 2, "the character U+0007 may not stand in a text"),
-        ("a: 1\n<<: 2", 2, "`<<` merges a map"),
+        ("a: 1\nb: \x07", 2, "U+0007"),
+        ("a: 1\n<<: 2", 2, "`<<` needs a map"),
         ("a: *b", 1, "undefined alias 'b'"),
         ("%YAML 1.1.1\n---\na: 1", 1, "not YAML"),
     ],
@@ -252,9 +252,9 @@ def test_a_merged_map_keeps_its_own_keys_and_the_places_of_the_others() -> None:
 
 def test_xml_that_nests_without_end_or_defines_entities_is_refused() -> None:
     refused(lambda: parse_xml(b"<a>" * 300, "f.xml"), "nests deeper than 100 elements")
-    refused(lambda: parse_xml(b"<!DOCTYPE a [<!ENTITY b 'c'>]><a/>", "f.xml"), "defines the entity 'b'")
+    refused(lambda: parse_xml(b"<!DOCTYPE a [<!ENTITY b 'c'>]><a/>", "f.xml"), "entity 'b'")
     refused(
-        lambda: parse_xml(b"<?xml version='1.0' encoding='utf-7'?><a/>", "f.xml"), "its encoding is not read"
+        lambda: parse_xml(b"<?xml version='1.0' encoding='utf-7'?><a/>", "f.xml"), "unsupported encoding"
     )
     refused(lambda: parse_xml(b"", "f.xml"), "not XML")
 
@@ -284,7 +284,7 @@ def test_a_document_that_takes_too_long_is_given_up(monkeypatch: pytest.MonkeyPa
 
 def test_json_is_read_through_the_same_door(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "x.json")
-    refused(lambda: read_json(tmp_path / "x.json"), "is a pipe")
+    refused(lambda: read_json(tmp_path / "x.json"), "named pipe")
     document: Any = {"a": [1, 2.5, None, "x"]}
     (tmp_path / "y.json").write_text(json.dumps(document))
     assert read_json(tmp_path / "y.json") == document

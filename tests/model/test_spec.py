@@ -86,7 +86,7 @@ def test_what_other_clusters_have_is_sayable_and_round_trips() -> None:
 
 def test_an_endpoint_filter_is_a_network() -> None:
     text = REFERENCE.replace("  mtu: 1420\n", "  mtu: 1420\n  endpoint-filters: ['!here']\n")
-    with pytest.raises(InputError, match="'!here' is no network"):
+    with pytest.raises(InputError, match="'!here' is not a valid CIDR"):
         parse(text)
 
 
@@ -128,7 +128,7 @@ def test_a_missing_file_names_the_one_that_was_meant(tmp_path: Path) -> None:
 def test_a_binary_file_is_refused_in_words(tmp_path: Path) -> None:
     (tmp_path / "x.yaml").write_bytes(b"\xff\xd8\xff\xe0")
 
-    with pytest.raises(InputError, match=r"x\.yaml:1: not UTF-8 text: the byte 0xff"):
+    with pytest.raises(InputError, match=r"x\.yaml:1: not UTF-8 text: invalid byte 0xff"):
         load(tmp_path / "x.yaml")
 
 

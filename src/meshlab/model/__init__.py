@@ -1,4 +1,4 @@
-"""The nouns: components, Topology, Timeline, the spec format, import and export, design review."""
+"""The cluster model: components, Topology, Timeline, the spec format, import, export and design review."""
 
 from __future__ import annotations
 

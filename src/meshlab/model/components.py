@@ -10,10 +10,9 @@ from meshlab.model.distribution import Distribution
 
 @dataclass(frozen=True)
 class Reliability:
-    """How often a component fails and how long it stays so.
+    """How often a component fails and how long it takes to recover.
 
-    ``rate`` is in failures per second of operation (the spec says ``0.1/y``), ``repair`` in seconds, ``low``
-    and ``high`` bound the rate (90 %); ``source`` says where the numbers come from.
+    `rate` is in failures per second, with the 90 % interval `low` to `high`. `repair` is in seconds.
     """
 
     rate: float
@@ -31,7 +30,7 @@ class Reliability:
 
 @dataclass(frozen=True, kw_only=True)
 class Component:
-    """Anything that can fail, be failed in a scenario, or be taken out of a topology."""
+    """Base class for the named parts of a cluster. `gaps` lists assumed values; `source` cites the numbers."""
 
     kind: ClassVar[str] = "component"
     name: str
@@ -42,7 +41,7 @@ class Component:
 
 @dataclass(frozen=True, kw_only=True)
 class Site(Component):
-    """A place with one operator: a region of AWS, of another cloud (its `provider`), or a data centre."""
+    """An AWS region, a region of another cloud `provider`, or a data centre."""
 
     kind: ClassVar[str] = "site"
     place: Literal["aws-region", "cloud", "datacentre"] = "datacentre"
@@ -63,9 +62,9 @@ class Zone(Component):
 
 @dataclass(frozen=True)
 class Disk:
-    """A disk of a machine; `fsync` is the duration of one synchronous write in seconds, `size` in bytes.
+    """A disk. `size` and `endurance` are in bytes, `fsync` in seconds.
 
-    `iops` and `throughput` (bytes per second) are what is provisioned; 0 where the medium's own are meant.
+    `iops` and `throughput` (bytes per second) are the provisioned values; 0 means the medium's default.
     """
 
     name: str
@@ -80,11 +79,10 @@ class Disk:
 
 @dataclass(frozen=True, kw_only=True)
 class Machine(Component):
-    """A Talos node. `address` is its private address, `zone` is empty where the site has no zones.
+    """A Talos node. `memory` is in bytes and `boot` in seconds; `zone` is empty if the site has no zones.
 
-    `nat` is true where peers cannot reach its WireGuard port from outside its site; `other_addresses` are those
-    of its further interfaces, `sysctls` the kernel's settings that the design names (`vm.max_map_count=1000000`).
-    With `elastic_ip` the public address of an EC2 machine stays the same when it is stopped or replaced.
+    `address` is the private IP address. `nat` means that other sites cannot reach its WireGuard port. `sysctls` are
+    `key=value` kernel parameters. With `elastic_ip`, an EC2 public address survives a stop or replacement.
     """
 
     kind: ClassVar[str] = "machine"
@@ -106,21 +104,21 @@ class Machine(Component):
 
     @property
     def place(self) -> str:
-        """The zone, or the site where there are no zones: what its links are attached to."""
+        """The machine's zone, or its site if it has no zone."""
         return self.zone or self.site
 
     @property
     def fsync(self) -> Distribution:
-        """How long a synchronous write takes on the system disk."""
+        """The fsync duration of the system disk, in seconds."""
         system = [disk for disk in self.disks if disk.system] or list(self.disks)
         return system[0].fsync if system else Distribution.lognormal(0.0007, 0.33)
 
 
 @dataclass(frozen=True, kw_only=True)
 class Link(Component):
-    """The way between two places, or within one (`a == b`). `latency` is one way, in seconds.
+    """A network link between two sites or zones, or within one (`a == b`). `latency` is one-way, in seconds.
 
-    `routed`: private addresses of the one end reach the other over it (a VPN, a peering, a line of one's own).
+    `routed` means that the link carries private addresses (a VPN, peering or leased line).
     """
 
     kind: ClassVar[str] = "link"
@@ -135,10 +133,9 @@ class Link(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Overlay(Component):
-    """KubeSpan: a full WireGuard mesh between all machines. `claimed_prefix` is what a design says of it.
+    """KubeSpan, a full WireGuard mesh. `claimed_prefix` is the prefix length that the design expects.
 
-    `endpoint_filters` are the addresses that machines announce to their peers, as Talos' `filters.endpoints`:
-    the last network that holds an address decides, `!` takes it out.
+    `endpoint_filters` is Talos `filters.endpoints`: the last matching CIDR wins, and `!` excludes.
     """
 
     kind: ClassVar[str] = "overlay"
@@ -154,7 +151,7 @@ class Overlay(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Discovery(Component):
-    """The discovery service that introduces KubeSpan peers to each other; `within` names who embeds it."""
+    """The discovery service for KubeSpan peers. `within` names the orchestrator that embeds it, if any."""
 
     kind: ClassVar[str] = "discovery"
     endpoint: str = "https://discovery.talos.dev/"
@@ -163,10 +160,10 @@ class Discovery(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Orchestrator(Component):
-    """Omni: manages the machines' life cycle, and carries kubectl and talosctl of its users.
+    """Omni, which manages the machines and proxies kubectl and talosctl.
 
-    `backup_every` is the seconds between its backups of etcd, 0 for none; `extensions` are Talos' system extensions on
-    all machines; `workers_at_once` is how many of them it may upgrade or configure side by side.
+    `backup_every` is the etcd backup interval in seconds (0: none), `extensions` the Talos system extensions for all
+    machines, and `workers_at_once` the number of workers updated in parallel.
     """
 
     kind: ClassVar[str] = "orchestrator"
@@ -181,12 +178,11 @@ class Orchestrator(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class RaftGroup(Component):
-    """A raft group: etcd (etcd-io/raft) or Vault (hashicorp/raft). Times in seconds.
+    """A Raft group: etcd (etcd-io/raft) or Vault (hashicorp/raft). Times are in seconds.
 
-    `voters` are machines. `election` is the base of the randomised timeout. For hashicorp/raft `heartbeat`
-    and `election` are the effective values (base x performance multiplier) and `lease` the leader's lease.
-    `quota` is how large etcd's database may become, in bytes; 0 is its default. `dead_server_after` is how long a
-    voter may be silent before Vault's autopilot removes it; 0 is never, its default.
+    `voters` are machine names. `election` is the base of the randomised timeout. For Vault, `heartbeat` and `election`
+    include the performance multiplier, `lease` is the leader lease, and autopilot removes a voter that is unreachable
+    for `dead_server_after` (0: never). `quota` is etcd's database limit in bytes (0: default).
     """
 
     kind: ClassVar[str] = "raft-group"
@@ -202,7 +198,7 @@ class RaftGroup(Component):
 
     @property
     def quorum(self) -> int:
-        """How many voters decide: more than half."""
+        """The number of voters that form a majority."""
         return len(self.voters) // 2 + 1
 
     @property
@@ -213,7 +209,7 @@ class RaftGroup(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Service(Component):
-    """Something that clients use. `members` are the machines that serve it (any of them will do)."""
+    """A service that any one of its `members` can provide. `needs` lists its dependencies."""
 
     kind: ClassVar[str] = "service"
     role: Literal["api", "controller", "mesh", "management"] = "api"
@@ -223,12 +219,10 @@ class Service(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Workload(Component):
-    """Pods of one kind. A chain workload keeps its data on a disk of one machine and never moves by itself.
+    """Vault or blockchain pods. Blockchain data is tied to one machine's disk.
 
-    `machines` are where the replicas are placed (in order), `seal` is Vault's, `storage` in bytes each. `mode` is how
-    a chain's client runs. `audit_devices` are Vault's by their kinds (file, syslog, socket), `grace_period` how long a
-    pod gets to stop, in seconds. Empty, none and 0 where the design does not say. `audit_storage` and
-    `snapshot_storage` are further volumes of each Vault pod; it saves a snapshot each `snapshot_every` seconds.
+    `machines` has one entry per replica. Sizes are in bytes per pod and durations in seconds; empty or 0 means
+    unspecified. `seal`, `audit_*` and `snapshot_*` apply to Vault, and `mode` to blockchain nodes.
     """
 
     kind: ClassVar[str] = "workload"
@@ -251,7 +245,7 @@ class Workload(Component):
 
     @property
     def volumes(self) -> dict[str, float]:
-        """The bytes of each volume of one pod, by the name that its machine has for it."""
+        """The size in bytes of each volume of one pod, by volume name."""
         more = {"audit": self.audit_storage, "snapshots": self.snapshot_storage}
         return {self.role: self.storage} | {
             f"{self.role}-{name}": size for name, size in more.items() if size
@@ -260,7 +254,7 @@ class Workload(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Application(Component):
-    """Any other pods: what they take of their machines counts; whether they serve is not simulated."""
+    """Other pods. Their resource use is counted, but their availability is not simulated."""
 
     kind: ClassVar[str] = "application"
     machines: tuple[str, ...] = ()
@@ -273,11 +267,10 @@ class Application(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class LoadBalancer(Component):
-    """One address before several machines. `targets` are machines, `ports` those that it listens on.
+    """A load balancer that listens on `ports` and forwards to the machines in `targets`.
 
-    A `vip` is an address that one of its targets holds at a time (Talos' layer-2 VIP, kube-vip, keepalived), `dns`
-    a name with an address for each target. `keeps_client_address`: targets see the client's own address, so a
-    machine that reaches itself through it (a hairpin) gets no answer; None where the design does not say.
+    `vip` is a layer-2 virtual IP (Talos, kube-vip, keepalived), and `dns` a name with one record per target.
+    `keeps_client_address` is client IP preservation, which breaks hairpin connections; None if unspecified.
     """
 
     kind: ClassVar[str] = "load-balancer"
@@ -290,7 +283,7 @@ class LoadBalancer(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class MachineGroup(Component):
-    """A named set of machines that something treats as one: a scaling group, a pool, a switch, a machine class."""
+    """A named set of machines: an Auto Scaling group, pool, switch or machine class."""
 
     kind: ClassVar[str] = "group"
     technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = "pool"
@@ -299,7 +292,7 @@ class MachineGroup(Component):
 
 @dataclass(frozen=True)
 class FirewallRule:
-    """What a site lets in: protocol, port range and the sources in CIDR notation (or a name in the spec)."""
+    """An inbound rule: protocol, port range and sources (CIDRs or component names)."""
 
     protocol: Literal["tcp", "udp"]
     ports: tuple[int, int]
@@ -309,7 +302,7 @@ class FirewallRule:
 
 @dataclass(frozen=True)
 class EgressRule:
-    """What a firewall lets out: as a `FirewallRule`, with destinations in the place of sources."""
+    """An outbound rule: protocol, port range and destinations (CIDRs or component names)."""
 
     protocol: Literal["tcp", "udp"]
     ports: tuple[int, int]
@@ -319,7 +312,7 @@ class EgressRule:
 
 @dataclass(frozen=True, kw_only=True)
 class Firewall(Component):
-    """The rules around a set of machines (an EC2 security group); without `egress` everything may go out."""
+    """Rules for a set of machines, such as an EC2 security group. Empty `egress` allows all outbound traffic."""
 
     kind: ClassVar[str] = "firewall"
     machines: tuple[str, ...] = ()
@@ -329,7 +322,7 @@ class Firewall(Component):
 
 @dataclass(frozen=True)
 class DrawnEdge:
-    """An arrow in somebody's drawing, kept as drawn: what the design review reads."""
+    """An arrow from an imported diagram, kept for the design review."""
 
     source: str
     target: str
@@ -339,10 +332,9 @@ class DrawnEdge:
 
 @dataclass(frozen=True)
 class Versions:
-    """The software the design names; where it is silent, Talos' reference release.
+    """Software versions. Set `etcd` only to override the version in Talos, and `omni` only if self-hosted.
 
-    `etcd` is given where it is another than Talos' own, `omni` where one runs one's own. With `flannel_policies`,
-    kube-network-policies runs beside flannel, which keeps no network policies by itself.
+    `flannel_policies` adds kube-network-policies, because flannel alone does not enforce network policies.
     """
 
     talos: str = "v1.13.9"
@@ -360,21 +352,18 @@ class Versions:
 
     @property
     def without_policies(self) -> str:
-        """Says what it means that the CNI keeps none, or is not known to."""
+        """A description of the risk when the CNI is not known to enforce network policies."""
         none = (
-            "flannel enforces none" if self.cni == "flannel" else "whether the CNI enforces any is not known"
+            "flannel does not enforce network policies"
+            if self.cni == "flannel"
+            else "the CNI is not known to enforce network policies"
         )
-        return f"{none}, and every pod of the cluster may reach every port of the others"
+        return f"{none}, so any pod may reach any port of any other pod"
 
 
 @dataclass(frozen=True)
 class ControlPlane:
-    """What Talos' cluster configuration says of the control plane as a whole.
-
-    `allow_scheduling`: ordinary pods run there too (`allowSchedulingOnControlPlanes`). `cert_sans`: further names
-    and addresses in the API server's certificate. `advertised_subnets`: where etcd's members tell each other to
-    meet (`cluster.etcd.advertisedSubnets`).
-    """
+    """Talos settings: `allowSchedulingOnControlPlanes`, API server `certSANs` and etcd `advertisedSubnets`."""
 
     allow_scheduling: bool = False
     cert_sans: tuple[str, ...] = ()
@@ -383,9 +372,9 @@ class ControlPlane:
 
 @dataclass(frozen=True)
 class Networks:
-    """Address ranges and the name of the endpoint; `operators` are the ranges people come from.
+    """Address ranges and the API endpoint. `operators` are the CIDRs that administrators connect from.
 
-    `time_servers` are asked for the time by all machines; where none is named, Talos asks time.cloudflare.com.
+    If `time_servers` is empty, Talos uses time.cloudflare.com.
     """
 
     pods: str = "10.244.0.0/16"

@@ -17,7 +17,7 @@ _PHI = NormalDist()
 
 @dataclass(frozen=True)
 class Distribution:
-    """How a non-negative quantity varies; parameters by kind, all in the unit of the quantity.
+    """The probability distribution of a non-negative quantity, in that quantity's unit.
 
     ============= ===================== =========================================
     kind          a, b, c               meaning
@@ -30,7 +30,7 @@ class Distribution:
     gamma         a, b                  mean a, shape b (variance a^2 / b)
     ============= ===================== =========================================
 
-    ``source`` says where the numbers come from (a facts row, a measurement, an estimate).
+    ``source`` cites the document, measurement or estimate behind the numbers.
     """
 
     kind: Kind
@@ -48,7 +48,7 @@ class Distribution:
         ):
             raise ValueError(f"not a distribution of a non-negative quantity: {self}")
         if self.kind == "triangular" and not self.a <= self.b <= self.c:
-            raise ValueError(f"a triangular distribution needs least <= mode <= greatest: {self}")
+            raise ValueError(f"a triangular distribution needs low <= mode <= high: {self}")
 
     @classmethod
     def constant(cls, value: float, source: str = "") -> Distribution:
@@ -87,7 +87,7 @@ class Distribution:
                 return self.a
 
     def quantile(self, p: float) -> float:
-        """Gives the value that is not exceeded with probability p (0 <= p < 1)."""
+        """Return the p-quantile (0 <= p < 1)."""
         match self.kind:
             case "uniform":
                 return self.a + p * (self.b - self.a)
@@ -120,7 +120,7 @@ class Distribution:
         return self.c - math.sqrt((1 - p) * width * (self.c - self.b))
 
     def sample(self, rng: np.random.Generator, size: int | None = None) -> float | NDArray[np.float64]:
-        """Draws from the distribution with the generator given; a float, or an array of `size`."""
+        """Draw one float, or an array of `size` values, using `rng`."""
         match self.kind:
             case "uniform":
                 return rng.uniform(self.a, self.b, size)
@@ -140,7 +140,7 @@ class Distribution:
                 return _full(self.a, size)
 
     def scaled(self, factor: float) -> Distribution:
-        """Gives the distribution of `factor` times the quantity."""
+        """Return the distribution multiplied by `factor`."""
         if self.kind in ("lognormal", "gamma"):
             return Distribution(self.kind, self.a * factor, self.b, source=self.source)
         return Distribution(self.kind, self.a * factor, self.b * factor, self.c * factor, source=self.source)
@@ -156,11 +156,7 @@ def _full(value: float, size: int | None) -> float | NDArray[np.float64]:
 
 @dataclass(frozen=True)
 class Estimate:
-    """A quantity with the interval that belongs to it.
-
-    ``low`` and ``high`` bound the central `confidence` share (0.9: from the 5th to the 95th percentile);
-    ``method`` says how the interval was obtained.
-    """
+    """A value with its central `confidence` interval, `low` to `high`, and the `method` used to compute it."""
 
     low: float
     mid: float

@@ -1,4 +1,4 @@
-"""What goes wrong for a user, said so that they can mend it."""
+"""Exceptions raised by meshlab."""
 
 from __future__ import annotations
 
@@ -8,10 +8,9 @@ from pathlib import Path
 
 
 class MeshlabError(Exception):
-    """The root of every error that meshlab raises on purpose.
+    """Base class of all meshlab errors.
 
-    ``exit_code`` is what the command line answers with: 1 a check did not hold, 2 bad input,
-    3 the live side failed and the run can be resumed.
+    ``exit_code`` is the CLI's exit code: 1 for a failed check, 2 for invalid input, 3 for a failed live operation.
     """
 
     exit_code = 2
@@ -19,10 +18,7 @@ class MeshlabError(Exception):
 
 @dataclass(frozen=True, order=True)
 class Problem:
-    """One thing wrong in a file: where, what, and what to do about it.
-
-    ``line`` and ``column`` count from 1; 0 means that the place is not known.
-    """
+    """One problem in a file, with a hint for fixing it. `line` and `column` start at 1; 0 means unknown."""
 
     file: str
     line: int
@@ -36,7 +32,7 @@ class Problem:
 
 
 class InputError(MeshlabError):
-    """Bad input: every problem found in it at once, sorted by place."""
+    """Invalid input. `problems` lists every problem found, sorted by location."""
 
     def __init__(self, problems: Iterable[Problem]) -> None:
         self.problems = tuple(sorted(problems))
@@ -48,12 +44,12 @@ class InputError(MeshlabError):
 
 
 class CheckFailed(MeshlabError):
-    """A check did not hold: a drift, a failed verification."""
+    """A check failed, such as drift detection or verification."""
 
     exit_code = 1
 
 
 class LiveError(MeshlabError):
-    """The live side failed; what was done is in the journal and the run can be resumed."""
+    """A live operation failed. Completed steps are in the journal, and the run can be resumed."""
 
     exit_code = 3

@@ -6,11 +6,10 @@ from enum import StrEnum
 
 
 class State(StrEnum):
-    """What a component is doing during an interval.
+    """The state of a component during an interval.
 
-    ``no-leader``: a quorum of voters can reach each other, none leads yet; ``no-quorum``: there is no such
-    quorum. Both belong to raft groups. ``sealed`` belongs to Vault, ``booting`` to machines, ``syncing`` to
-    chain nodes.
+    A Raft group is ``no-leader`` if a majority is connected but has no leader yet, and ``no-quorum`` if no majority is
+    connected. ``sealed`` applies to Vault, ``booting`` to machines and ``syncing`` to blockchain nodes.
     """
 
     UP = "up"
@@ -25,12 +24,12 @@ class State(StrEnum):
 
     @property
     def serving(self) -> bool:
-        """Whether a client gets its answer in this state; what is not serving counts as downtime."""
+        """Whether clients are served in this state. Other states count as downtime."""
         return self in _SERVING
 
     @property
     def severity(self) -> int:
-        """An order from 0 (up) to 8 (down), used to colour and to pick the worse of two."""
+        """A rank from 0 (up) to 8 (down)."""
         return _SEVERITY.index(self)
 
 

@@ -28,11 +28,10 @@ NOT_THERE_YET = "not there yet"
 
 @dataclass(frozen=True)
 class Interval:
-    """A stretch of one state: from `start` (included) to `end` (not), in seconds from the timeline's zero.
+    """A period in one state, from `start` (inclusive) to `end` (exclusive), in seconds.
 
-    `cause` is why the state began, in words a person reads; `evidence` points at what proves it (a log line,
-    a journal row); `uncertainty` is the half-width in seconds within which its start is known, `end_uncertainty` that
-    of its end.
+    `cause` explains why the state began, and `evidence` refers to log lines or journal rows. `uncertainty` and
+    `end_uncertainty` are the error margins (± seconds) of the start and the end.
     """
 
     component: str
@@ -63,10 +62,7 @@ class Interval:
 
 @dataclass(frozen=True)
 class Event:
-    """Something that happened at one instant: a fault, an election, a step's start.
-
-    It may have been up to `earlier` seconds before `time`, and up to `later` after it.
-    """
+    """An instant, such as a fault or an election, between `time - earlier` and `time + later` seconds."""
 
     time: float
     component: str
@@ -83,10 +79,7 @@ class Event:
 
 @dataclass(frozen=True)
 class Series:
-    """A measured or simulated quantity over time: `times` in seconds, one value for each.
-
-    `evidence` is where each value stands; nothing where they were not measured.
-    """
+    """A quantity over time. `times` is in seconds; `evidence` cites each measured value and is otherwise empty."""
 
     component: str
     quantity: str
@@ -98,21 +91,21 @@ class Series:
 
 @dataclass(frozen=True)
 class Timeline:
-    """One history of a cluster: predicted, planned, executed or observed - the same type for all four.
+    """The predicted, planned, executed or observed history of a cluster.
 
-    Intervals of one component do not overlap; they are kept sorted by component and start. A component that
-    a timeline says nothing about was not looked at; one that was well all along has one ``up`` interval.
+    Intervals are sorted by component and start, and one component's never overlap. A component with no intervals was
+    not observed; one that was always healthy has a single ``up`` interval.
 
     Parameters
     ----------
     origin
-        What kind of history this is.
+        The type of history.
     horizon
-        How many seconds it covers, from 0. What logs tell of the time before a watch lies before 0 (`begins`).
+        Duration in seconds from 0. Log events from before a recording have negative times (see `begins`).
     epoch
-        Unix time of its zero, where it has one (observed and executed histories).
+        Unix time of second 0, for observed and executed histories.
     parts
-        Finer lanes, where somebody asked for them: of single members, servers and tunnels (`simulate.run.parts`).
+        Intervals of individual members, servers and tunnels, if requested.
     """
 
     origin: Origin
@@ -147,22 +140,22 @@ class Timeline:
 
     @property
     def begins(self) -> float:
-        """The earliest that it tells of; zero where that is nothing before its zero."""
+        """The earliest time covered, in seconds: zero or negative."""
         return min((0.0, *(i.start for i in self.intervals), *(e.time for e in self.events[:1])))
 
     def of(self, component: str) -> tuple[Interval, ...]:
-        """Gives a component's intervals, in time order; none where the timeline does not know it."""
+        """Return a component's intervals in time order; empty for an unknown component."""
         return self._by_component.get(component, ())
 
     def state_at(self, component: str, time: float) -> State | None:
-        """Gives the state of a component at an instant; None where the timeline does not say."""
+        """Return a component's state at `time` seconds, or None if it is unknown."""
         for interval in self.of(component):
             if interval.start <= time < interval.end:
                 return interval.state
         return None
 
     def downtime(self, component: str, start: float = 0.0, end: float | None = None) -> float:
-        """Gives the seconds in which a component did not serve its clients, within [start, end)."""
+        """Return the seconds within [start, end) in which a component was unavailable."""
         stop = self.horizon if end is None else end
         return sum(
             max(0.0, min(i.end, stop) - max(i.start, start))
@@ -171,7 +164,7 @@ class Timeline:
         )
 
     def availability(self, component: str) -> float:
-        """Gives the share of the horizon in which a component served its clients."""
+        """Return the fraction of the horizon in which a component was available."""
         return 1.0 - self.downtime(component) / self.horizon if self.horizon > 0 else 1.0
 
     def only(self, components: Iterable[str]) -> Timeline:
@@ -184,7 +177,7 @@ class Timeline:
         )
 
     def shifted(self, seconds: float) -> Timeline:
-        """Gives the timeline with its zero moved: what was at t is at t + seconds; what is before 0 is cut."""
+        """Return a copy with `seconds` added to all times, dropping anything before 0."""
 
         def moved(intervals: Iterable[Interval]) -> tuple[Interval, ...]:
             kept = (i for i in intervals if i.end + seconds > 0)
@@ -201,7 +194,7 @@ class Timeline:
         )
 
     def clipped(self, end: float) -> Timeline:
-        """Gives the timeline up to an instant."""
+        """Return a copy that stops at `end` seconds."""
         return replace(
             self,
             horizon=min(self.horizon, end),
@@ -211,7 +204,7 @@ class Timeline:
         )
 
     def merged(self, other: Timeline) -> Timeline:
-        """Gives one timeline of both, which must know different components."""
+        """Combine two timelines that cover different components."""
         return replace(
             self,
             horizon=max(self.horizon, other.horizon),
@@ -227,7 +220,7 @@ class Timeline:
         return tuple(_differences(self, other))
 
     def to_frame(self) -> pd.DataFrame:
-        """Gives the intervals as a table: component, state, start_s, end_s, length_s, cause."""
+        """Return the intervals as a DataFrame: component, state, start_s, end_s, length_s, cause."""
         import pandas as pd
 
         rows = [(i.component, str(i.state), i.start, i.end, i.length, i.cause) for i in self.intervals]
@@ -270,20 +263,20 @@ class Timeline:
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Timeline:
-        """Gives the timeline that `to_dict` wrote.
+        """Rebuild a timeline from the output of `to_dict`.
 
         Raises
         ------
         KeyError, TypeError, ValueError
-            Something is missing, of another type, or no finite number; the message says what.
+            A value is missing, has the wrong type or is not finite.
         """
         if data["origin"] not in get_args(Origin):
-            raise ValueError(f"its origin is none of {', '.join(get_args(Origin))}: {data['origin']!r}")
+            raise ValueError(f"origin must be one of {', '.join(get_args(Origin))}: {data['origin']!r}")
         horizon, epoch = _number(data["horizon_s"], "horizon_s"), data.get("epoch")
         if horizon < 0:
-            raise ValueError(f"its horizon is no length of time: {horizon:g}")
+            raise ValueError(f"horizon is not a valid duration: {horizon:g}")
         if epoch is not None and not 0 <= _number(epoch, "epoch") <= LAST_EPOCH:
-            raise ValueError(f"its epoch is no Unix time: {epoch:g}")
+            raise ValueError(f"epoch is not a valid Unix time: {epoch:g}")
         return cls(
             origin=data["origin"],
             horizon=horizon,
@@ -333,19 +326,19 @@ def _interval(i: Mapping[str, Any]) -> Interval:
 def _number(value: object, what: str) -> float:
     if isinstance(value, (int, float)) and not isinstance(value, bool) and math.isfinite(value):
         return value
-    raise ValueError(f"{what} is no finite number: {str(value)[:40]!r}")
+    raise ValueError(f"{what} is not a finite number: {str(value)[:40]!r}")
 
 
 def _word(value: object, what: str) -> str:
     if isinstance(value, str):
         return value
-    raise ValueError(f"{what} is no text: {str(value)[:40]!r}")
+    raise ValueError(f"{what} is not a string: {str(value)[:40]!r}")
 
 
 def _words(value: object, what: str) -> tuple[str, ...]:
     if isinstance(value, (list, tuple)):
         return tuple(_word(item, what) for item in value)
-    raise ValueError(f"{what} is no list of texts: {str(value)[:40]!r}")
+    raise ValueError(f"{what} is not a list of strings: {str(value)[:40]!r}")
 
 
 @dataclass(frozen=True)
@@ -398,7 +391,7 @@ def _given(**said: object) -> dict[str, object]:
 
 
 class Lane:
-    """Builds one component's intervals by saying when its state changes; equal neighbours are one interval.
+    """Build one component's intervals from state changes, merging equal neighbours.
 
     Examples
     --------
@@ -418,10 +411,10 @@ class Lane:
         return self._changes[-1][1]
 
     def at(self, time: float, state: State, cause: str = "") -> None:
-        """Says that from `time` on the state is `state`; times must not go back."""
+        """Record a change to `state` at `time` seconds. Times must not decrease."""
         last_time, last_state, _ = self._changes[-1]
         if time < last_time - 1e-9:
-            raise ValueError(f"{self.component}: state at {time} s said after that at {last_time} s")
+            raise ValueError(f"{self.component}: state changes out of order: {time} s after {last_time} s")
         if state == last_state:
             return
         if time <= last_time:

@@ -49,23 +49,23 @@ _MEMBER_FIELDS = {
 
 
 class UnknownComponent(MeshlabError):
-    """A name that is not in the topology; the message says which name is near."""
+    """The topology has no component with this name. The message suggests the closest match."""
 
     def __init__(self, name: str, known: Iterable[str], what: str = "component") -> None:
         there = list(known)
         near = get_close_matches(name, there, n=1)
-        hint = f"did you mean {near[0]!r}?" if near else f"there are: {', '.join(there)}" if there else ""
+        hint = f"did you mean {near[0]!r}?" if near else f"available: {', '.join(there)}" if there else ""
         # A whole topology's names would bury the message.
         hint = hint if near or len(there) <= 20 else ""
-        super().__init__(f"there is no {what} {name!r}" + (f"; {hint}" if hint else ""))
+        super().__init__(f"unknown {what} {name!r}" + (f"; {hint}" if hint else ""))
         self.name = name
 
 
 @dataclass(frozen=True)
 class Topology:
-    """One cluster as a value: changing it gives a new one, the old one stays as it was.
+    """An immutable cluster model. Methods that change it return a new topology.
 
-    `left_out` is what an import found in the design and could not take, each with its place: "design.md:5: …".
+    `left_out` lists what an import skipped, with file and line.
 
     Examples
     --------
@@ -105,7 +105,7 @@ class Topology:
         return iter(self.components)
 
     def of(self, cls: type[C]) -> tuple[C, ...]:
-        """Gives the components of one class, in the order of the spec."""
+        """Return the components of one class, in spec order."""
         return tuple(component for component in self.components if isinstance(component, cls))
 
     @cached_property
@@ -114,7 +114,7 @@ class Topology:
 
     @cached_property
     def aws_region(self) -> str:
-        """The region of its account on AWS: that of the first site there; empty where there is none."""
+        """The region of the first AWS site, or an empty string."""
         return next((s.region for s in self.sites if s.place == "aws-region" and s.region), "")
 
     @cached_property
@@ -147,10 +147,7 @@ class Topology:
 
     @cached_property
     def service_names(self) -> tuple[str, ...]:
-        """What this cluster serves, by the names of its spec: on the command line, in reports and in JSON.
-
-        Raft groups, API servers, each chain under its own name, the mesh, the management; in that order.
-        """
+        """The services that results cover, in order: Raft groups, API servers, blockchains, mesh, management."""
         engines = {g.name: g.engine for g in self.raft_groups}
         roles = {
             kind: tuple(s.name for s in self.services if s.role == kind)
@@ -199,17 +196,14 @@ class Topology:
         return component
 
     def machines_in(self, place: str) -> tuple[Machine, ...]:
-        """Gives the machines in a site, a zone or a group; a machine's own name gives that machine."""
+        """Return the machines in a site, zone or group. A machine name returns that machine."""
         component = self[place]
         if isinstance(component, MachineGroup):
             return tuple(self.machine(name) for name in component.machines)
         return tuple(m for m in self.machines if place in (m.name, m.zone, m.site))
 
     def link_between(self, a: str, b: str) -> Link | None:
-        """Gives the link that joins two places (zones, sites, machines): the most specific one drawn.
-
-        Looked for from the most specific pair of places to the least: machine, zone, site.
-        """
+        """Return the most specific link between two machines, zones or sites, or None."""
         if (a, b) not in self._links_found:
             self._links_found[a, b] = self._most_specific_link(a, b)
         return self._links_found[a, b]
@@ -241,12 +235,12 @@ class Topology:
         return [name]
 
     def without(self, *names: str) -> Topology:
-        """Gives the topology without these components and without what is inside them.
+        """Return a copy without the named components and everything inside them.
 
         Raises
         ------
         UnknownComponent
-            One of the names is not there.
+            A name is not in the topology.
         """
         gone = {name for name in names if self[name]}
         gone |= {z.name for z in self.zones if z.site in gone}
@@ -270,7 +264,7 @@ class Topology:
         return replace(self, components=tuple(kept), drawn=drawn)
 
     def with_component(self, component: Component) -> Topology:
-        """Gives the topology with this component added, or in place of the one of the same name."""
+        """Return a copy with the component added, replacing any of the same name."""
         others = [c if c.name != component.name else component for c in self.components]
         if component.name not in self:
             others.append(component)

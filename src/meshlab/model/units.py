@@ -116,9 +116,7 @@ def parse(text: str | int | float, dimension: Dimension) -> float:
         raise UnitError(f"{text!r} has no unit; write for example {EXAMPLES[dimension]}")
     known = next((name for name, units in UNITS.items() if unit in units), None)
     if known:
-        raise UnitError(
-            f"{text!r} is a {known}, but a {dimension} is meant here, for example {EXAMPLES[dimension]}"
-        )
+        raise UnitError(f"{text!r} is a {known}; expected a {dimension}, for example {EXAMPLES[dimension]}")
     near = [name for name in table if name.lower() == unit.lower()]
     meant = f"did you mean {near[0]!r}? " if near else ""
     raise UnitError(

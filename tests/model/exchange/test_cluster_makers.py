@@ -76,7 +76,7 @@ def test_the_cluster_api_tells_how_many_machines_there_are_of_what_and_where(tmp
     assert {(m.instance_type, m.disks[0].size) for m in cluster.machines} == {("c7g.large", 80 * 2.0**30)}
     assert cluster.overlay is not None
     assert len(cluster.workers) == 1
-    assert any(gap.field == "machines" and "how many" in gap.text for gap in found.gaps)
+    assert any(gap.field == "machines" and "replica count" in gap.text for gap in found.gaps)
     assert any("WORKERS" in line and "capi.env" in line for line in cluster.left_out)
 
 
@@ -120,7 +120,7 @@ def test_a_node_of_topf_names_no_folder_beyond_its_patches(node: str, tmp_path: 
 
 def test_variables_that_hold_each_other_many_times_are_beyond_the_limit(tmp_path: Path) -> None:
     lines = "".join(f"A{i}={f'${{A{i - 1}}}' * 100}\n" for i in range(1, 6))
-    with pytest.raises(InputError, match="with its variables filled in"):
+    with pytest.raises(InputError, match="variable substitution"):
         imported(tmp_path, {"capi.yaml": CLUSTER, "capi.env": f"A0=1234567890\n{lines}NAME=${{A5}}\n"})
 
 

@@ -74,8 +74,8 @@ def test_what_is_no_machine_is_left_out_with_its_line_and_the_rest_is_taken(tmp_
     )
     assert found.topology.left_out == (
         "design.md:5: 'people' (Operators), with 1 arrow: people are not modelled",
-        "design.md:6: 'tape' (Tape library), with 1 arrow: it is not plain what it is; `--as` says it",
-        "design.md:7: 'shop' (Web shop): no machine is in it (cart, till)",
+        "design.md:6: 'tape' (Tape library), with 1 arrow: unrecognised box; set its type with `--as`",
+        "design.md:7: 'shop' (Web shop): contains no machines (cart, till)",
     )
     assert [question.id for question in found.questions] == ["tape"]
 
@@ -96,7 +96,7 @@ def test_a_box_beside_one_that_is_taken_is_not_lost(tmp_path: Path) -> None:
 def test_an_arrow_between_very_many_machines_is_cut_with_a_word(tmp_path: Path) -> None:
     found = imported(tmp_path, "a[cp 1-3] --> b[worker-1..200]")
     assert len(found.topology.drawn) == 400
-    assert any("joins 600 pairs; the first 400" in line for line in found.topology.left_out)
+    assert any("600 pairs; only the first 400" in line for line in found.topology.left_out)
 
 
 def test_a_user_says_what_a_box_is(tmp_path: Path) -> None:
@@ -194,7 +194,7 @@ def test_a_version_without_a_patch_release_is_a_gap(tmp_path: Path) -> None:
     found = imported(tmp_path, "master-1 --> worker-1", words="We run Talos 1.11 here.")
     assert found.topology.versions.talos == "v1.11.0"
     (gap,) = [gap for gap in found.gaps if gap.field == "talos"]
-    assert "says 1.11, no patch release" in gap.text
+    assert "1.11 without a patch" in gap.text
 
 
 def test_all_drawings_of_a_document_make_one_design(tmp_path: Path) -> None:
@@ -203,7 +203,7 @@ def test_all_drawings_of_a_document_make_one_design(tmp_path: Path) -> None:
     file.write_text("".join(f"```mermaid\nflowchart LR\n{block}\n```\n\n" for block in blocks))
     found = import_design(file)
     assert list(roles(found.topology)) == ["master-1", "worker-1", "worker-2"]
-    assert found.topology.left_out == ("design.md:2: the drawing there has no machine in it",)
+    assert found.topology.left_out == ("design.md:2: the diagram contains no machines",)
 
 
 def test_what_two_documents_say_of_a_machine_is_put_together(tmp_path: Path) -> None:
@@ -213,11 +213,11 @@ def test_what_two_documents_say_of_a_machine_is_put_together(tmp_path: Path) -> 
     master = found.topology.machine("master-1")
     assert (master.address, master.cores) == ("10.1.1.20", 8)
     (gap,) = [gap for gap in found.gaps if gap.field == "address"]
-    assert gap.text == "a.mmd:2 says 10.1.1.20, b.mmd:2 says 10.1.1.21; the first is taken"
+    assert gap.text == "a.mmd:2 has 10.1.1.20, b.mmd:2 has 10.1.1.21; using the first"
 
 
 def test_a_document_without_a_machine_says_so(tmp_path: Path) -> None:
-    with pytest.raises(InputError, match="no machine is drawn"):
+    with pytest.raises(InputError, match="no machines found"):
         imported(tmp_path, "browser --> server[Web server]")
 
 

@@ -172,7 +172,7 @@ def test_a_control_plane_that_a_provider_runs_is_no_machine(tmp_path: Path) -> N
         tmp_path, "e[EKS control plane] --> worker-1", "g[Control plane<br/>managed by Google] --> worker-1"
     )
     assert roles(found.topology) == {"worker-1": "worker"}
-    assert sum("a provider runs" in line for line in found.topology.left_out) == 2
+    assert sum("provider-managed" in line for line in found.topology.left_out) == 2
 
 
 def test_the_disk_of_the_system_is_told_from_the_others(tmp_path: Path) -> None:
@@ -289,7 +289,7 @@ def test_the_range_of_a_frame_behind_a_pod_is_not_the_range_of_pods(tmp_path: Pa
 
 def test_workers_without_a_control_plane_are_said_to_have_none(tmp_path: Path) -> None:
     found = imported(tmp_path, "a[worker-1] --> b[worker-2]")
-    assert any("no control plane" in gap for part in found.topology.components for gap in part.gaps)
+    assert any("no control-plane" in gap for part in found.topology.components for gap in part.gaps)
 
 
 def test_etcd_on_machines_of_its_own_is_said_and_not_taken_for_the_masters(tmp_path: Path) -> None:
@@ -304,7 +304,7 @@ def test_etcd_on_machines_of_its_own_is_said_and_not_taken_for_the_masters(tmp_p
 
     for topology in (drawn, listed):
         assert (
-            sum("etcd on machines of its own" in gap for part in topology.components for gap in part.gaps)
+            sum("separate etcd" in gap for part in topology.components for gap in part.gaps)
             == 1
         )
     assert [machine.name for machine in listed.machines] == ["m1", "w1"]
@@ -351,7 +351,7 @@ def test_a_table_may_count_machines_or_name_their_models(
     if right:
         assert roles(import_design(file).topology) == right
     else:
-        with pytest.raises(InputError, match="no drawing"):
+        with pytest.raises(InputError, match="no diagram"):
             import_design(file)
 
 
@@ -469,7 +469,7 @@ def test_a_machine_that_gets_its_site_from_some_without_names_has_a_doubt(tmp_pa
     file.write_text("".join(f"```mermaid\nflowchart TD\n{one}\n```\n" for one in drawings))
     worker = import_design(file).topology.machine("worker-7")
     assert worker.site == "eu-west-1"
-    assert any(gap.startswith("site: design.md:5 has machines without names") for gap in worker.gaps)
+    assert any(gap.startswith("site: design.md:5 lists unnamed") for gap in worker.gaps)
 
 
 @pytest.mark.parametrize("between", ["\n", "\n```\n```mermaid\nflowchart TD\n"], ids=["one", "many"])

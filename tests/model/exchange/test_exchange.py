@@ -90,7 +90,7 @@ def test_solana_is_taken_from_the_drawing_and_the_silence_of_the_words_is_noted(
 
     notes = [gap for gap in gaps if gap.field == "role"]
     assert [gap.component for gap in notes] == ["solana"]
-    assert "the words around it do not name it" in notes[0].text
+    assert "not in the text" in notes[0].text
 
 
 def test_everything_the_seed_could_not_know_is_a_gap() -> None:
@@ -111,7 +111,7 @@ def test_the_imported_seed_is_a_valid_spec_with_its_gaps_explained_in_comments(s
     assert parse(text).components == seed.components
     assert parse(text).drawn == seed.drawn
     for machine in seed.machines:
-        assert f"# gap: the design gives no addresses; {machine.address} is assumed\n" in text
+        assert f"# gap: not specified; assuming {machine.address}\n" in text
     assert text.count("# gap: ") == sum(len(component.gaps) for component in seed)
 
 
@@ -163,14 +163,14 @@ end
     ("text", "words"),
     [
         ("flowchart TD\nmaster-1[open\n", r"drawn\.mmd:2: '\[' is not closed"),
-        ("sequenceDiagram\nA->>B: hi\n", r"drawn\.mmd:1: a flowchart is meant"),
-        ("# Only words\n\nNo drawing.\n", r"drawn\.mmd:1: a flowchart is meant"),
-        ("flowchart TD\n", r"drawn\.mmd:1: the drawing there has no machine in it"),
-        ("", r"drawn\.mmd:1: there is no drawing in it"),
+        ("sequenceDiagram\nA->>B: hi\n", r"drawn\.mmd:1: expected a flowchart"),
+        ("# Only words\n\nNo drawing.\n", r"drawn\.mmd:1: expected a flowchart"),
+        ("flowchart TD\n", r"drawn\.mmd:1: .*no machines"),
+        ("", r"drawn\.mmd:1: no diagram"),
     ],
 )
 def test_of_what_has_no_machine_it_is_said_why(text: str, words: str, tmp_path: Path) -> None:
-    with pytest.raises(InputError, match=f"no machine is drawn .{words}"):
+    with pytest.raises(InputError, match=f"no machines .*{words}"):
         import_design(drawn(text, tmp_path, "drawn.mmd"))
 
 
@@ -179,7 +179,7 @@ def test_of_what_has_no_machine_it_is_said_why(text: str, words: str, tmp_path: 
     [
         ("flowchart TD\nsubgraph a\nmaster-1\n", "drawn.mmd:2: subgraph 'a' has no `end`, in 'subgraph a'"),
         ("flowchart TD\nmaster-1\nend\n", "drawn.mmd:3: `end` without a subgraph, in 'end'"),
-        ("# Words\n```mermaid\nflowchart TD\nmaster-1 --> \n```\n", "drawn.mmd:4: a node is meant, in '-->'"),
+        ("# Words\n```mermaid\nflowchart TD\nmaster-1 --> \n```\n", "drawn.mmd:4: expected a node, in '-->'"),
     ],
 )
 def test_what_cannot_be_read_is_left_out_with_its_line(text: str, said: str, tmp_path: Path) -> None:

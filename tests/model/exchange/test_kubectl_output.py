@@ -68,7 +68,7 @@ def test_a_local_volume_needs_a_disk_that_holds_it(found: Stated) -> None:
 
     system, data = hall.get("disks")
     assert (system.system, data.size) == (True, 7.68e12)
-    assert hall.doubts[0].startswith("disks: Kubernetes has local volumes of 3 TiB here")
+    assert hall.doubts[0].startswith("disks: the node has 3 TiB")
 
 
 def test_pods_of_one_namespace_only_are_told_so() -> None:
@@ -77,7 +77,7 @@ def test_pods_of_one_namespace_only_are_told_so() -> None:
     found = read(listed(node("a", "10.0.0.1", {}), one))
 
     assert [app.name for app in found.of(c.Application)] == ["shop"]
-    assert found.left_out == ("k.json: pods of kube-system are not in it; `kubectl get pods -A` gives all",)
+    assert found.left_out == ("k.json: kube-system pods are missing; export with `kubectl get pods -A`",)
 
 
 def test_a_single_object_is_read_as_well() -> None:
@@ -87,7 +87,7 @@ def test_a_single_object_is_read_as_well() -> None:
 
 
 def test_a_list_of_other_things_is_refused() -> None:
-    with pytest.raises(InputError, match="no node, pod or volume"):
+    with pytest.raises(InputError, match="no nodes"):
         read(listed({"kind": "Service", "metadata": {"name": "x"}}))
 
 

@@ -80,7 +80,7 @@ def test_a_machine_that_two_files_have_in_two_regions_is_in_the_first(tmp_path: 
 
     assert first.site == "us-east-1"
     assert (
-        "site: old.mmd:3 says us-east-1, state.json: aws_instance.node[0] says eu-central-1; the first is taken"
+        "site: old.mmd:3 has us-east-1, state.json: aws_instance.node[0] has eu-central-1; using the first"
         in (first.gaps)
     )
 
@@ -102,8 +102,8 @@ def test_documents_that_disagree_are_both_named() -> None:
     )
     found = merge([first, second])
 
-    assert found.parts[0].doubts == ("cores: x.yaml:3 says 4, y.json says 8; the first is taken",)
-    assert found.doubts == ("talos: x.yaml:1 says v1.13.1, y.json says v1.12.0; the first is taken",)
+    assert found.parts[0].doubts == ("cores: x.yaml:3 has 4, y.json has 8; using the first",)
+    assert found.doubts == ("talos: x.yaml:1 has v1.13.1, y.json has v1.12.0; using the first",)
 
 
 def test_what_is_known_stands_over_what_is_guessed() -> None:
@@ -126,12 +126,14 @@ def test_pods_on_a_machine_that_no_file_has_are_left_out(tmp_path: Path) -> None
     (tmp_path / "k.json").write_text(amber.listed(*items))
     found = import_design(tmp_path / "k.json").topology
 
-    assert found.left_out == ("k.json: pods of kube-system/shop: shop on gone: no file has these machines",)
+    assert found.left_out == (
+        "k.json: pods of kube-system/shop: shop on gone: no imported file defines these machines",
+    )
 
 
 def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:
     (tmp_path / "patch.yaml").write_text("cluster:\n  allowSchedulingOnControlPlanes: true\n")
-    with pytest.raises(InputError, match="no machine is in what was read"):
+    with pytest.raises(InputError, match="no machines found"):
         import_design(tmp_path / "patch.yaml")
 
 
@@ -171,6 +173,6 @@ def test_a_range_that_cannot_be_is_a_gap_and_the_rest_is_taken(tmp_path: Path) -
 
     assert found.topology.networks.services == "10.96.0.0/12"
     told = {gap.field: gap.text for gap in found.gaps if gap.component in ("kubernetes-api", "etcd")}
-    assert told["services"].startswith("a.yaml:3 says 10.1.4.0/22, which cannot be: ")
+    assert told["services"].startswith("a.yaml:3 specifies 10.1.4.0/22, which is invalid: ")
     assert "five heartbeats" in told["election"]
     assert found.topology.raft_group("etcd").election == 1.0

@@ -55,8 +55,8 @@ def test_what_a_spec_cannot_say_is_listed_with_its_line() -> None:
 def test_disks_without_a_size_are_doubts() -> None:
     old, new = read(OLD_FORM).one(c.Machine), read(NEW_FORM).one(c.Machine)
 
-    assert old and old.doubts == ("disks: x.yaml:19 puts the system on /dev/nvme0n1 and gives no size",)
-    assert new and new.doubts == ("disks: x.yaml:31 wants 2TiB to 4TiB of a disk for chain",)
+    assert old and old.doubts == ("disks: x.yaml:19 installs Talos on /dev/nvme0n1 but gives no size",)
+    assert new and new.doubts == ("disks: x.yaml:31 requests 2TiB to 4TiB of disk space for chain",)
 
 
 def test_kubespan_is_off_where_a_whole_configuration_does_not_turn_it_on() -> None:
@@ -78,8 +78,8 @@ def test_a_file_without_a_hostname_says_that_the_name_is_made_up() -> None:
     assert machine
     assert (machine.name, machine.named) == ("worker-1", False)
     assert machine.doubts == (
-        "machines: one file may serve several; one is assumed",
-        "name: the file gives none",
+        "machines: several nodes may share this file; assuming one",
+        "name: the file sets no hostname",
     )
 
 
@@ -138,7 +138,7 @@ def test_what_talosctl_prints_of_running_machines_is_read() -> None:
 
 def test_an_encrypted_file_is_called_so_and_single_encrypted_values_are_open() -> None:
     secret = "ENC[AES256_GCM,data:aa,iv:bb,tag:cc,type:str]"
-    with pytest.raises(InputError, match="encrypted by SOPS"):
+    with pytest.raises(InputError, match="SOPS"):
         read(f"version: {secret}\nmachine:\n  type: {secret}\nsops: {{mac: x}}\n")
 
     found = read(f"machine:\n  type: worker\n  network:\n    hostname: {secret}\nsops: {{mac: x}}\n")

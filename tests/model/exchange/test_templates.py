@@ -36,7 +36,7 @@ def test_omni_knows_machines_by_uuid_or_by_their_number() -> None:
     ]
     assert machines[1].ids == {"uuid": "0e0f52a8-0000-4000-8000-000000000002"}
     assert machines[1].doubts == (
-        "name: the template knows this machine as 0e0f52a8-0000-4000-8000-000000000002 and gives no name",
+        "name: the template identifies this machine only as 0e0f52a8-0000-4000-8000-000000000002",
     )
 
 
@@ -88,7 +88,7 @@ def test_a_patch_that_is_not_there_leaves_open_what_it_may_say() -> None:
 
 
 def test_a_template_without_machines_is_refused() -> None:
-    with pytest.raises(InputError, match="no machine is in the template"):
+    with pytest.raises(InputError, match="no machines found"):
         omni("kind: Cluster\nname: x\n")
 
 

@@ -62,7 +62,7 @@ def test_what_lets_connections_in_is_taken_with_its_machines() -> None:
 
 def test_what_is_beside_the_cluster_is_listed() -> None:
     assert read(shown(state())).left_out == (
-        "tf.json: aws_instance.bastion: by its name it stands beside the cluster",
+        "tf.json: aws_instance.bastion: the name suggests it is not a cluster node",
         "tf.json: 1 of aws_db_instance",
     )
 
@@ -132,7 +132,7 @@ def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
     }
     (told,) = read(json.dumps(plan)).left_out
     assert (
-        "aws_instance.worker: vpc_security_group_ids is local.groups, which a plan does not spell out" in told
+        "aws_instance.worker: vpc_security_group_ids is local.groups," in told
     )
 
 

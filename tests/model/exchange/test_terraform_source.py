@@ -73,9 +73,9 @@ def test_what_no_file_tells_is_marked_and_not_guessed(folder: Path) -> None:
     cluster = import_design(folder / "main.tf").topology
 
     [worker] = [machine for machine in cluster.machines if machine.role == "worker"]
-    assert any(gap.startswith("instance-type: the design names none") for gap in worker.gaps)
-    assert any("how many there are hangs on var.workers" in gap for gap in worker.gaps)
-    assert [one for one in cluster.left_out if "var.type is not told" in one]
+    assert any(gap.startswith("instance-type: not specified") for gap in worker.gaps)
+    assert any("count depends on var.workers" in gap for gap in worker.gaps)
+    assert [one for one in cluster.left_out if "var.type cannot be resolved" in one]
 
 
 def test_an_instance_without_a_region_is_on_aws_and_nowhere_else(tmp_path: Path) -> None:
@@ -88,11 +88,11 @@ def test_an_instance_without_a_region_is_on_aws_and_nowhere_else(tmp_path: Path)
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ('resource "aws_instance" "a" {\n  count = [1,\n', "main.tf:3: it is not HCL"),
-        (f"x = {'(' * 5000}", "main.tf:1: it is nested too deeply"),
-        ('resource "aws_db_instance" "a" {}', "no machine that is known is made by it"),
+        ('resource "aws_instance" "a" {\n  count = [1,\n', "main.tf:3: not valid HCL"),
+        (f"x = {'(' * 5000}", "main.tf:1: expressions are nested too deeply"),
+        ('resource "aws_db_instance" "a" {}', "no supported machines"),
         ('locals { a = local.b\n b = local.a }\nresource "aws_instance" "a" { count = local.a }', ""),
-        (f"x = a{'[*]' * 5000}", "main.tf:1: it is nested too deeply"),
+        (f"x = a{'[*]' * 5000}", "main.tf:1: expressions are nested too deeply"),
     ],
 )
 def test_a_file_that_says_nothing_gets_a_word(tmp_path: Path, text: str, said: str) -> None:
@@ -102,7 +102,7 @@ def test_a_file_that_says_nothing_gets_a_word(tmp_path: Path, text: str, said: s
             import_design(tmp_path)
     else:
         [machine] = import_design(tmp_path).topology.machines
-        assert any("hangs on itself" in gap for gap in machine.gaps)
+        assert any("circular" in gap for gap in machine.gaps)
 
 
 def test_machines_of_other_providers_are_where_these_are(tmp_path: Path) -> None:
@@ -150,7 +150,7 @@ resource "aws_instance" "master" {
     cluster = import_design(tmp_path).topology
 
     assert [machine.zone for machine in cluster.machines] == ["aws-zone-a", "aws-zone-b", "aws-zone-c"]
-    assert any("asks AWS for the zones" in gap for part in cluster for gap in part.gaps)
+    assert any("available zones" in gap for part in cluster for gap in part.gaps)
 
 
 @pytest.mark.parametrize("count", ['"many"', "[3]", "1.5", "try(var.n, 3)", "length(aws_subnet.some)"])
@@ -161,14 +161,14 @@ resource "aws_subnet" "some" {{ count = var.n }}
 resource "aws_instance" "master" {{ count = {count} }}""")
 
     [machine] = import_design(tmp_path).topology.machines
-    assert any("how many there are hangs on" in gap for gap in machine.gaps)
+    assert any("count depends on" in gap for gap in machine.gaps)
 
 
 def test_a_file_in_json_beside_the_others_is_said_not_to_be_read(tmp_path: Path) -> None:
     (tmp_path / "main.tf").write_text('resource "aws_instance" "master" {}')
     (tmp_path / "more.tf.json").write_text("{}")
 
-    assert any("more.tf.json is not read" in one for one in import_design(tmp_path).topology.left_out)
+    assert any("more.tf.json and its overrides" in one for one in import_design(tmp_path).topology.left_out)
 
 
 def test_a_classic_balancer_has_the_instances_that_are_attached_to_it(tmp_path: Path) -> None:

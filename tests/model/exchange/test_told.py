@@ -1,7 +1,13 @@
+from dataclasses import replace
 from pathlib import Path
 
+import pytest
+
 from meshlab.model.exchange import import_design
+from meshlab.model.exchange.condensed import condensed_spec
 from meshlab.model.exchange.told import told
+from meshlab.model.review.interface import stated
+from meshlab.model.spec import parse, reference
 
 DRAWING = """flowchart TD
     subgraph dc["Data centre Lyon 10.40.0.0/16"]
@@ -23,6 +29,22 @@ def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_
     assert "found in lyon: 60 workers (worker-0, worker-1, worker-2 and 57 more)" in many
     assert any(line.startswith("left out: design.mmd:") and "Tape robot" in line for line in many)
     assert any(
-        "worker-0, worker-1, worker-2 and 57 more, address: the design gives no addresses" in line
+        "worker-0, worker-1, worker-2 and 57 more, address: not specified" in line
         for line in many
     )
+
+
+@pytest.mark.parametrize(
+    ("gap", "fields"),
+    [
+        ("nat: not specified; assuming the machine is behind NAT", ("nat",)),
+        ("role: the design does not say; a worker is assumed", ("role",)),
+        ("zone: the design names none; us-east-1a is assumed", ("zone",)),
+        ("cores: the design gives no cores or memory; assumed as in meshlab's reference cluster", ("cores", "memory")),
+    ],
+)
+def test_gaps_are_understood_in_current_and_released_wording(gap: str, fields: tuple[str, ...]) -> None:
+    machine = replace(reference().machine("master-1"), gaps=(gap,))
+    assert not any(stated(machine, field) for field in fields)
+    assert stated(machine, "disks")
+    assert parse(condensed_spec(reference().with_component(machine), "x"))["master-1"].gaps == fields

@@ -14,17 +14,17 @@ from meshlab.model.exchange import import_design, notation_of
 @pytest.mark.parametrize(
     ("text", "what"),
     [
-        ("services:\n  web: {image: shop}\n", "YAML of another form"),
-        ("apiVersion: apps/v1\nkind: Deployment\n", "manifests of Kubernetes"),
-        ('{"a": 1}', "JSON of another form"),
+        ("services:\n  web: {image: shop}\n", "YAML in an unknown format"),
+        ("apiVersion: apps/v1\nkind: Deployment\n", "Kubernetes manifests"),
+        ('{"a": 1}', "JSON in an unknown format"),
         ("<mxfile/>", "XML"),
-        ("digraph g {\n  a -> b\n}\n", "a drawing of Graphviz"),
-        ("meshlab: v1\nname: x\n", "a spec of meshlab"),
+        ("digraph g {\n  a -> b\n}\n", "a Graphviz diagram"),
+        ("meshlab: v1\nname: x\n", "a meshlab spec"),
     ],
 )
 def test_a_file_in_no_known_notation_is_told_what_it_looks_like(text: str, what: str, tmp_path: Path) -> None:
     (tmp_path / "file").write_text(text)
-    with pytest.raises(InputError, match=f"it looks like {what}") as caught:
+    with pytest.raises(InputError, match=f"looks like {what}") as caught:
         import_design(tmp_path / "file")
     assert "known: an Omni cluster template (YAML), " in str(caught.value)
 

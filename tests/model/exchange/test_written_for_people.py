@@ -67,7 +67,7 @@ def test_a_deployment_diagram_of_plantuml_is_a_design(tmp_path: Path) -> None:
 
 
 def test_a_diagram_of_plantuml_that_shows_no_machines_is_told_so() -> None:
-    with pytest.raises(InputError, match="2: a PlantUML diagram that shows no machines"):
+    with pytest.raises(InputError, match=r"2: .*PlantUML.* no machines"):
         plantuml.read("@startuml\nparticipant master\nmaster -> worker\n@enduml")
 
 
@@ -132,5 +132,5 @@ def test_machines_of_a_list_are_taken(
 
 
 def test_a_list_that_explains_kubernetes_has_no_machines(tmp_path: Path) -> None:
-    with pytest.raises(InputError, match="there is no drawing in it"):
+    with pytest.raises(InputError, match="no diagram"):
         read(tmp_path, "- Master node: runs the API server\n- Worker nodes: run pods\n- kubelet 1.30\n")

@@ -29,7 +29,7 @@ def test_a_talos_newer_than_the_table_is_said_not_to_be_known() -> None:
     finding = found("kubernetes-talos-mismatch", design({"versions": {"talos": "v1.99.0"}}))
 
     assert finding.severity == "info"
-    assert "not known" in finding.message
+    assert "no Kubernetes compatibility data" in finding.message
 
 
 def test_a_size_that_an_import_assumed_is_not_held_against_a_design() -> None:
@@ -164,7 +164,7 @@ def test_what_was_assumed_is_no_reproach(rule: str, severity: str) -> None:
     """A template that names no places was told that one zone holds its quorum: the import had put it there."""
     for finding in review(design(assumed(examples()[rule][severity]))):
         if finding.rule == rule and finding.severity != "info":
-            assert "stated" in finding.message
+            assert "assumed" in finding.message or "specif" in finding.message
 
 
 def test_one_gap_may_stand_for_several_fields() -> None:

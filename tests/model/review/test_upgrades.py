@@ -153,18 +153,18 @@ def test_what_a_spec_cannot_say_is_said_once_as_not_judged() -> None:
 @pytest.mark.parametrize(
     ("to", "why"),
     [
-        ("talos=1.12", "older than 1.13.9"),
-        ("kubernetes=1.36.1", "older than 1.36.3"),
+        ("talos=1.12", "current 1.13.9"),
+        ("kubernetes=1.36.1", "current 1.36.3"),
         ("omni=1.13", "cannot be undone"),
-        ("talos=1.99", "not known"),
-        ("talos=2.0", "not known"),
-        ("nomad=1.9", "no upgrades of 'nomad'"),
-        ("talos", "no software with a version"),
-        ("talos=newest", "no software with a version"),
-        (f"talos=1.{'9' * 5000}", "no software with a version"),
-        ("talos=1.14,talos=1.13.9", "named twice"),
-        ("etcd=3.7", "does not say which etcd"),
-        ("vault=1.20", "does not say which Vault"),
+        ("talos=1.99", "unknown Talos version"),
+        ("talos=2.0", "unknown Talos version"),
+        ("nomad=1.9", "unknown software 'nomad'"),
+        ("talos", "SOFTWARE=VERSION"),
+        ("talos=newest", "SOFTWARE=VERSION"),
+        (f"talos=1.{'9' * 5000}", "SOFTWARE=VERSION"),
+        ("talos=1.14,talos=1.13.9", "twice"),
+        ("etcd=3.7", "specify the current etcd"),
+        ("vault=1.20", "specify the current Vault"),
     ],
 )
 def test_what_cannot_be_is_refused_with_the_reason(to: str, why: str) -> None:
@@ -178,7 +178,7 @@ def test_all_that_is_wrong_is_said_at_once() -> None:
 
 
 def test_omni_as_a_service_is_upgraded_by_its_vendor() -> None:
-    assert "which Omni" in refused("omni=1.14", careful({"orchestrator": {"hosted": "saas"}}))[0]
+    assert "current Omni" in refused("omni=1.14", careful({"orchestrator": {"hosted": "saas"}}))[0]
 
 
 def test_versions_that_an_import_assumed_are_said_to_be(tmp_path: Path) -> None:

@@ -13,8 +13,9 @@ from meshlab.model.topology import Topology
 
 _ASSUMED = "[E] assumed"
 _NOT_STATED = re.compile(
-    r"([a-z-]+): the design (?:gives no|names no|does not say|does not name|says nothing)"
+    r"([a-z-]+): (?:not specified|the design (?:gives no|names no|does not say|does not name|says nothing))"
 )
+"""Also matches the wording of earlier releases, which saved specs still contain."""
 _OTHER_KEYS = {"fails", "firewall", "talos", "kubernetes", "cni", "pods", "services"}
 """Gaps that are clear from their name alone, although they are not attributes of the component."""
 _HEADER = """\

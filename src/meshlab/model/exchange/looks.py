@@ -5,21 +5,21 @@ from __future__ import annotations
 import re
 
 _KNOWN: tuple[tuple[str, str, str], ...] = (
-    (r"^\ufeff?meshlab:", "a spec of meshlab", "it needs no import: `meshlab review FILE`"),
+    (r"^\ufeff?meshlab:", "a meshlab spec", "use it directly: `meshlab review FILE`"),
     (
         r"^contexts:\s*(?:\n|\{)",
-        "a configuration of talosctl or kubectl",
-        "it has addresses and keys, no design",
+        "a talosconfig or kubeconfig",
+        "it contains endpoints and credentials, not a cluster design",
     ),
-    (r"^trustdinfo:", "Talos' secrets", "they say nothing of a design: keep them to yourself"),
-    (r"^apiVersion:", "manifests of Kubernetes", "what runs: `kubectl get nodes,pods,pv -A -o json`"),
+    (r"^trustdinfo:", "Talos' secrets", "secrets do not describe a cluster; keep the file private"),
+    (r"^apiVersion:", "Kubernetes manifests", "import the output of `kubectl get nodes,pods,pv -A -o json`"),
     (
         r"\A\s*(?:strict\s+)?(?:di)?graph\s*\w*\s*\{",
-        "a drawing of Graphviz",
-        "draw it as a Mermaid flowchart",
+        "a Graphviz diagram",
+        "convert it to a Mermaid flowchart",
     ),
-    (r"\A\s*<", "XML", "draw it as a Mermaid flowchart"),
-    (r"\A\s*[{\[]", "JSON of another form", ""),
+    (r"\A\s*<", "XML", "convert it to a Mermaid flowchart"),
+    (r"\A\s*[{\[]", "JSON in an unknown format", ""),
 )
 _DRAWING = re.compile(
     r"^[ \t>]*(?:```+|~~~+)|^\s*(?:flowchart|graph|\w+Diagram|architecture-beta|C4\w+)\b(?!\s*\w*\s*\{)"
@@ -37,7 +37,7 @@ def looks_like(text: str) -> tuple[str, str]:
     for pattern, what, hint in _KNOWN:
         if re.search(pattern, text, re.MULTILINE):
             return what, hint
-    return ("YAML of another form", "") if _KEYS.match(text) else ("", "")
+    return ("YAML in an unknown format", "") if _KEYS.match(text) else ("", "")
 
 
 def is_for_people(file: str, text: str) -> bool:

@@ -54,7 +54,7 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
     if other := _OTHER.search(text):
         line = first_line + text.count("\n", 0, other.start())
         raise InputError.single(
-            file, "a PlantUML diagram that shows no machines", "draw a deployment diagram", line
+            file, "the PlantUML diagram shows no machines", "draw a deployment diagram", line
         )
     return _Reading(file).read(_lines(text, first_line))
 
@@ -99,7 +99,7 @@ class _Reading:
                 label = "\n".join(self.text_of(lines)) if box["open"] == "[" else ""
                 self.box(box, label, number)
             else:
-                message = f"it is not plain what {line[:40]!r} draws"
+                message = f"unrecognised PlantUML statement {line[:40]!r}"
                 self.unread.append(Problem(self.file, number, 0, message))
         nodes = tuple(box for box in self.boxes.values() if isinstance(box, Node))
         frames = tuple(box for box in self.boxes.values() if isinstance(box, Subgraph))

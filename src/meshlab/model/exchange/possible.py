@@ -34,7 +34,7 @@ def possible(stated: Stated, name: str, origin: str) -> Topology:
     if found:
         said = "; ".join(one.message for one in found[:5])
         raise InputError.single(
-            topology.origin, f"what the design states cannot all be: {said}", "mend it there"
+            topology.origin, f"the design is inconsistent: {said}", "correct the source file"
         )
     return topology
 
@@ -60,4 +60,4 @@ def _without_times(part: Part, found: Found) -> Part:
 
 
 def _doubt(key: str, place: str, value: Any, found: Found) -> str:
-    return f"{key.replace('_', '-')}: {place} says {value}, which cannot be: {found.message}"
+    return f"{key.replace('_', '-')}: {place} specifies {value}, which is invalid: {found.message}"

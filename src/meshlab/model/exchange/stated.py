@@ -162,7 +162,7 @@ def _doubted(document: Stated, pairs: list[tuple[Part, Part]]) -> Stated:
     }
 
     def doubted(part: Part) -> Part:
-        doubt = f"site: {part.where} has machines without names there; that this is one of them is assumed"
+        doubt = f"site: {part.where} lists unnamed machines in this site; assuming this is one of them"
         return replace(part, doubts=(*part.doubts, doubt))
 
     parts = (doubted(p) if p.kind is Machine and p.name in lent else p for p in document.parts)
@@ -319,14 +319,14 @@ def _contradictions(first: Stated, second: Stated) -> list[str]:
             if part := having.one(kind):
                 here = without.places.get(kind.kind, "one document")
                 found.append(
-                    f"{kind.kind}: {here} says there is none, {part.where or 'another'} has one; it is taken"
+                    f"{kind.kind}: disabled in {here} but present in {part.where or 'another'}; keeping it"
                 )
     return found
 
 
 def _disagreement(key: str, one: Any, here: str, other: Any, there: str) -> str:
     name = key.replace("_", "-")
-    return f"{name}: {here} says {_told(key, one)}, {there} says {_told(key, other)}; the first is taken"
+    return f"{name}: {here} has {_told(key, one)}, {there} has {_told(key, other)}; using the first"
 
 
 def _told(key: str, value: Any) -> str:

@@ -85,8 +85,8 @@ def import_design(
         passed = "; ".join(stated.left_out[:3])
         raise InputError.single(
             str(next(iter(files), "--live")),
-            f"no machine is in what was read{f' ({passed})' * bool(passed)}",
-            "add a file that has them, such as nodes.json of `kubectl get nodes -o json`",
+            f"no machines found in the imported files{f' ({passed})' * bool(passed)}",
+            "add a file that lists them, such as the output of `kubectl get nodes -o json`",
         )
     origin = ", ".join(str(file) for file in files)
     few_enough([len(stated.of(Machine))], origin or "--live")
@@ -104,7 +104,7 @@ def _of_one_cluster(read: Mapping[str, Stated]) -> None:
     if len(named) > 1:
         said = ", ".join(f"{name} ({Path(file).name})" for name, file in named.items())
         raise InputError.single(
-            next(iter(read)), f"the files are of {len(named)} clusters: {said}", "import each by itself"
+            next(iter(read)), f"the files describe {len(named)} clusters: {said}", "import each separately"
         )
 
 
@@ -149,10 +149,10 @@ def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) ->
         what, hint = looks_like(text)
         if what:
             known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
-            message = f"it looks like {what}, which cannot be imported"
+            message = f"the file looks like {what}, which cannot be imported"
             raise InputError.single(file, message, "; ".join(filter(None, (hint, known))), 1)
         if len(text) > DRAWING.raised().size:
-            raise beyond(file, "is larger than a drawing", "size")
+            raise beyond(file, "is too large to import as a diagram", "size")
     return found.read(text, file, said_as or {})
 
 

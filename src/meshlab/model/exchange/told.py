@@ -19,7 +19,7 @@ def told(imported: Imported) -> Iterator[str]:
         workers = [machine.name for machine in here if machine.role == "worker"]
         said = [
             f"{len(some)} {what}{'s' * (len(some) > 1)} ({_few(some)})"
-            for what, some in (("control-plane machine", masters), ("worker", workers))
+            for what, some in (("control-plane node", masters), ("worker", workers))
             if some
         ]
         yield f"found in {site.name}: {', '.join(said) or 'no machine'}"
@@ -39,10 +39,10 @@ def _gaps(gaps: Iterable[Gap]) -> Iterator[str]:
             alike.setdefault((gap.field, why), []).append(gap)
     for (field, why), some in alike.items():
         one = all(gap.text == some[0].text for gap in some)
-        text = some[0].text if one else f"{why}; what is assumed stands in the spec"
+        text = some[0].text if one else f"{why}; see the spec for the assumed values"
         yield f"gap: {_few([gap.component for gap in some])}, {field}: {text}"
     if usual:
-        yield f"gap: {', '.join(sorted(usual))}: where the design does not say, {AS_THERE}"
+        yield f"gap: {', '.join(sorted(usual))}: where not specified, {AS_THERE}"
 
 
 def _few(names: Sequence[str]) -> str:

@@ -19,7 +19,7 @@ STDIN = "-"
 _CHUNK = 1 << 20
 _OWN_STREAMS = ("/dev/stdin", "/dev/fd/", "/proc/self/fd/")
 _KINDS = {
-    stat.S_IFIFO: "a pipe that has a name",
+    stat.S_IFIFO: "a named pipe",
     stat.S_IFCHR: "a device",
     stat.S_IFBLK: "a device",
     stat.S_IFSOCK: "a socket",
@@ -61,9 +61,9 @@ def file_parts(path: str | Path, limits: Limits, hint: str = "") -> Iterator[byt
         else:
             yield from _file(Path(path), name, limits)
     except FileNotFoundError:
-        raise InputError.single(name, "there is no such file", hint or near_file(Path(path))) from None
+        raise InputError.single(name, "no such file", hint or near_file(Path(path))) from None
     except IsADirectoryError:
-        raise InputError.single(name, "is a folder, not a file", hint or "name a file in it") from None
+        raise InputError.single(name, "is a folder, not a file", hint or "specify a file inside it") from None
     except (OSError, ValueError) as error:  # ValueError: a name with a NUL in it
         why = getattr(error, "strerror", None) or str(error)
         raise InputError.single(name, f"cannot be read: {why.lower()}", hint or "check the path") from None
@@ -82,7 +82,7 @@ def text_of(data: bytes, file: str) -> str:
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
         start = data.rfind(b"\n", 0, error.start) + 1
-        message = f"not UTF-8 text: the byte 0x{data[error.start]:02x}"
+        message = f"not UTF-8 text: invalid byte 0x{data[error.start]:02x}"
         raise InputError(
             [Problem(file, line, error.start - start + 1, message, "save the file as UTF-8")]
         ) from None
@@ -98,7 +98,7 @@ def near_file(path: Path) -> str:
     """Gives a file of nearly that name, or says that even the folder is not there."""
     try:
         if not path.parent.is_dir():
-            return f"nor is there a folder {path.parent}"
+            return f"the folder {path.parent} does not exist"
         names = [entry.name for entry, _ in zip(os.scandir(path.parent), range(2_000), strict=False)]
     except (OSError, ValueError):
         return "check the path"
@@ -117,7 +117,7 @@ def _file(path: Path, name: str, limits: Limits) -> Iterator[bytes]:
     try:
         _refuse_what_is_no_file(found.st_mode, name, own)
         if found.st_size > limits.size:
-            raise _too_large(name, limits, f"is {told(found.st_size)} large")
+            raise _too_large(name, limits, f"is {told(found.st_size)}")
         yield from _all(descriptor, name, limits)
     finally:
         os.close(descriptor)
@@ -128,8 +128,8 @@ def _refuse_what_is_no_file(mode: int, name: str, own: bool) -> None:
         return
     if stat.S_ISDIR(mode):
         raise IsADirectoryError
-    what = _KINDS.get(stat.S_IFMT(mode), "no regular file")
-    raise InputError.single(name, f"is {what}, not a file", "name a regular file")
+    what = _KINDS.get(stat.S_IFMT(mode), "a special file")
+    raise InputError.single(name, f"is {what}, not a file", "specify a regular file")
 
 
 def _all(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
@@ -138,7 +138,7 @@ def _all(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
     while part := os.read(descriptor, _CHUNK):
         count += len(part)
         if count > limits.size:
-            raise _too_large(name, limits, f"is longer than {told(limits.size)}")
+            raise _too_large(name, limits, f"is larger than {told(limits.size)}")
         yield part
 
 
@@ -151,17 +151,17 @@ def _stream(descriptor: int, name: str, limits: Limits) -> Iterator[bytes]:
             ready, _, _ = select.select([descriptor], [], [], max(0.0, limits.time - waited))
             waited += time.monotonic() - begun
             if not ready:
-                raise beyond(name, f"did not end within {limits.time:g} s", "time")
+                raise beyond(name, f"reading timed out after {limits.time:g} s", "time")
             part = os.read(descriptor, _CHUNK)
             if not part:
                 return
             count += len(part)
             if count > limits.size:
-                raise _too_large(name, limits, f"is longer than {told(limits.size)}")
+                raise _too_large(name, limits, f"is larger than {told(limits.size)}")
             yield part
     finally:
         os.close(descriptor)
 
 
 def _too_large(name: str, limits: Limits, message: str) -> InputError:
-    return beyond(name, f"{message}; at most {told(limits.size)} are read", "size")
+    return beyond(name, f"{message}; the size limit is {told(limits.size)}", "size")

@@ -99,7 +99,7 @@ def _row(
 def _parsed(text: str, file: str, hint: str, limits: Limits, *, unique: bool, first_line: int = 1) -> Any:
     opened = text.count("[") + text.count("{")
     if opened + text.count(",") > limits.values:
-        raise beyond(file, f"holds more than {limits.values} values", "values", first_line)
+        raise beyond(file, f"contains more than {limits.values} values", "values", first_line)
     try:
         data = json.loads(text, parse_constant=_no_number, object_pairs_hook=_unique if unique else None)
     except RecursionError:
@@ -115,7 +115,7 @@ def _parsed(text: str, file: str, hint: str, limits: Limits, *, unique: bool, fi
         key = json.dumps(error.key)
         at = text.rfind(key)
         line = (text.count("\n", 0, at) if at >= 0 else 0) + first_line
-        raise InputError.single(file, f"the key {key[:60]} stands twice", "keep one of them", line) from None
+        raise InputError.single(file, f"duplicate key {key[:60]}", "keep one of them", line) from None
     except ValueError:
         raise _strange(text, file, hint, first_line) from None
     if opened > limits.depth or "e" in text or "E" in text:
@@ -181,5 +181,5 @@ def _too_deep(text: str, file: str, limits: Limits, first_line: int) -> InputErr
 def _strange(text: str, file: str, hint: str, first_line: int) -> InputError:
     found = next((m for m in _STRANGE.finditer(text) if m["strange"]), None)
     line = first_line + (text.count("\n", 0, found.start()) if found else 0)
-    number = found["strange"][:40] if found else "a number in it"
-    return InputError.single(file, f"not JSON: {number} is no finite number", hint, line)
+    number = found["strange"][:40] if found else "a value"
+    return InputError.single(file, f"not JSON: {number} is not a finite number", hint, line)

@@ -62,7 +62,9 @@ class Limits:
             name, _, value = (word.strip() for word in part.partition("="))
             if name not in _READ:
                 known = ", ".join(field.name for field in fields(self))
-                raise InputError.single("--limits", f"{part!r} sets none of {known}", _EXAMPLE)
+                raise InputError.single(
+                    "--limits", f"invalid limit {part!r}; expected one of {known}", _EXAMPLE
+                )
             try:
                 given[name] = _READ[name](value)
             except ValueError as error:
@@ -88,7 +90,7 @@ class Clock:
 
 def beyond(file: str, message: str, limit: str, line: int = 0) -> InputError:
     """Gives the error of a file that is beyond a limit: what, where, and how the limit is raised."""
-    return InputError.single(file, message, f"if it is meant: meshlab --limits {_RAISED[limit]} …", line)
+    return InputError.single(file, message, f"to raise the limit: meshlab --limits {_RAISED[limit]} …", line)
 
 
 def told(count: float) -> str:
@@ -109,14 +111,14 @@ def _time(text: str) -> float:
 
 def _some(value: float, text: str) -> float:
     if value <= 0:
-        raise UnitError(f"{text} leaves nothing to read")
+        raise UnitError(f"the limit {text} is too small")
     return value
 
 
 def _whole(most: int) -> Callable[[str], int]:
     def read(text: str) -> int:
         if not (text.isascii() and text.isdigit() and 0 < int(text[:20]) <= most):
-            raise UnitError(f"{text!r} is no whole number from 1 to {most}")
+            raise UnitError(f"{text!r} is not an integer from 1 to {most}")
         return int(text[:20])
 
     return read

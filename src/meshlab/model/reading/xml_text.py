@@ -42,7 +42,7 @@ def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
         if len(open_) > limits.depth:
             raise beyond(file, f"nests deeper than {limits.depth} elements", "depth", line)
         if count > limits.values:
-            raise beyond(file, f"holds more than {limits.values} elements", "values", line)
+            raise beyond(file, f"contains more than {limits.values} elements", "values", line)
         if count % 256 == 0:
             clock.check(line)
         element = Element(tag, attributes, line, file)
@@ -51,7 +51,9 @@ def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
 
     def entity(name: str, *_: object) -> None:
         line = parser.CurrentLineNumber
-        raise InputError.single(file, f"it defines the entity {name[:40]!r}", "write the text itself", line)
+        raise InputError.single(
+            file, f"XML entity {name[:40]!r} is not allowed", "replace it with its text", line
+        )
 
     def end(_: str) -> None:
         open_.pop()
@@ -63,9 +65,7 @@ def parse_xml(data: bytes, file: str, limits: Limits | None = None) -> Element:
         parser.Parse(data, True)
     except expat.ExpatError as error:
         message = expat.errors.messages[error.code]
-        raise InputError.single(file, f"not XML: {message}", "mend the file", error.lineno) from None
+        raise InputError.single(file, f"not XML: {message}", "fix the syntax", error.lineno) from None
     except (LookupError, ValueError) as error:  # an encoding that Python does not know, or is no single byte
-        raise InputError.single(
-            file, f"its encoding is not read: {error}", "save the file as UTF-8", 1
-        ) from None
+        raise InputError.single(file, f"unsupported encoding: {error}", "save the file as UTF-8", 1) from None
     return root.children[0]

@@ -86,8 +86,8 @@ def _documents(text: str, file: str, most: int | None, limits: Limits) -> list[A
         ) from None
     except ReaderError as error:
         line = text.count("\n", 0, error.position) + 1
-        message = f"not YAML: the character U+{ord(text[error.position]):04X} may not stand in a text"
-        raise InputError.single(file, message, "take it out", line) from None
+        message = f"not YAML: the character U+{ord(text[error.position]):04X} is not allowed"
+        raise InputError.single(file, message, "remove it", line) from None
     except (YAMLError, ValueError, OverflowError, AttributeError, AssertionError) as error:
         # ruamel's scanner fails so over %-directives and escapes that say something impossible
         raise InputError.single(file, f"not YAML: {error}", "", 1) from None
@@ -149,8 +149,8 @@ class _Composer:
             if isinstance(event, self.kinds.DocumentStartEvent):
                 count += 1
                 if most is not None and count > most:
-                    message = "a second document begins here, and one is read"
-                    raise self._wrong(event, message, "keep one in the file")
+                    message = "found a second document; only one YAML document is allowed"
+                    raise self._wrong(event, message, "remove the extra document")
                 self.anchors.clear()
                 yield self._value(next(self.events), 1)[0]
 
@@ -162,7 +162,7 @@ class _Composer:
         self._counted(1, line)
         tag = event.tag or ""
         if tag not in _PLAIN_TAGS:
-            raise self._wrong(event, f"the tag {tag.removeprefix(_TAG)!r} is not read", "leave it out")
+            raise self._wrong(event, f"unsupported YAML tag {tag.removeprefix(_TAG)!r}", "remove the tag")
         if isinstance(event, self.kinds.ScalarEvent):
             value = self._scalar(event, tag)
             if event.anchor is not None:
@@ -212,10 +212,10 @@ class _Composer:
         if isinstance(event, self.kinds.AliasEvent):
             key = self.anchors.get(event.anchor)
             if isinstance(key, (Map, List)) or event.anchor not in self.anchors:
-                raise self._wrong(event, "a key is a word, not a list or a map")
+                raise self._wrong(event, "a key must be a scalar, not a list or a map")
             return str(key)
         if not isinstance(event, self.kinds.ScalarEvent):
-            raise self._wrong(event, "a key is a word, not a list or a map", "write `key: value`")
+            raise self._wrong(event, "a key must be a scalar, not a list or a map", "write `key: value`")
         self._counted(1, event.start_mark.line + 1)
         if event.anchor is not None:
             self.anchors[event.anchor] = event.value
@@ -225,7 +225,7 @@ class _Composer:
         """Takes over what a map merged with ``<<`` has and this one has not, with the places it was written at."""
         for source in value if isinstance(value, List) else [value]:
             if not isinstance(source, Map):
-                raise self._wrong(event, "not YAML: `<<` merges a map, or a list of maps")
+                raise self._wrong(event, "not YAML: `<<` needs a map or a list of maps")
             self._counted(len(source), event.start_mark.line + 1)
             for key, item in source.items():
                 if key not in holder:
@@ -237,7 +237,7 @@ class _Composer:
             raise self._wrong(event, f"not YAML: found undefined alias {event.anchor!r}")
         value = self.anchors[event.anchor]
         if id(value) in self.open:
-            raise self._wrong(event, "an alias stands inside what it refers to", "write it out")
+            raise self._wrong(event, "recursive YAML alias", "replace the alias with a value")
         count, height = self.shapes.get(id(value), (1, 0))
         self._counted(count, line)
         if depth + height - 1 > self.limits.depth:
@@ -257,7 +257,7 @@ class _Composer:
         before = self.count
         self.count += values
         if self.count > self.limits.values:
-            message = f"holds more than {self.limits.values} values, its aliases written out"
+            message = f"contains more than {self.limits.values} values after expanding aliases"
             raise beyond(self.file, message, "values", line)
         if before >> 8 != self.count >> 8:
             self.clock.check(line)

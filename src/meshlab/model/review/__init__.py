@@ -1,4 +1,4 @@
-"""Design review: what an expert would say of a design, each with why, evidence and a way out."""
+"""Design review: findings with a reason, evidence and a fix."""
 
 from __future__ import annotations
 

@@ -32,10 +32,10 @@ class Rule(Protocol):
 
 @dataclass(frozen=True)
 class Finding:
-    """A finding about a design.
+    """A design review finding.
 
-    ``error``: it does not work, or loses data, as it is; ``warning``: it works until a foreseeable thing
-    happens, or it is not stated; ``info``: it was checked and holds, and what would break it.
+    ``error``: the design fails or loses data. ``warning``: a foreseeable event breaks it, or a value is unspecified.
+    ``info``: a check passed, or the finding is advisory or based on assumed values.
     """
 
     rule: str
@@ -47,17 +47,17 @@ class Finding:
     fix: str
 
     def on(self, *grounds: Ground) -> Self:
-        """Gives the finding as grave as what it argues from: where that was assumed it is ``info``, and says so."""
+        """Return the finding, downgraded to ``info`` with a note if any of these fields is assumed."""
         assumed = dict.fromkeys(
             f"{field} of {part.name}" for part, field in grounds if not stated(part, field)
         )
         if not assumed:
             return self
-        said = f"{self.message}; assumed, not stated: {names(list(assumed))}"
+        said = f"{self.message}; based on assumed values: {names(list(assumed))}"
         return replace(self, severity="info", message=said)
 
     def as_json(self) -> dict[str, Any]:
-        """Gives the finding as ``meshlab review --json`` prints it."""
+        """Return the finding as ``meshlab review --json`` prints it."""
         return asdict(self) | {"components": list(self.components)}
 
 

@@ -19,13 +19,12 @@ def look(topology: Topology) -> Iterator[Finding]:
     said = [
         ""
         if topology.control_plane
-        else "no control plane is in the design, so nothing is said of etcd and the API",
-        f"{names(applications)} run beside the cluster's own pods: they take room, and whether they serve is not "
-        "simulated"
+        else "the design has no control plane, so etcd and the API were not reviewed",
+        f"{names(applications)}: resource use is counted, but availability is not simulated"
         if applications
         else "",
-        f"{names(balancers)} never fail, for no `fails` is given" if balancers else "",
-        f"{len(topology.left_out)} parts of the imported design are left out" if topology.left_out else "",
+        f"{names(balancers)}: assumed to never fail, as `fails` is not set" if balancers else "",
+        f"items left out of the import: {len(topology.left_out)}" if topology.left_out else "",
     ]
     if any(said):
         yield Finding(
@@ -33,13 +32,12 @@ def look(topology: Topology) -> Iterator[Finding]:
             "info",
             (*applications, *balancers) or tuple(site.name for site in topology.sites),
             "; ".join(filter(None, said)),
-            "Availability, simulations and advice are those of the parts that the model knows. What fails beside them "
-            "is in no number.",
+            "Availability, simulations and advice exclude failures of components that are not modelled.",
             "; ".join(topology.left_out[:_FEW]) + _more(topology) or "applications, load-balancers",
-            "Give load balancers `fails` and `repair`; look through what was left out for something that others need.",
+            "Set `fails` and `repair` on load balancers, and check `left-out` for missing dependencies.",
         )
 
 
 def _more(topology: Topology) -> str:
     more = len(topology.left_out) - _FEW
-    return f"; and {more} more: left-out in the spec" if more > 0 else ""
+    return f"; and {more} more (see `left-out` in the spec)" if more > 0 else ""

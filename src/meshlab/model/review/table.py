@@ -167,7 +167,7 @@ def rule_id(rule: Rule) -> str:
 
 
 def review(topology: Topology) -> tuple[Finding, ...]:
-    """Gives what there is to say about a design, the gravest first.
+    """Check a design against all review rules and return the findings, most severe first.
 
     Examples
     --------

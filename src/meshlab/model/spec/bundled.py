@@ -26,7 +26,7 @@ def data_file(name: str) -> Path:
     """Return the path of a bundled data file, such as ``reference.yaml`` or ``scenarios/lose-zone.yaml``."""
     path = bundled_path(f"data/{name}")
     if path is None:
-        raise InputError.single(name, "no such data file comes with meshlab")
+        raise InputError.single(name, "no such bundled data file")
     return path
 
 
@@ -51,9 +51,9 @@ def file_or_bundled(name_or_file: str | Path, bundled: dict[str, Path], kind: st
         return path
     if path.stem in bundled:
         hint = f"to use the bundled {kind}, pass its name: {path.stem}"
-        raise InputError.single(given, "there is no such file", hint)
+        raise InputError.single(given, "no such file", hint)
     if given == path.stem:
         near = near_names(given, bundled)
         hint = f"did you mean {near[0]!r}?" if near else f"{near_file(path)} (bundled: {', '.join(bundled)})"
-        raise InputError.single(given, f"there is no such file or bundled {kind}", hint)
+        raise InputError.single(given, f"no such file or bundled {kind}", hint)
     return path

@@ -30,7 +30,7 @@ def check(spec: Spec, place: Callable[[Path], tuple[int, int]], doubt: Doubt, fi
             if doubt.under(found.path) or any(doubt.touches(path) for path in found.rests_on):
                 continue
             line, column = place(found.path)
-            message = _UNNAMED.sub("this part", found.message)
+            message = _UNNAMED.sub("this component", found.message)
             problem = Problem(file, line, column, message, found.hint)
             problems.setdefault((line, column, message), problem)
     return list(problems.values())
@@ -135,9 +135,9 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
             near = near_names(name, known or list(kinds))
             hint = f"did you mean {near[0]!r}?" if near else f"known: {', '.join(known[:20]) or 'none'}"
             rests_on = tuple(p for kind in fits for p in where.get(kind, []))
-            yield Found(path, f"there is no {' or '.join(fits)} {name!r}", hint, rests_on)
+            yield Found(path, f"unknown {' or '.join(fits)} {name!r}", hint, rests_on)
         elif not set(kinds[name]) & set(fits):
-            yield Found(path, f"{name!r} is a {kinds[name][0]}, but a {' or '.join(fits)} is meant here", "")
+            yield Found(path, f"{name!r} is a {kinds[name][0]}; expected a {' or '.join(fits)}", "")
 
     places = ("site", "zone", "machine")
     for i, machine in enumerate(spec.machines):
@@ -197,7 +197,7 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
                 near = near_names(name, list(kinds))
                 yield Found(
                     ("drawn", i, key),
-                    f"there is no component {name!r}",
+                    f"unknown component {name!r}",
                     f"did you mean {near[0]!r}?" if near else "",
                     anywhere,
                 )
@@ -211,7 +211,7 @@ def machines_have_a_place(spec: Spec) -> Iterator[Found]:
         path: Path = ("machines", i)
         given: tuple[Path, ...] = ((*path, "site"), (*path, "zone"))
         if not machine.site and not machine.zone:
-            yield Found(path, f"{machine.name} is nowhere", "give it a `zone` or a `site`", given)
+            yield Found(path, f"{machine.name} has no location", "set `zone` or `site`", given)
         elif machine.zone and machine.site and zone_site.get(machine.zone, machine.site) != machine.site:
             yield Found(
                 (*path, "zone"),
@@ -222,8 +222,8 @@ def machines_have_a_place(spec: Spec) -> Iterator[Found]:
         elif machine.site in zoned and not machine.zone:
             yield Found(
                 (*path, "site"),
-                f"site {machine.site} has zones, {machine.name} must be in one of them",
-                "give its `zone`",
+                f"site {machine.site} has zones, so {machine.name} must be in one of them",
+                "set `zone`",
                 given,
             )
 
@@ -245,8 +245,8 @@ def addresses_fit(spec: Spec) -> Iterator[Found]:
         if not is_first:
             yield Found(
                 path,
-                f"{machine.name} has the address of {seen[machine.address]}",
-                "KubeSpan drops the later of two peers",
+                f"{machine.name} has the same address as {seen[machine.address]}",
+                "use unique addresses; KubeSpan drops the second peer",
             )
         seen.setdefault(machine.address, machine.name)
         subnet = ranges.get(machine.zone or machine.site or "", "")
@@ -289,7 +289,7 @@ def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
                 yield Found(
                     ("raft-groups", i, "voters", j),
                     f"{count} members of the raft group {group.name!r} are on one machine, {machine}",
-                    "they would fail together; put each on a machine of its own",
+                    "they would fail together; use separate machines",
                 )
     for i, workload in enumerate(spec.workloads):
         repeated = [m for m, count in Counter(workload.machines).items() if count > 1]
@@ -298,7 +298,7 @@ def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
             yield Found(
                 ("workloads", i, "machines", j),
                 f"two members of the raft group {workload.group!r} are on one machine, {repeated[0]}",
-                "they would fail together; put each on a machine of its own",
+                "they would fail together; use separate machines",
             )
 
 
@@ -316,19 +316,19 @@ def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
         if heartbeat <= 0:
             yield Found(
                 ("raft-groups", i, "heartbeat"),
-                "a heartbeat interval must be over zero",
+                "the heartbeat interval must be greater than zero",
                 "etcd's default is 100ms",
                 given,
             )
         elif election < 5 * heartbeat:
             yield Found(
                 path,
-                f"election time-out {election:g} s is under five heartbeats of {heartbeat:g} s",
+                f"election timeout {election:g} s is less than five heartbeats of {heartbeat:g} s",
                 "etcd will not start",
                 given,
             )
         elif election > 50:
-            yield Found(path, f"election time-out {election:g} s is over 50 s", "etcd will not start", given)
+            yield Found(path, f"election timeout {election:g} s exceeds 50 s", "etcd will not start", given)
 
 
 def replicas_have_machines(spec: Spec) -> Iterator[Found]:
@@ -338,7 +338,7 @@ def replicas_have_machines(spec: Spec) -> Iterator[Found]:
             yield Found(
                 ("workloads", i, "replicas" if workload.replicas != 1 else "machines"),
                 f"{workload.name} has {workload.replicas} replicas but {len(workload.machines)} machines",
-                "name one machine for each replica",
+                "list one machine per replica",
                 (("workloads", i, "replicas"), ("workloads", i, "machines")),
             )
 
@@ -355,7 +355,7 @@ def needs_are_acyclic(spec: Spec) -> Iterator[Found]:
             yield Found(
                 paths[start],
                 f"cyclic dependency: {' -> '.join([*cycle, cycle[0]])}",
-                "take one of the `needs` away",
+                "remove one of the `needs` entries",
             )
 
 
@@ -389,7 +389,7 @@ def places_are_linked(spec: Spec) -> Iterator[Found]:
             ups = [frozenset((x, y)) for x in (a, parent.get(a, a)) for y in (b, parent.get(b, b))]
             if not any(pair in joined for pair in ups):
                 hint = f"add `- {{between: [{a}, {b}], latency: …}}`"
-                yield Found(("links",), f"no link joins {a} and {b}", hint, given)
+                yield Found(("links",), f"no link connects {a} and {b}", hint, given)
 
 
 def failures_are_whole(spec: Spec) -> Iterator[Found]:
@@ -401,8 +401,8 @@ def failures_are_whole(spec: Spec) -> Iterator[Found]:
                 if given is not None:
                     yield Found(
                         (*path, key),
-                        f"{name} has `{key}` but it is not said how often it fails",
-                        "give `fails`, for example 0.1/y",
+                        f"{name} has `{key}` but no failure rate",
+                        "set `fails`, for example 0.1/y",
                         ((*path, "fails"),),
                     )
         elif part.fails_between is not None:
@@ -410,7 +410,7 @@ def failures_are_whole(spec: Spec) -> Iterator[Found]:
             if not low <= part.fails <= high:
                 yield Found(
                     (*path, "fails-between"),
-                    f"the interval of `fails` of {name} does not hold `fails` itself",
+                    f"`fails` of {name} is outside its `fails-between` interval",
                     "write [low, high] with low <= fails <= high",
                     ((*path, "fails"),),
                 )

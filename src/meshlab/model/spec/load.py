@@ -36,7 +36,7 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     root = parse_yaml(text, file)
     if not isinstance(root, dict):
         raise InputError.single(
-            file, "a spec is a map of keys", "start it with `meshlab: v1` and `name:`", line=1
+            file, "a spec must be a YAML mapping", "start it with `meshlab: v1` and `name:`", line=1
         )
     places = Places(file, root)
     check_format("spec", root.get("meshlab"), file, places.of(("meshlab",))[0])
@@ -45,7 +45,7 @@ def parse(text: str, file: str = "<spec>") -> Topology:
     if shape.spec is not None:
         problems += check(shape.spec, shape.place, shape.doubt, file)
     if shape.spec is None and not problems:
-        problems = [Problem(file, 1, 1, "this is no spec", "see docs/spec.schema.json")]
+        problems = [Problem(file, 1, 1, "not a valid spec", "see docs/reference/spec.md")]
     if problems or shape.spec is None:
         raise InputError(problems)
     return topology(shape.spec, origin=file)

@@ -36,14 +36,14 @@ def cluster_networks_are_apart(spec: Spec) -> Iterator[Found]:
     if pods.version != services.version:
         yield Found(
             ("networks", "services"),
-            f"services have IPv{services.version} addresses and pods IPv{pods.version}",
-            "one stack is read: give both the same family",
+            f"services use IPv{services.version} but pods use IPv{pods.version}",
+            "use one IP family; dual-stack is not supported",
             rests,
         )
     elif pods.overlaps(services):
         yield Found(
             ("networks", "services"),
-            f"the services network {services} overlaps the pods network {pods}",
+            f"the service CIDR {services} overlaps the pod CIDR {pods}",
             "choose another range",
             rests,
         )
@@ -52,8 +52,8 @@ def cluster_networks_are_apart(spec: Spec) -> Iterator[Found]:
         first = given[0][1]
         yield Found(
             ("networks", "pods"),
-            f"pods have IPv{pods.version} addresses, {first.name} has {first.address}",
-            "give both the same family",
+            f"pods use IPv{pods.version}, but {first.name} has the address {first.address}",
+            "use the same IP family for both",
             tuple(("machines", i, "address") for i, _ in given),
         )
 
@@ -65,14 +65,14 @@ def cluster_networks_have_room(spec: Spec) -> Iterator[Found]:
     if bits < 0:
         yield Found(
             ("networks", "pods"),
-            f"the pods network {pods} has no /{_NODE[pods.version]} for even one machine",
-            "Kubernetes gives each node one: take a wider range, 10.244.0.0/16",
+            f"the pod CIDR {pods} is smaller than the /{_NODE[pods.version]} that each node needs",
+            "use a larger range, such as 10.244.0.0/16",
         )
     elif bits > _MOST_NODES_BITS:
         yield Found(
             ("networks", "pods"),
-            f"the pods network {pods} is wider than Kubernetes takes",
-            f"/{_NODE[pods.version] - _MOST_NODES_BITS} at most",
+            f"the pod CIDR {pods} is larger than Kubernetes allows",
+            f"use a /{_NODE[pods.version] - _MOST_NODES_BITS} or smaller",
         )
     bits = services.max_prefixlen - services.prefixlen
     kubernetes = tuple(int(number) for number in re.findall(r"\d+", spec.versions.kubernetes)[:2])
@@ -80,14 +80,14 @@ def cluster_networks_have_room(spec: Spec) -> Iterator[Found]:
     if bits < _FEWEST_SERVICES_BITS:
         yield Found(
             ("networks", "services"),
-            f"the services network {services} is narrower than /{narrow}",
+            f"the service CIDR {services} is smaller than a /{narrow}",
             "kube-apiserver will not start",
         )
     elif bits > _MOST_SERVICES_BITS and kubernetes < _WIDE_SERVICES:
         yield Found(
             ("networks", "services"),
-            f"the services network {services} is wider than /{wide}",
-            f"kube-apiserver {spec.versions.kubernetes} will not start; from v1.34 on it does",
+            f"the service CIDR {services} is larger than a /{wide}",
+            f"kube-apiserver {spec.versions.kubernetes} will not start; this needs v1.34 or later",
             (("versions", "kubernetes"),),
         )
 
@@ -101,7 +101,7 @@ def zones_are_apart(spec: Spec) -> Iterator[Found]:
             if zone.zone_id and zone.zone_id in ids:
                 other = ids[zone.zone_id]
                 yield Found(
-                    (*path, "zone-id"), f"{zone.name} has the zone-id of {other}", "they are one place"
+                    (*path, "zone-id"), f"{zone.name} has the same zone-id as {other}", "use unique IDs"
                 )
             ids.setdefault(zone.zone_id, zone.name)
             for k, before in enumerate(site.zones[:j]):
@@ -109,7 +109,7 @@ def zones_are_apart(spec: Spec) -> Iterator[Found]:
                     yield Found(
                         (*path, "subnet"),
                         f"{zone.subnet} of {zone.name} overlaps {before.subnet} of {before.name}",
-                        "give each zone a range of its own",
+                        "give each zone its own range",
                         (("sites", i, "zones", k, "subnet"),),
                     )
                     break
@@ -118,7 +118,7 @@ def zones_are_apart(spec: Spec) -> Iterator[Found]:
                 yield Found(
                     ("sites", i, "network"),
                     f"{site.network} of {site.name} overlaps {other_site.network} of {other_site.name}",
-                    "give each site a range of its own",
+                    "give each site its own range",
                     (("sites", h, "network"),),
                 )
 
@@ -138,11 +138,13 @@ def addresses_can_be_given(spec: Spec) -> Iterator[Found]:
         last = number == network.num_addresses - 1 and (address.version == 4 or site.place == "aws-region")
         kept = _KEPT_BY_AWS if site.place == "aws-region" else 1
         if number < kept or last:
-            whose = "AWS keeps it" if site.place == "aws-region" else "it stands for the range itself"
+            whose = (
+                "AWS reserves it" if site.place == "aws-region" else "it is the network or broadcast address"
+            )
             yield Found(
                 ("machines", i, "address"),
-                f"{machine.address} is no address for a machine: {whose}",
-                f"take one from {network[kept]} on",
+                f"{machine.address} cannot be assigned to a machine: {whose}",
+                f"usable addresses start at {network[kept]}",
             )
 
 
@@ -150,7 +152,9 @@ def regions_are_regions(spec: Spec) -> Iterator[Found]:
     """An AWS region is called like us-east-1."""
     for i, site in enumerate(spec.sites):
         if site.place == "aws-region" and site.region and not _REGION.fullmatch(site.region):
-            yield Found(("sites", i, "region"), f"{site.region!r} is no AWS region", "for example us-east-1")
+            yield Found(
+                ("sites", i, "region"), f"{site.region!r} is not an AWS region", "for example us-east-1"
+            )
 
 
 def elastic_addresses_are_public(spec: Spec) -> Iterator[Found]:
@@ -159,8 +163,8 @@ def elastic_addresses_are_public(spec: Spec) -> Iterator[Found]:
         if machine.elastic_ip and not machine.public_address:
             yield Found(
                 ("machines", i, "elastic-ip"),
-                f"{machine.name} has an elastic IP, and no public address",
-                "say `public-address: true`, or `elastic-ip: false`",
+                f"{machine.name} has an Elastic IP but no public address",
+                "set `public-address: true` or `elastic-ip: false`",
             )
 
 
@@ -172,10 +176,10 @@ def vault_alone_keeps_logs_and_snapshots(spec: Spec) -> Iterator[Found]:
             continue
         path: Path = ("workloads", i, said[-1].replace("_", "-"))
         if pods.role != "vault":
-            yield Found(path, f"{pods.name} is no Vault", f"leave `{path[-1]}` out")
+            yield Found(path, f"{pods.name} is not a Vault workload", f"remove `{path[-1]}`")
         elif bool(pods.snapshot_storage) != bool(pods.snapshot_every) or 0 < pods.snapshot_every < 60:
-            hint = "say both `snapshot-storage` and `snapshot-every`, a minute or more"
-            yield Found(path, f"{pods.name} cannot save snapshots so", hint)
+            hint = "set both `snapshot-storage` and `snapshot-every` (at least 1m)"
+            yield Found(path, f"{pods.name} has invalid snapshot settings", hint)
 
 
 def omni_takes_its_settings(spec: Spec) -> Iterator[Found]:
@@ -184,13 +188,11 @@ def omni_takes_its_settings(spec: Spec) -> Iterator[Found]:
     if omni is None:
         return
     if omni.hosted == "saas" and omni.backup_every and not 3600 <= omni.backup_every <= 86400:
-        yield Found(
-            ("orchestrator", "backup-every"), "Omni makes no backups so often, or so seldom", "say 1h to 24h"
-        )
+        yield Found(("orchestrator", "backup-every"), "unsupported Omni backup interval", "use 1h to 24h")
     for i, name in enumerate(omni.extensions):
         if name in omni.extensions[:i] or not re.fullmatch(r"[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", name):
-            hint = "name each once, as the Image Factory does: siderolabs/iscsi-tools"
-            yield Found(("orchestrator", "extensions", i), f"{name} is no further extension", hint)
+            hint = "list each once by its Image Factory name, such as siderolabs/iscsi-tools"
+            yield Found(("orchestrator", "extensions", i), f"duplicate or invalid extension {name}", hint)
 
 
 def endpoints_are_addresses(spec: Spec) -> Iterator[Found]:
@@ -202,9 +204,7 @@ def endpoints_are_addresses(spec: Spec) -> Iterator[Found]:
         given.append((("orchestrator", "endpoint"), spec.orchestrator.endpoint))
     for path, text in given:
         if text and not _is_address(text):
-            yield Found(
-                path, f"{text[:80]!r} is no address of a service", "for example https://k8s.example:6443"
-            )
+            yield Found(path, f"{text[:80]!r} is not a valid URL", "for example https://k8s.example:6443")
 
 
 def versions_are_versions(spec: Spec) -> Iterator[Found]:
@@ -212,7 +212,7 @@ def versions_are_versions(spec: Spec) -> Iterator[Found]:
     for key in ("talos", "kubernetes", "etcd", "omni"):
         text = getattr(spec.versions, key)
         if (text or key not in ("etcd", "omni")) and not _VERSION.fullmatch(text):
-            yield Found(("versions", key), f"{text[:60]!r} is no version", "for example v1.13.9")
+            yield Found(("versions", key), f"{text[:60]!r} is not a valid version", "for example v1.13.9")
 
 
 def what_is_there_is_more_than_nothing(spec: Spec) -> Iterator[Found]:
@@ -224,7 +224,9 @@ def what_is_there_is_more_than_nothing(spec: Spec) -> Iterator[Found]:
     for i, link in enumerate(spec.links):
         yield from _nothing(link, ("links", i), "bandwidth")
         if link.loss >= 1:
-            yield Found(("links", i, "loss"), "a link that loses everything is none", "leave the link out")
+            yield Found(
+                ("links", i, "loss"), "packet loss must be below 100%", "lower `loss` or remove the link"
+            )
     for i, workload in enumerate(spec.workloads):
         yield from _nothing(workload, ("workloads", i), "storage", "cores", "memory")
 
@@ -236,7 +238,7 @@ def filters_are_networks(spec: Spec) -> Iterator[Found]:
             ipaddress.ip_network(text.removeprefix("!"))
         except ValueError:
             path: Path = ("overlay", "endpoint-filters", i)
-            yield Found(path, f"{text[:60]!r} is no network", "for example 0.0.0.0/0 or !10.0.0.0/8")
+            yield Found(path, f"{text[:60]!r} is not a valid CIDR", "for example 0.0.0.0/0 or !10.0.0.0/8")
 
 
 def _nothing(part: Part, path: Path, *keys: str) -> Iterator[Found]:
@@ -244,7 +246,7 @@ def _nothing(part: Part, path: Path, *keys: str) -> Iterator[Found]:
         field = key.replace("-", "_")
         value: Any = getattr(part, field)
         if field in part.model_fields_set and value == 0:
-            yield Found((*path, key), f"{key} is zero", "leave it out where it is not known")
+            yield Found((*path, key), f"{key} is zero", "omit it if the value is unknown")
 
 
 def _overlap(a: str, b: str) -> bool:

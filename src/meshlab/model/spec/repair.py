@@ -180,10 +180,10 @@ def explain(item: Any, path: Path) -> tuple[str, str]:
             known = ", ".join(_keys(path[:-1]))
             return (
                 f"unknown key {str(path[-1])!r}",
-                f"did you mean {near!r}?" if near else f"known here: {known}",
+                f"did you mean {near!r}?" if near else f"valid keys: {known}",
             )
         case "missing" if isinstance(path[-1], int):
-            return f"{_where(path[:-1])}: one more is needed, there are {path[-1]}", ""
+            return f"{_where(path[:-1])}: too few items, got {path[-1]}", ""
         case "missing":
             part = _where(path[:-1]) or "the spec"
             return f"{str(path[-1])!r} is missing in {part}", "add it"
@@ -198,16 +198,16 @@ def explain(item: Any, path: Path) -> tuple[str, str]:
         case "value_error":
             return f"{where}: {item['ctx']['error']!s}", ""
         case "string_pattern_mismatch":
-            return f"{where}: {given!r} is not a name", "letters, digits, dot, dash and underscore only"
+            return f"{where}: {given!r} is not a valid name", "letters, digits, dot, dash and underscore only"
         case "too_short":
-            return f"{where}: nothing is given", "give at least one"
+            return f"{where}: must not be empty", "add at least one item"
         case "too_long":
             limit = item["ctx"]["max_length"]
-            return f"{where}: {item['ctx']['actual_length']} are given, {limit} are meant", ""
+            return f"{where}: got {item['ctx']['actual_length']} items, expected {limit}", ""
         case "model_type" | "model_attributes_type" | "dict_type":
-            return f"{where}: a map of keys is meant here, but got {given!r}", ""
+            return f"{where}: expected a mapping, but got {given!r}", ""
         case "tuple_type" | "list_type":
-            return f"{where}: a list is meant here, but got {given!r}", "start each item with a dash"
+            return f"{where}: expected a list, but got {given!r}", "start each item with a dash"
         case _:
             text = str(item["msg"]).replace("Input should be a valid", "should be a").replace("Input s", "s")
             text = text.replace("a integer", "an integer").split(", unable")[0]

@@ -11,11 +11,11 @@ from meshlab.model.distribution import Distribution
 from meshlab.model.units import EXAMPLES, Dimension, UnitError, parse
 
 _GREATEST: dict[Dimension, tuple[float, str]] = {
-    "duration": (10_000 * 31_557_600.0, "ten thousand years"),
-    "rate": (1e18, "an exabit a second"),
-    "size": (2.0**80, "a yobibyte"),
-    "share": (1.0, "the whole"),
-    "frequency": (1e6, "a million a second"),
+    "duration": (10_000 * 31_557_600.0, "10,000 years"),
+    "rate": (1e18, "1 exabit per second"),
+    "size": (2.0**80, "1 YiB"),
+    "share": (1.0, "100%"),
+    "frequency": (1e6, "one million per second"),
 }
 
 
@@ -25,14 +25,14 @@ def _meant(found: float, value: Any, dimension: Dimension) -> float:
         raise UnitError(f"a {dimension} cannot be negative: {value!r}")
     most, words = _GREATEST[dimension]
     if found > most:
-        raise UnitError(f"a {dimension} of more than {words} cannot be meant: {value!r}")
+        raise UnitError(f"a {dimension} cannot exceed {words}: {value!r}")
     return found
 
 
 def _quantity(dimension: Dimension) -> tuple[BeforeValidator, WithJsonSchema]:
     def convert(value: Any) -> float:
         if not isinstance(value, (str, int, float)):
-            raise UnitError(f"a {dimension} is meant here, for example {EXAMPLES[dimension]}")
+            raise UnitError(f"expected a {dimension}, for example {EXAMPLES[dimension]}")
         return _meant(parse(value, dimension), value, dimension)
 
     schema = {
@@ -67,7 +67,7 @@ def distribution(value: Any) -> Distribution:
         return Distribution.constant(_meant(parse(value, "duration"), value, "duration"))
     if not isinstance(value, dict):
         raise UnitError(
-            "a duration or a distribution is meant here, for example 12ms or {median: 0.8ms, sigma: 0.35}"
+            "expected a duration or a distribution, for example 12ms or {median: 0.8ms, sigma: 0.35}"
         )
     given = {str(key): item for key, item in value.items()}
     source = str(given.pop("source", ""))
@@ -75,7 +75,7 @@ def distribution(value: Any) -> Distribution:
     if kind is None:
         forms = "; ".join("{" + ", ".join(sorted(form)) + "}" for form in _FORMS)
         raise UnitError(
-            f"a distribution with {', '.join(sorted(given)) or 'nothing'} is not known; known are: {forms}"
+            f"unknown distribution with {', '.join(sorted(given)) or 'nothing'}; use one of: {forms}"
         )
     numbers = {k: _bare(k, v) if k in _BARE else _time(k, v) for k, v in given.items()}
     try:
@@ -91,11 +91,13 @@ def distribution(value: Any) -> Distribution:
             case _:
                 return Distribution.triangular(numbers["low"], numbers["mode"], numbers["high"], source)
     except ValueError:
-        order = {"uniform": "low <= high", "triangular": "low <= mode <= high"}.get(kind, "nothing negative")
-        raise UnitError(f"these numbers are no {kind} distribution; {order} is needed") from None
+        order = {"uniform": "low <= high", "triangular": "low <= mode <= high"}.get(
+            kind, "non-negative values"
+        )
+        raise UnitError(f"invalid {kind} distribution; expected {order}") from None
 
 
-_BARE = {"sigma": "sigma, the spread of the logarithm,", "shape": "shape, of a gamma distribution,"}
+_BARE = {"sigma": "lognormal sigma", "shape": "gamma shape"}
 
 
 _WITHIN = {"sigma": (0.0, 5.0), "shape": (1e-3, 1e6)}
@@ -104,10 +106,10 @@ _WITHIN = {"sigma": (0.0, 5.0), "shape": (1e-3, 1e6)}
 
 def _time(key: str, value: Any) -> float:
     if not isinstance(value, (str, int, float)):
-        raise UnitError(f"{key} is a duration, for example {EXAMPLES['duration']}")
+        raise UnitError(f"{key} must be a duration, for example {EXAMPLES['duration']}")
     seconds = _meant(parse(value, "duration"), value, "duration")
     if seconds == 0 and key in ("median", "mean"):
-        raise UnitError(f"a {key} of zero leaves nothing to vary: write 0s alone")
+        raise UnitError(f"{key} must be greater than zero; for a constant zero, write 0s")
     return seconds
 
 
@@ -115,9 +117,9 @@ def _bare(key: str, value: Any) -> float:
     if isinstance(value, (int, float)) and not isinstance(value, bool):
         low, high = _WITHIN[key]
         if not low <= value <= high:
-            raise UnitError(f"{_BARE[key]} is from {low:g} to {high:g}, not {value!r}")
+            raise UnitError(f"{_BARE[key]} must be between {low:g} and {high:g}, got {value!r}")
         return float(value)
-    raise UnitError(f"{_BARE[key]} is a bare number like 0.35, not {value!r}")
+    raise UnitError(f"{_BARE[key]} must be a number without a unit, such as 0.35, got {value!r}")
 
 
 _DURATION_SCHEMA = {"type": ["string", "number"], "description": "a duration, for example 12ms"}

@@ -47,13 +47,13 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
         *workloads(stated, masters, like),
     ]
     components += _beside(stated, {component.name for component in components})
-    headless = () if masters else ("voters: no control plane is in the design; none is made up",)
+    headless = () if masters else ("voters: the design has no control-plane nodes; none were added",)
     _tell(components, (*headless, *stated.doubts, *unsaid(stated, ranges)))
     known = Counter(component.name for component in components)
     for called, count in known.items():
         if count > 1:
             raise InputError.single(
-                origin, f"{count} parts of the design would be called {called!r}", "rename all but one"
+                origin, f"{count} components would have the same name {called!r}", "rename all but one"
             )
     return Topology(
         name=name,
@@ -71,7 +71,7 @@ def _without_needless_mesh(stated: Stated, sites: int) -> Stated:
     """The same without an overlay where no document has one and all machines are in one place: Talos has it off."""
     if sites > 1 or c.Overlay in stated.absent or stated.of(c.Overlay) or stated.of(c.Discovery):
         return stated
-    why = "overlay: the design names none; that KubeSpan is off, as it is by itself, is assumed"
+    why = "overlay: not specified; assuming KubeSpan is disabled, the Talos default"
     absent = stated.absent | {c.Overlay, c.Discovery}
     return replace(stated, absent=absent, doubts=(*stated.doubts, why))
 
@@ -86,7 +86,7 @@ def _without_strangers(stated: Stated) -> Stated:
         strange = sorted(set(part.get(key, ())) - known)
         if strange:
             left_out.append(
-                f"{part.where}: {part.name} on {', '.join(strange[:5])}: no file has these machines"
+                f"{part.where}: {part.name} on {', '.join(strange[:5])}: no imported file defines these machines"
             )
             if not there:
                 continue

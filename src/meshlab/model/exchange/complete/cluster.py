@@ -31,10 +31,10 @@ def unsaid(stated: Stated, ranges: c.Networks) -> Iterator[str]:
     versions = c.Versions()
     for key in ("talos", "kubernetes"):
         if key not in stated.versions:
-            yield f"{key}: the design names no version; {getattr(versions, key)} is assumed"
+            yield f"{key}: not specified; assuming version {getattr(versions, key)}"
     if "cni" not in stated.versions:
-        yield f"cni: the design names none; {versions.cni}, Talos' default, is assumed"
+        yield f"cni: not specified; assuming {versions.cni}, the Talos default"
     refused = {doubt.partition(":")[0] for doubt in stated.doubts}
     for key in _RANGES:
         if key not in stated.networks and key not in refused:
-            yield f"{key}: the design gives no range; {getattr(ranges, key)} is assumed"
+            yield f"{key}: not specified; assuming the CIDR {getattr(ranges, key)}"

@@ -11,7 +11,7 @@ from meshlab.model.exchange.stated import Part
 
 C = TypeVar("C", bound=Component)
 
-AS_THERE = "assumed as in meshlab's reference cluster"
+AS_THERE = "copied from meshlab's reference cluster"
 NO_RATES = f"fails: the design gives no failure rates; {AS_THERE}"
 
 

@@ -29,7 +29,7 @@ def links(stated: Stated, places: Places, like: Topology) -> list[Link]:
 def _link(a: str, b: str, like: Link, said: Part | None) -> Link:
     median = like.latency.quantile(0.5) * 1000
     missing = [
-        Missing("latency", None, f"the design gives none; {median:.3g} ms one way, {AS_THERE}"),
+        Missing("latency", None, f"not specified; {median:.3g} ms one way, {AS_THERE}"),
         Missing("bandwidth", None, f"the design gives no bandwidth, loss or MTU; {AS_THERE}"),
     ]
     part = Part(Link, f"{a}--{b}", said.said if said else {}, said.where if said else "")

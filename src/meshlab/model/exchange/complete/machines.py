@@ -12,8 +12,8 @@ from meshlab.model.instances import fitting, of_instance
 from meshlab.model.topology import Topology
 from meshlab.model.units import size
 
-_CLOUD_PEER = "the design does not say; a peer behind NAT must reach UDP 51820, so yes"
-_HOME_PEER = "the design does not say whether others can reach it from outside; behind NAT is assumed"
+_CLOUD_PEER = "not specified; assuming true, so that peers behind NAT can reach UDP 51820"
+_HOME_PEER = "not specified; assuming the machine is behind NAT"
 
 
 def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:
@@ -28,12 +28,12 @@ def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:
 def _machine(stated: Stated, part: Part, standing: Standing, place: str, like: Topology) -> Machine:
     template = _like(stated, part, place, like)
     missing = [
-        Missing("role", "worker", "the design does not say; a worker is assumed"),
+        Missing("role", "worker", "not specified; assuming worker"),
         *(_of_cloud(part, place, template) if place != "datacentre" else [Missing("nat", None, _HOME_PEER)]),
         *_size(part, place, template),
         Missing("elastic_ip", False, ""),
         Missing("disks", None, f"the design gives no sizes; {AS_THERE}"),
-        Missing("boot", None, f"the design does not say how long a boot takes; {AS_THERE}"),
+        Missing("boot", None, f"not specified; {AS_THERE}"),
     ]
     known: dict[str, Any] = {"site": standing.site, "zone": standing.zone, "address": standing.address}
     if place != "datacentre":
@@ -55,15 +55,15 @@ def _like(stated: Stated, part: Part, place: str, like: Topology) -> Machine:
 def _of_cloud(part: Part, place: str, template: Machine) -> list[Missing]:
     public = Missing("public_address", None, _CLOUD_PEER)
     if place == "cloud":
-        return [Missing("instance_type", "", "the design names none"), public]
+        return [Missing("instance_type", "", "not specified"), public]
     cores, memory = part.get("cores", 0), part.get("memory", 0.0)
     if not cores and not memory:
         return [
-            Missing("instance_type", None, f"the design names none; {template.instance_type}, {AS_THERE}"),
+            Missing("instance_type", None, f"not specified; {template.instance_type}, {AS_THERE}"),
             public,
         ]
     chosen = fitting(cores, memory)
-    why = f"the design names none; {chosen or 'none'} is assumed, which has what it asks for"
+    why = f"not specified; assuming {chosen or 'none'}, based on the requested CPU and memory"
     return [Missing("instance_type", chosen, why), public]
 
 
@@ -71,12 +71,12 @@ def _size(part: Part, place: str, template: Machine) -> list[Missing]:
     """Cores and memory: those of the instance type that is named, else the template's."""
     named = of_instance(part.get("instance_type", "")) if place == "aws-region" else None
     if named:
-        text = f"as {part.get('instance_type')} has by its name"
+        text = f"inferred from instance type {part.get('instance_type')}"
         return [Missing("cores", named[0], text), Missing("memory", named[1], text)]
     if "cores" not in part.said and "memory" not in part.said:
         both = Missing("cores", None, f"the design gives no cores or memory; {AS_THERE}")
         return [both]
     return [
-        Missing("cores", None, f"the design gives none; {template.cores}, {AS_THERE}"),
-        Missing("memory", None, f"the design gives none; {size(template.memory)}, {AS_THERE}"),
+        Missing("cores", None, f"not specified; {template.cores}, {AS_THERE}"),
+        Missing("memory", None, f"not specified; {size(template.memory)}, {AS_THERE}"),
     ]

@@ -107,14 +107,14 @@ class _Placing:
             return self._elsewhere()
         name = next(iter(self.sites))
         if len(self.sites) > 1:
-            self.gaps[part.name].append(f"site: the design does not say where it is; {name} is assumed")
+            self.gaps[part.name].append(f"site: not specified; assuming {name}")
         return name
 
     def _elsewhere(self) -> str:
         """A data centre for machines whose address lies in no range of a site that is known."""
         if not self.outside:
             name = next(name for n in count(1) if (name := f"dc-{n}") not in self.sites)
-            doubt = "site: the design does not say where machines outside its other ranges are; one place is assumed"
+            doubt = "site: not specified for machines outside the known subnets; assuming they share a site"
             self.sites[name] = Part(Site, name, doubts=(doubt,))
             self.outside.add(name)
         return next(iter(self.outside))
@@ -125,7 +125,7 @@ class _Placing:
         for part in self.machines:
             address = part.get("address", "")
             if address in owners:
-                text = f"{part.where}: the address {address} of {part.name}: {owners[address]} has it"
+                text = f"{part.where}: address {address} of {part.name}: already used by {owners[address]}"
                 self.found.left_out.append(text)
             elif address:
                 owners[address] = part.name
@@ -137,12 +137,14 @@ class _Placing:
         zones = self._zones(site, here)
         network, network_gap = self._network(site, here, number)
         like = next(s for s in self.like.sites if (s.place == "datacentre") == (place == "datacentre"))
-        rates = NO_RATES if place != "cloud" else f"{NO_RATES}, for a region of AWS"
+        rates = NO_RATES if place != "cloud" else f"{NO_RATES} (rates of an AWS region)"
         missing = [
             Missing("network", network, network_gap),
-            Missing("place", place, "the design does not say what it is; a data centre is assumed"),
+            Missing("place", place, "not specified; assuming a data centre"),
         ]
-        firewall = "firewall: the design gives no inbound rules (UDP 51820, TCP 6443, TCP 50000); none are written here"
+        firewall = (
+            "firewall: the design gives no inbound rules (UDP 51820, TCP 6443, TCP 50000); none were added"
+        )
         region = site.get("region", "")
         network = site.get("network", network)
         walled = {name for part in self.stated.of(Firewall) for name in part.get("machines", ())}
@@ -170,7 +172,7 @@ class _Placing:
             if not self.zone_of[name]:
                 zone = choice[i % len(choice)] if choice else f"{region}{_LETTERS[i % len(_LETTERS)]}"
                 self.zone_of[name] = zone
-                self.gaps[name].append(f"zone: the design names none; {zone} is assumed")
+                self.gaps[name].append(f"zone: not specified; assuming {zone}")
         return sorted({*known, *(self.zone_of[name] for name in here)})
 
     def _network(self, site: Part, here: list[str], number: int) -> tuple[str, str]:
@@ -190,8 +192,11 @@ class _Placing:
         if known or ends:
             network = ranges.around((*known, *ends))
             if network is None or not ranges.apart(network, self.taken_ranges):
-                return "", "the design gives no address range; none holds its machines and nothing else"
-            text, why = str(network), f"the design gives no address ranges; {network} holds those it names"
+                return "", "the design gives no address range; no CIDR covers only this site's machines"
+            text, why = (
+                str(network),
+                f"the design gives no address ranges; {network} covers the listed addresses",
+            )
         else:
             first = 40 if site.get("place", "datacentre") == "datacentre" else 20
             numbers = (*range(first + number, first + 20), *range(100, 200))
@@ -217,9 +222,7 @@ class _Placing:
             if subnet and not (inside and ranges.apart(ipaddress.ip_network(subnet), used)):
                 subnet = ""
             used.append(subnet)
-            why = (
-                _NO_RANGES.format(subnet) if subnet else "the design gives no range that is this zone's alone"
-            )
+            why = _NO_RANGES.format(subnet) if subnet else "not specified for this zone"
             found[zone] = subnet, why
         return found
 
@@ -233,23 +236,21 @@ class _Placing:
             if address and room and not _can_have(site, room, address):
                 part = next(part for part in self.machines if part.name == name)
                 self.found.left_out.append(
-                    f"{part.where}: the address {address} of {name}: no machine in {room} can have it"
+                    f"{part.where}: address {address} of {name}: not a usable host address in {room}"
                 )
                 address = ""
             if not address and room:
                 address = next(fresh.setdefault(room, ranges.hosts(room, taken)), "")
                 taken.add(address)
-                gap = f"address: the design gives no addresses; {address} is assumed"
+                gap = f"address: not specified; assuming {address}"
                 self.gaps[name].append(gap)
             elif not address:
-                self.gaps[name].append("address: the design gives none")
+                self.gaps[name].append("address: not specified")
             self.found.machines[name] = Standing(site.name, zone, address, tuple(self.gaps[name]))
 
 
 def _nowhere(name: str) -> Part:
-    return Part(
-        Site, name, doubts=("site: the design does not say where its machines are; one place is assumed",)
-    )
+    return Part(Site, name, doubts=("site: not specified; assuming all machines share a site",))
 
 
 def _holds(network: str, part: str) -> bool:

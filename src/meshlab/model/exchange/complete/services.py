@@ -17,9 +17,9 @@ def mesh(stated: Stated, like: Topology) -> list[c.Component]:
         made += [_overlay(stated), _discovery(stated, like)]
     omni = stated.one(c.Orchestrator)
     if omni and like.orchestrator:
-        unsaid = "the design does not say whether disks are encrypted with keys held by Omni; not, is assumed"
+        unsaid = "not specified; assuming Omni does not hold disk encryption keys"
         missing = [
-            Missing("endpoint", "", "the design names none"),
+            Missing("endpoint", "", "not specified"),
             Missing("disk_encryption", False, unsaid),
         ]
         made.append(filled(like.orchestrator, omni, missing, (NO_RATES,)))
@@ -28,9 +28,9 @@ def mesh(stated: Stated, like: Topology) -> list[c.Component]:
 
 def _overlay(stated: Stated) -> c.Overlay:
     part = stated.one(c.Overlay) or Part(
-        c.Overlay, "kubespan", doubts=("overlay: the design names none; KubeSpan is assumed",)
+        c.Overlay, "kubespan", doubts=("overlay: not specified; assuming KubeSpan",)
     )
-    missing = [Missing("mtu", None, "the design gives none; KubeSpan's default of 1420 is assumed")]
+    missing = [Missing("mtu", None, "not specified; assuming 1420, the KubeSpan default")]
     discovery = stated.one(c.Discovery)
     name = discovery.name if discovery else "discovery"
     return filled(c.Overlay(name="kubespan"), part, missing, discovery=name)
@@ -41,9 +41,7 @@ def _discovery(stated: Stated, like: Topology) -> c.Discovery:
     part = stated.one(c.Discovery) or Part(
         c.Discovery,
         "discovery",
-        doubts=(
-            "endpoint: the design does not name a discovery service; KubeSpan needs one, the public one is assumed",
-        ),
+        doubts=("endpoint: not specified; assuming the public discovery service, as KubeSpan needs one",),
     )
     return filled(like.discovery, part, (), (NO_RATES,))
 
@@ -51,7 +49,7 @@ def _discovery(stated: Stated, like: Topology) -> c.Discovery:
 def groups_of_voters(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[c.Component]:
     """Gives etcd, which votes on the control plane where nothing else is said, and Vault where there is one."""
     made: list[c.Component] = []
-    times = "the design gives no raft times; {} are assumed"
+    times = "the design gives no Raft timeouts; {} are assumed"
     etcd = _called(stated, c.RaftGroup, "etcd")
     voters = etcd.get("voters") or masters
     if voters:
@@ -102,16 +100,12 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
     made: list[c.Component] = []
     sizes = [
         Missing("storage", None, f"the design gives no size; {AS_THERE}"),
-        Missing("image", None, f"the design names no version; {AS_THERE}"),
+        Missing("image", None, f"not specified; {AS_THERE}"),
     ]
     vault, machines = _vault(stated), _vault_machines(stated, masters)
     if vault and machines:
-        unsaid = (
-            "the design does not say how Vault is unsealed; Shamir shares, Vault's own default, are assumed"
-        )
-        probes = (
-            "probes: the design says nothing of probes, disruption budgets or anti-affinity of the Vault pods"
-        )
+        unsaid = "not specified; assuming Shamir key shares, the Vault default"
+        probes = "probes: the design does not specify probes, disruption budgets or anti-affinity for Vault"
         missing = [Missing("seal", "shamir", unsaid), *sizes]
         missing += [
             Missing(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")

@@ -33,9 +33,7 @@ _BESIDE_CORES = re.compile(
 _BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
 _MEDIA = r"nvme|ssd|hdd|gp3|io2|ebs|(?:micro[- ]?)?sd(?:[- ]card)?|emmc|disks?|storage|volume|os"
 _SLOW = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
-_SLOW_SYNC = Distribution.lognormal(
-    0.006, 0.8, "a hard disk below etcd: 99 % under 39 ms, etcd-io/etcd#12027"
-)
+_SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 _DISK = re.compile(
     rf"(?<![\w.])(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})\s*(?:(?!ram\b|mem|{_MEDIA})[a-z][\w.]*\s+)?({_MEDIA})\b"
     rf"|\b({_MEDIA})\s*[:=]?\s*(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})(?!\w)",
@@ -122,7 +120,7 @@ def link_facts(text: str) -> tuple[dict[str, Any], tuple[str, ...]]:
         if _BOTH_WAYS.search(text):
             seconds /= 2
         elif not _ONE_WAY.search(text):
-            doubts.append(f"latency: the design says {latency[0]}; that this is one way is assumed")
+            doubts.append(f"latency: the design specifies {latency[0]}; assuming this is one-way")
         if seconds > 0:
             found["latency"] = Distribution.lognormal(seconds, 0.2, source="drawn")
     if rate := _RATE.search(text):

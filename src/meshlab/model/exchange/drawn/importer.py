@@ -29,7 +29,7 @@ class Drawn:
     gaps; what is in a drawing and is not understood is left out, and listed too.
     """
 
-    name = "a Mermaid or PlantUML drawing, in Markdown or by itself"
+    name = "a Mermaid or PlantUML diagram, standalone or in Markdown"
 
     def recognises(self, file: str, text: str) -> bool:
         """Takes every text: one without a flowchart gets a message that says so."""
@@ -51,8 +51,8 @@ class Drawn:
         if not document.diagrams and not any(row.get("role") for row in rows):
             raise InputError.single(
                 file,
-                "there is no drawing in it",
-                "a Mermaid flowchart, or a table or list of hosts and roles, says which machines there are",
+                "no diagram found",
+                "add a Mermaid flowchart, or a table or list of hosts and roles",
                 1,
             )
         name = Path(file).name
@@ -67,8 +67,10 @@ class Drawn:
         tables = beside(rows, machines)
         if not any(one.parts for one in (*drawn, tables)):
             said = "; ".join(text for one in drawn for text in one.left_out[:5])
-            hint = "machines are boxes named like master-1 or worker-1"
-            raise InputError.single(file, f"no machine is drawn ({said})", hint, document.diagrams[0].line)
+            hint = "name machine boxes like cp-1 or worker-1"
+            raise InputError.single(
+                file, f"no machines found in the diagram ({said})", hint, document.diagrams[0].line
+            )
         beside_it = any(VAULT.search(row.name) and not row.get("role") for row in rows)
         spoken = words.stated(vault=not beside_it)
         return merge([*drawn, tables, _sized(machines, drawn, words), replace(printed, parts=()), spoken])
@@ -83,7 +85,7 @@ class Drawn:
             return Stated(left_out=tuple(f"{p.file}:{p.line}: {p.message}" for p in error.problems))
         stated = read_drawing(chart, words, name, said_as)
         unread = tuple(f"{name}:{problem.line}: {problem.message}" for problem in chart.unread)
-        empty = () if stated.parts else (f"{name}:{diagram.line}: the drawing there has no machine in it",)
+        empty = () if stated.parts else (f"{name}:{diagram.line}: the diagram contains no machines",)
         return replace(stated, left_out=(*stated.left_out, *unread, *empty))
 
 
@@ -102,8 +104,8 @@ def _of_one_cluster(drawn: list[Stated]) -> list[Stated]:
         own = masters(one)
         if own and not any(same_machine(part, other) for part in own for other in masters(first)):
             called = ", ".join(part.name for part in own[:3])
-            why = "another cluster than the one taken, or the same under other names"
-            one = Stated(left_out=(*one.left_out, f"{own[0].where}: the drawing with {called}: {why}"))
+            why = "it shows a different cluster, or the imported one with different names"
+            one = Stated(left_out=(*one.left_out, f"{own[0].where}: the diagram with {called}: {why}"))
         kept.append(one)
     return kept
 

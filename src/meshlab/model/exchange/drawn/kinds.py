@@ -9,13 +9,13 @@ from typing import Any
 from meshlab.model.exchange.mermaid import Node, Subgraph
 
 AS = {
-    "control-plane": "a control-plane machine",
+    "control-plane": "a control-plane node",
     "worker": "a worker",
-    "load-balancer": "a load balancer; its targets are where its arrows go",
+    "load-balancer": "a load balancer; its arrows point to its targets",
     "omni": "Omni",
     "discovery": "the discovery service",
     "overlay": "KubeSpan",
-    "service": "something that serves and is not modelled",
+    "service": "a service that is not modelled",
     "nothing": "left out",
 }
 """What a box can be said to be."""
@@ -60,12 +60,12 @@ _KINDS: tuple[tuple[str, re.Pattern[str]], ...] = (
     ),
 )
 ABOUT = {
-    "managed": "a provider runs this control plane; it is no machine of the design",
+    "managed": "a provider-managed control plane is not modelled",
     "people": "people are not modelled",
-    "bastion": "it only gives access, and is no machine of the cluster",
-    "hypervisor": "a hypervisor is not modelled; the machines on it are",
-    "service": "as was said",
-    "nothing": "as was said",
+    "bastion": "a bastion host is not a cluster node",
+    "hypervisor": "hypervisors are not modelled, only their virtual machines",
+    "service": "excluded with `--as`",
+    "nothing": "excluded with `--as`",
 }
 """Why a box is left out that is known for what it is."""
 NODE_SOFTWARE = re.compile(
@@ -102,10 +102,7 @@ OF_EVERY_NODE = re.compile(
 
 def etcd_apart(hosts: Sequence[str], where: str) -> str:
     """Gives the doubt about a design that has etcd on machines of its own."""
-    return (
-        f"voters: {where} has etcd on machines of its own ({', '.join(hosts[:5])}); that the control plane holds it is "
-        "assumed"
-    )
+    return f"voters: {where} has separate etcd hosts ({', '.join(hosts[:5])}); assuming etcd runs on the control plane"
 
 
 def kind_of(box: Node | Subgraph) -> str:

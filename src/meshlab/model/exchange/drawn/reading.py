@@ -126,7 +126,7 @@ class _Reading:
                 if name in taken:
                     self._leave(
                         box,
-                        f"the machine {name} is in line {taken[name].line} already; both are taken as one",
+                        f"duplicate of machine {name} on line {taken[name].line}; merged",
                     )
                 taken.setdefault(name, box)
             self._machine(box, self.hosts[box.id], site, zone)
@@ -140,10 +140,10 @@ class _Reading:
         doubts: list[str] = []
         if named.counted:
             doubts.append(
-                f"name: the design gives a number of machines and no names; {named.names[0]} … are assumed"
+                f"name: the design gives only a machine count; generated the names {named.names[0]} …"
             )
         if named.several:
-            doubts.append("machines: the design speaks of several and does not say how many; one is assumed")
+            doubts.append("machines: the design mentions several without a count; assuming one")
         if len(named.names) > 1:
             said.pop("address", None)
             doubts += _of_each(box.label, said, len(named.names))
@@ -157,7 +157,7 @@ class _Reading:
             role,
         )
         if role and framed != role:
-            doubts.append(f"role: its name says {role}, the frame around it {framed}; the frame is followed")
+            doubts.append(f"role: the name suggests {role}, the enclosing group {framed}; using the group's")
             role = framed
         if role:
             said["role"] = role
@@ -185,8 +185,8 @@ class _Reading:
             self.parts.append(Part(c.Workload, "vault-server", said, where))
         for chain in kinds.chains_in(text):
             said = {"role": chain, "machines": machines}
-            drawn = f"role: the drawing has {chain.capitalize()}, the words around it do not name it"
-            unsaid = f"{drawn}; the drawing is followed"
+            drawn = f"role: {chain.capitalize()} appears in the diagram but not in the text"
+            unsaid = f"{drawn}; following the diagram"
             doubts = () if not self.words.text.strip() or self.words.says(chain) else (unsaid,)
             self.parts.append(Part(c.Workload, chain, said, where, doubts))
 
@@ -196,7 +196,7 @@ class _Reading:
         known = (kinds.ETCD, kinds.VAULT, kinds.OF_EVERY_NODE, *kinds.CHAINS.values())
         name = slug(line)[:50]
         if re.match(r"pods?\b", line, re.IGNORECASE):
-            self._leave(box, "a pod of nothing in particular")
+            self._leave(box, "a pod with no recognised workload")
         elif name and not any(pattern.search(f"{first_two} {box.id}") for pattern in known):
             self.parts.append(Part(c.Application, name, {"machines": machines}, self._at(box)))
 
@@ -227,13 +227,13 @@ class _Reading:
             first = self.clusters[0]
             self._leave(
                 frame,
-                f"another cluster than {first.label.split(chr(10))[0]!r}, and a spec has one; for this one say "
-                f"`--as {first.id}=nothing`",
+                f"a spec holds one cluster, and {first.label.split(chr(10))[0]!r} was imported; to import this one "
+                f"instead, pass `--as {first.id}=nothing`",
             )
         elif self._untaken(frame) and not any(map(self._untaken, self.tree.around(frame))):
             titles = [box.label.split("\n")[0][:30] for box in inside if isinstance(box, Node)]
             said = f"{', '.join(titles[:_MOST_TITLES])}{', …' * (len(titles) > _MOST_TITLES)}"
-            self._leave(frame, f"no machine is in it ({said})" if titles else "it is empty")
+            self._leave(frame, f"contains no machines ({said})" if titles else "empty group")
 
     def _site_above(self, frame: Subgraph) -> bool:
         return any(around.id in self.sites.frames for around in self.tree.around(frame))
@@ -280,12 +280,12 @@ class _Reading:
             case kind if kind in kinds.ABOUT:
                 self._leave(node, kinds.ABOUT[kind])
             case _ if node.id in self.roles:
-                self._leave(node, "it says the role of the machines that its arrows go to")
+                self._leave(node, "used only as the role of the machines it points to")
             case _ if kinds.ETCD.search(node.label) or kinds.OF_EVERY_NODE.search(node.label):
-                self._leave(node, "every control plane has it")
+                self._leave(node, "a standard part of every control plane")
             case _:
                 self.questions.append(Question(node.id, node.label, node.line))
-                self._leave(node, "it is not plain what it is; `--as` says it")
+                self._leave(node, "unrecognised box; set its type with `--as`")
 
     def _kind(self, node: Node) -> str:
         return self.said_as.get(node.id) or kinds.kind_of(node)
@@ -377,7 +377,8 @@ class _Reading:
         pairs = list(product(self.names.get(edge.source, ()), self.names.get(edge.target, ())))
         if len(pairs) > _MOST_PAIRS:
             self.left_out.append(
-                f"{self.file}:{edge.line}: the arrow joins {len(pairs)} pairs; the first {_MOST_PAIRS} are taken"
+                f"{self.file}:{edge.line}: the arrow connects {len(pairs)} pairs; only the first {_MOST_PAIRS} were "
+                "imported"
             )
         for source, target in pairs[:_MOST_PAIRS]:
             if source != target:
@@ -416,7 +417,7 @@ def _of_each(label: str, said: dict[str, Any], machines: int) -> Iterator[str]:
         if together:
             del said[key]
         elif not re.search(r"\beach\b|\bper\b|\ba node\b", label, re.IGNORECASE):
-            yield f"{key}: the design gives one number for {machines} machines; that it is of each is assumed"
+            yield f"{key}: the design gives one value for {machines} machines; assuming it is per machine"
 
 
 def _said(box: Box, said_as: Mapping[str, str]) -> list[str]:

@@ -109,7 +109,7 @@ class Sites:
             region = place.region or self._region_in_words()
             if not region:
                 region = DEFAULT_REGION
-                doubts = (f"region: the design names none; {region} is assumed",)
+                doubts = (f"region: not specified; assuming {region}",)
             name = said["region"] = region
         elif place.place == "cloud":
             name = "-".join(filter(None, (slug(place.provider or "cloud"), place.region)))
@@ -120,7 +120,7 @@ class Sites:
             network = next(iter(ranges(frame.label)), "") or self._network_drawn(frame)
             said |= {"network": network} if network else {}
         else:
-            doubts += ("site: the drawing has no frame for it; machines without one are put here",)
+            doubts += ("site: not in the diagram; created for machines outside any site",)
         if name not in self.parts:
             self.parts[name] = Part(c.Site, name, said, f"{self.file}:{line}" if line else self.file, doubts)
         return name

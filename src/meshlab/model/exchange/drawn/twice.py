@@ -48,7 +48,6 @@ def _namesakes(drawing: Stated) -> dict[str, Part]:
 
 def _doubted(part: Part, other: Part) -> Part:
     doubt = (
-        f"machines: it may be the one of {other.where}, drawn once more; that it is another is assumed "
-        "(`--as` can leave it out)"
+        f"machines: possible duplicate of {other.where}; assuming a separate machine (exclude it with `--as`)"
     )
     return replace(part, doubts=(*part.doubts, doubt))

@@ -107,7 +107,9 @@ class Words:
                 continue
             (version,) = found
             if version.count(".") == 1:
-                doubts.append(f"{key}: {self.file} says {version}, no patch release; {version}.0 is assumed")
+                doubts.append(
+                    f"{key}: {self.file} specifies {version} without a patch version; assuming {version}.0"
+                )
                 version += ".0"
             yield key, f"v{version}"
 

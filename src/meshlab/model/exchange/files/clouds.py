@@ -91,7 +91,7 @@ def elsewhere(resources: Resources, file: str) -> Stated:
         if one.data:
             continue
         if beside_the_cluster(name, one.base):
-            left_out.append(f"{where}: by its name it stands beside the cluster")
+            left_out.append(f"{where}: the name suggests it is not a cluster node")
             continue
         name = name_of(one.path if (Machine, name_of(name)) in parts else name)
         for part in _machine(one, _FORMS[one.type], name, where):

@@ -58,7 +58,7 @@ _ASIDE = re.compile(
 class ClusterApi:
     """A cluster as the Cluster API is told to make it."""
 
-    name = "templates of the Cluster API (YAML)"
+    name = "Cluster API templates (YAML)"
 
     def recognises(self, file: str, text: str) -> bool:
         """By the group of its API."""
@@ -88,7 +88,7 @@ def _filled(text: str, file: str) -> str:
         found = known.get(variable[1], variable[0] if variable[2] is None else variable[2])
         room -= len(found)
         if room < 0:
-            raise beyond(file, f"is larger than {told(limits.size)} with its variables filled in", "size")
+            raise beyond(file, f"exceeds {told(limits.size)} after variable substitution", "size")
         return found
 
     for line in _SET.finditer(read_text(path, YAML)) if path.is_file() else ():
@@ -114,14 +114,14 @@ class _Template:
         nodes = [node for one in self.found for node in self._set(shared, one)]
         if not nodes:
             raise InputError.single(
-                self.file, "no control plane and no workers are in it", "give the whole template", 1
+                self.file, "no control plane or workers found", "import the complete template", 1
             )
         for one in self.found:
             left = one.left(_PASSED_OVER) if not _ASIDE.fullmatch(one.kind) else ()
             shared.left_out += [line for line in left if not line.endswith(_UNFILLED)]
         if self.open:
             name, beside = Path(self.file).name, Path(self.file).with_suffix(".env").name
-            shared.left_out.append(f"{name}: {', '.join(self.open)}: no value is there, nor in {beside}")
+            shared.left_out.append(f"{name}: {', '.join(self.open)}: variables not set here or in {beside}")
         return stated(shared, nodes, tuple(self.sites.values()))
 
     def _of(self, kind: str, name: str = "") -> Iterator[Document]:
@@ -170,14 +170,14 @@ class _Template:
         count = int(replicas) if replicas.isdecimal() else 1
         doubts: tuple[str, ...] = ()
         if one.has("spec", "replicas") and not replicas.isdecimal():
-            doubts = ("machines: the template leaves open how many there are; one is assumed",)
+            doubts = ("machines: the template does not set a replica count; assuming one",)
         if count > _MOST:
             raise InputError.single(
                 self.file, f"more than {_MOST} machines in one set", "", one.line("spec", "replicas")
             )
         for i in range(count):
             at = self._place(one.text(*spec, "failureDomain"), i, where)
-            why = "the Cluster API names machines when it makes them"
+            why = "Cluster API generates machine names at creation"
             yield Node(config, where, "", f"{name}-{i + 1}", why, doubts=doubts, said={**said, **at})
 
     def _bootstraps(self, one: Document, spec: tuple[str, ...]) -> Iterator[tuple[Document, Keys]]:

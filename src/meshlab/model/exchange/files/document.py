@@ -93,7 +93,7 @@ class Document:
         if isinstance(value, List):
             return len(value)
         if value is not None:
-            self._odd[keys] = "is no list"
+            self._odd[keys] = "is not a list"
         return 0
 
     def keys(self, *keys: str | int) -> tuple[str, ...]:
@@ -174,7 +174,7 @@ class Document:
         value = None if keys and self.deletes(*keys) else self._at(keys)
         self._read.add(keys)
         if value is not None and not isinstance(value, kinds):
-            self._odd[keys] = "has another form than is known"
+            self._odd[keys] = "has an unsupported format"
             return None
         return value
 
@@ -199,11 +199,11 @@ def documents(text: str, file: str, before: int = 0) -> list[Document]:
             continue
         if not isinstance(data, Map):
             raise InputError.single(
-                file, "a document in it is no map of keys", "begin it with `key: value`", before + 1
+                file, "a YAML document is not a mapping", "begin it with `key: value`", before + 1
             )
         if "sops" in data and all(_encrypted(data)):
             raise InputError.single(
-                file, "it is encrypted by SOPS", "give the plain file: `sops decrypt FILE`", before + 1
+                file, "the file is encrypted with SOPS", "decrypt it first: `sops decrypt FILE`", before + 1
             )
         kind = data.get("kind")
         found.append(Document(data, name, before, kind if isinstance(kind, str) else "", clock))

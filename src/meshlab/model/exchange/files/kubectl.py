@@ -25,7 +25,7 @@ from meshlab.model.units import size
 
 _KINDS = ("Node", "Pod", "PersistentVolume")
 _KIND = re.compile(r'"kind":\s*"(?:List|(?:Node|Pod|PersistentVolume)(?:List)?)"')
-_HINT = "write it with `kubectl get nodes,pods,pv -A -o json > cluster.json`"
+_HINT = "create the file with `kubectl get nodes,pods,pv -A -o json > cluster.json`"
 _CONTROL_PLANE = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
 _TALOS = re.compile(r"Talos \((v\d+\.\d+\.\d+\S*)\)")
 _USUAL = tuple(0.48e12 * 2**i for i in range(8))
@@ -38,7 +38,7 @@ _VERSION = re.compile(r"v\d+\.\d+\.\d+")
 class Kubectl:
     """Nodes with their sizes, and what runs on them."""
 
-    name = "nodes, pods and volumes of `kubectl get -o json`"
+    name = "nodes, pods and volumes from `kubectl get -o json`"
 
     def recognises(self, file: str, text: str) -> bool:
         """By the kinds of the objects, and the API's version beside them."""
@@ -62,13 +62,13 @@ class Kubectl:
                     found.get(own, []).append(one)
                     others |= {own} - set(_KINDS)
         if not any(found.values()):
-            raise InputError.single(file, "no node, pod or volume is in it", _HINT, 1)
+            raise InputError.single(file, "no nodes, pods or volumes found", _HINT, 1)
         return _stated(found, Path(file).name, sorted(others))
 
 
 def _stated(found: Mapping[str, list[dict[str, Any]]], file: str, others: list[str]) -> Stated:
     nodes, pods, volumes = (found[kind] for kind in _KINDS)
-    left_out = [f"{file}: objects of the kind {name_of(kind)}" for kind in others]
+    left_out = [f"{file}: objects of kind {name_of(kind)}" for kind in others]
     parts: list[Part] = []
     versions: dict[str, str] = {}
     for node in nodes:
@@ -85,7 +85,7 @@ def _stated(found: Mapping[str, list[dict[str, Any]]], file: str, others: list[s
     settings = {"allow_scheduling": not any(_tainted(node) for node in first)} if first else {}
     networks = {key: text for key, value in ranges_of(pods).items() if (text := range_of(value))}
     if pods and not any(mapping(pod.get("metadata")).get("namespace") == "kube-system" for pod in pods):
-        left_out.append(f"{file}: pods of kube-system are not in it; `kubectl get pods -A` gives all")
+        left_out.append(f"{file}: kube-system pods are missing; export with `kubectl get pods -A`")
     return Stated(
         (*parts, *workloads(pods, volumes, file)),
         versions,
@@ -136,7 +136,7 @@ def _node(node: dict[str, Any], file: str, volumes: list[dict[str, Any]], left_o
         said["disks"] = disks
     system = _system(node)
     if system and not _TALOS.search(system):
-        left_out.append(f"{where}: its system is not Talos; it is taken as if it were")
+        left_out.append(f"{where}: the OS is not Talos; modelled as a Talos node")
     ids = {
         "uuid": str(mapping(status.get("nodeInfo")).get("systemUUID") or ""),
         "instance": instance.rpartition("/")[2] if provider == "aws" else "",
@@ -157,13 +157,13 @@ def _disks(
         if "local" in spec and node in nodes_of(spec):
             local += quantity(mapping(spec.get("capacity")).get("storage"))
     disks: tuple[c.Disk, ...] = (c.Disk("system", system, medium, system=True),) if system else ()
-    doubts = ("disks: Kubernetes knows the size of the system's partition only, and not what the disk is",)
+    doubts = ("disks: Kubernetes reports only the system partition's size, not the disk type",)
     if local:
         large = next((one for one in _USUAL if one >= local / _FULL), local / _FULL)
         disks += (c.Disk("local-volumes", large),)
         doubts = (
-            f"disks: Kubernetes has local volumes of {size(local)} here and does not say on what disks; "
-            f"one of {size(large)}, the next usual size, is assumed",
+            f"disks: the node has {size(local)} of local volumes on unknown disks; assuming one disk of "
+            f"{size(large)}, the next standard size",
         )
     return disks, doubts if disks else ()
 

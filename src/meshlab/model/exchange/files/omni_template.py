@@ -68,8 +68,8 @@ class _Template:
         sets = [one for one in self.found if one.kind in ("ControlPlane", "Workers")]
         nodes = [node for one in sets for node in self._set(shared, one)]
         if not nodes:
-            hint = "a document `kind: ControlPlane` has `machines` or a `machineClass`"
-            raise InputError.single(self.file, "no machine is in the template", hint, 1)
+            hint = "add `machines` or `machineClass` to the `kind: ControlPlane` document"
+            raise InputError.single(self.file, "no machines found in the template", hint, 1)
         for one in self.found:
             shared.left_out += one.left(_PASSED_OVER)
         if self.patches.missing:
@@ -141,8 +141,8 @@ class _Template:
             if disk := own.text("install", "disk"):
                 config.disk = disk, own.at("install", "disk")
             elif own.text("install", "diskSelector"):
-                config.disk = "a disk chosen by its properties", own.at("install", "diskSelector")
-        why = f"the template knows this machine as {uuid} and gives no name"
+                config.disk = "a disk matched by a selector", own.at("install", "diskSelector")
+        why = f"the template identifies this machine only as {uuid}"
         return Node(config, where, makeshift=makeshift, unnamed=why, ids={"uuid": uuid})
 
     def _labelled(self, config: Config, group: str) -> list[Node]:
@@ -178,12 +178,12 @@ class _Template:
             return known
         count = int(size) if size.isdecimal() else 1
         if not size.isdecimal():
-            doubts = (f"machines: the template takes every machine of the class {group}; one is assumed",)
+            doubts = (f"machines: the template uses all machines of class {group}; assuming one",)
         if count > _MOST:
             raise InputError.single(
                 self.file, f"more than {_MOST} machines of one class", "", document.line("machineClass")
             )
-        why = f"the template takes {size or 'machines'} of the class {group} and names none"
+        why = f"the template requests {size or 'machines'} of class {group} without naming them"
         nodes = [Node(config, where, makeshift=f"{name}-{i + 1}", unnamed=why) for i in range(count)]
         said: dict[str, Any] = {
             "technology": "machine-class",

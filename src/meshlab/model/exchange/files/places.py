@@ -62,7 +62,7 @@ def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[
     said: dict[str, Any]
     if not name and provider in PROVIDERS:
         name = PROVIDERS[provider]
-        doubt = f"region: the files name none; that it is {name} is all that is known"
+        doubt = f"region: the files specify only the provider, {name}"
         cloud = Part(Site, name, {"place": "cloud", "provider": name}, where, (doubt,))
         if not zone:
             return {"site": name}, (cloud,)
@@ -74,7 +74,7 @@ def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[
     if provider == "aws" or (not provider and _AWS_REGION.fullmatch(region)):
         said = {"place": "aws-region", "region": region}
         if not provider:
-            doubts = (f"place: the file says {region}; that it is AWS is assumed",)
+            doubts = (f"place: the file specifies region {region}; assuming AWS",)
     elif provider in PROVIDERS:
         said = {"place": "cloud", "provider": PROVIDERS[provider], "region": region}
         name = f"{said['provider']}-{name}"

@@ -57,7 +57,7 @@ class Talconfig:
         nodes = [_node(shared, document, patches, i) for i in range(document.count("nodes"))]
         if not nodes:
             raise InputError.single(
-                file, "no machine is in `nodes`", "each has a hostname", document.line("nodes")
+                file, "no machines found in `nodes`", "each node needs a `hostname`", document.line("nodes")
             )
         if patches.missing:
             for node in nodes:
@@ -134,11 +134,11 @@ def _node(shared: Config, document: Document, patches: Patches, i: int) -> Node:
         config.disk = disk, document.at(*keys, "installDisk")
     elif document.has(*keys, "installDiskSelector"):
         document.part(*keys, "installDiskSelector")
-        config.disk = "a disk chosen by its properties", document.at(*keys, "installDiskSelector")
+        config.disk = "a disk matched by a selector", document.at(*keys, "installDiskSelector")
     if not document.flag(*keys, "overridePatches"):
         config = _patched(config, document, patches, group)
     config = _patched(config, document, patches, *keys)
-    why = "its hostname is not in the file"
+    why = "the file does not set a hostname"
     return Node(config, document.at(*keys), document.text(*keys, "hostname"), f"node-{i + 1}", why)
 
 

@@ -55,6 +55,6 @@ def _node(found: list[Document], where: str) -> Node:
     config = Config().with_documents(found)
     if config.whole:
         config = config.settled()
-    several = () if config.hostname else ("machines: one file may serve several; one is assumed",)
+    several = () if config.hostname else ("machines: several nodes may share this file; assuming one",)
     makeshift = f"{config.role or 'machine'}-1"
-    return Node(config, where, makeshift=makeshift, unnamed="the file gives none", doubts=several)
+    return Node(config, where, makeshift=makeshift, unnamed="the file sets no hostname", doubts=several)

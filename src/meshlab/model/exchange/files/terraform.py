@@ -21,7 +21,7 @@ from meshlab.model.exchange.files.shapes import mapping, mappings
 from meshlab.model.exchange.stated import Stated, merge
 from meshlab.model.reading import parse_json
 
-_HINT = "write it with `terraform show -json PLAN > plan.json`"
+_HINT = "create the file with `terraform show -json PLAN > plan.json`"
 _INDEX = re.compile(r"\[[^\]]*\]")
 
 
@@ -46,12 +46,12 @@ class Terraform:
         data = parse_json(text, file, _HINT)
         found = _Reading(data).resources()
         if not found.all and mapping(data).get("version") == 3:
-            message = "it is a state of Terraform 0.11 or older, whose form is not read"
+            message = "state files from Terraform 0.11 or older are not supported"
             raise InputError.single(
-                file, message, "let a newer one write it anew: `terraform show -json > state.json`", 1
+                file, message, "export with a newer Terraform: `terraform show -json > state.json`", 1
             )
         if not found.all:
-            raise InputError.single(file, "no resource is in the plan or state", _HINT, 1)
+            raise InputError.single(file, "no resources found in the plan or state", _HINT, 1)
         name = Path(file).name
         return merge([stated(found, name), elsewhere(found, name)])
 

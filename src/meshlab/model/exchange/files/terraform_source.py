@@ -40,7 +40,7 @@ _SAID = re.compile(
 _KNOWN = re.compile(r"(?:registry\.terraform\.io/)?terraform-aws-modules/(vpc|ec2-instance|elb)/aws")
 """Modules of which `data/terraform` has what says something of a design."""
 _FEW = 3
-_HINT = "`terraform show -json PLAN > plan.json` says all; or name a file with its variables' values"
+_HINT = "import the output of `terraform show -json PLAN`, or add a file with the variable values"
 
 
 @dataclass(frozen=True)
@@ -100,15 +100,15 @@ class TerraformSource:
             resources = Resources(tuple(worked.found), worked.region)
             found = merge([stated(resources, Path(file).name), elsewhere(resources, Path(file).name)])
         except RecursionError:
-            message = "its values hang on one another over too many steps"
+            message = "the chain of references between values is too long"
             raise InputError.single(file, message, _HINT) from None
         in_json = sorted(folder.glob("*.tf.json")) if folder else []
-        unread = (f"{path.name} is not read with the other files, nor what it changes" for path in in_json)
+        unread = (f"{path.name} and its overrides were not imported" for path in in_json)
         missing = tuple(f"{Path(file).name}: {one}" for one in (*_missing(worked), *unread))
         if not found.of(Machine):
             passed = "; ".join((*found.left_out, *missing)[:_FEW])
             raise InputError.single(
-                file, f"no machine that is known is made by it{f' ({passed})' * bool(passed)}", _HINT
+                file, f"the configuration creates no supported machines{f' ({passed})' * bool(passed)}", _HINT
             )
         doubts = (*found.doubts, *_zones(worked))
         parts = tuple(_counted(part, worked) for part in found.parts)
@@ -141,7 +141,7 @@ def _values(path: Path) -> Mapping[str, Attribute]:
     """The values that a file gives variables."""
     if path.suffix != ".json":
         return parse(read_text(path), str(path)).attributes
-    data = mapping(parse_json(read_text(path), str(path), "it should be one object: values by their names"))
+    data = mapping(parse_json(read_text(path), str(path), "expected one object of variable names and values"))
     return {name: Attribute(1, "", lambda _, value=value: value) for name, value in data.items()}  # type: ignore[misc]
 
 
@@ -149,7 +149,7 @@ def _installed(folder: Path) -> dict[str, Path]:
     """The folders that `terraform init` has put modules of registries in, by the names that call them."""
     listed = folder / ".terraform/modules/modules.json"
     data = (
-        parse_json(read_text(listed), str(listed), "`terraform init` writes it anew")
+        parse_json(read_text(listed), str(listed), "regenerate it with `terraform init`")
         if listed.is_file()
         else {}
     )
@@ -189,16 +189,16 @@ def _missing(worked: Worked) -> Iterator[str]:
         if not said:
             continue
         if why.startswith("module "):
-            yield f"{why} is not among the files, nor what it makes"
+            yield f"{why} is not among the files, so its resources were not imported"
         else:
             more = f" and {len(said) - _FEW} more" * (len(said) > _FEW)
-            yield f"{why} is not told by the files: {', '.join(said[:_FEW])}{more}"
+            yield f"{why} cannot be resolved from the files: {', '.join(said[:_FEW])}{more}"
 
 
 def _zones(worked: Worked) -> Iterable[str]:
     if worked.zones:
-        asked = "zone: the configuration asks AWS for the zones that there are"
-        yield f"{asked}; {worked.zones}a, b, c … in this order are assumed"
+        asked = "zone: the configuration looks up the available zones in AWS"
+        yield f"{asked}; assuming {worked.zones}a, b, c … in that order"
 
 
 def _counted(part: Part, worked: Worked) -> Part:
@@ -207,5 +207,5 @@ def _counted(part: Part, worked: Worked) -> Part:
     why = next((why for one, why in worked.uncounted.items() if f"{address}.".startswith(f"{one}.")), "")
     if part.kind is not Machine or not why:
         return part
-    doubt = f"machines: how many there are hangs on {why}, which the files do not tell; one is assumed"
+    doubt = f"machines: the count depends on {why}, which cannot be resolved from the files; assuming one"
     return replace(part, doubts=(*part.doubts, doubt))

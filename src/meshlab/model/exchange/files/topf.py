@@ -71,10 +71,10 @@ class Topf:
         nodes = [_node(shared, document, patches, folder, i) for i in range(document.count("nodes"))]
         if not nodes:
             raise InputError.single(
-                file, "no machine is in `nodes`", "each has a host", document.line("nodes")
+                file, "no machines found in `nodes`", "each node needs a `host`", document.line("nodes")
             )
         if document.text("nodesProvider"):
-            shared.left_out.append(f"{document.at('nodesProvider')}: nodes that only its program knows")
+            shared.left_out.append(f"{document.at('nodesProvider')}: nodes listed by an external program")
         shared.left_out += document.left(_PASSED_OVER)
         for node in nodes:
             node.config.whole = not patches.missing
@@ -101,10 +101,10 @@ def _node(shared: Config, document: Document, patches: Patches, folder: Path, i:
             if path.suffix == ".tpl":
                 text, whole = _filled(text, document, i)
                 if not whole:
-                    why = "what stands there in conditions and loops; `topf render` writes it whole"
+                    why = "template conditions and loops; expand them with `topf render`"
                     config = patches.unread(config, name, why)
             config = patches.text(config, text, name, 0)
-    return Node(config, document.at("nodes", i), host, f"node-{i + 1}", "its host is not in the file")
+    return Node(config, document.at("nodes", i), host, f"node-{i + 1}", "the file does not set `host`")
 
 
 def _filled(text: str, document: Document, node: int) -> tuple[str, bool]:

@@ -46,9 +46,7 @@ def read(source: Source, file: str) -> Flowchart:
         elif edge := _EDGE.fullmatch(statement):
             edges.append((edge, line))
         elif statement and not _NOT_DRAWN.fullmatch(statement):
-            unread.append(
-                Problem(file, line, 0, f"a group, a service or an edge is meant, in {statement[:200]!r}")
-            )
+            unread.append(Problem(file, line, 0, f"expected a group, service or edge in {statement[:200]!r}"))
     drawn = tuple(_edge(edge, nodes, line) for edge, line in edges)
     return Flowchart("TD", tuple(nodes.values()), tuple(groups.values()), drawn, tuple(unread)).whole(file)
 

@@ -88,7 +88,7 @@ class _Reading:
             end = self.text.find("\n", at)
             end = end if end >= 0 else len(self.text)
             rest = self.text[at:end].strip()[:200]
-            self.unread.append(Problem(self.file, self.source.line(at), 0, f"a block is meant at {rest!r}"))
+            self.unread.append(Problem(self.file, self.source.line(at), 0, f"expected a block at {rest!r}"))
             return "", max(end, at + 1)
         if pointer := _POINTER.match(self.text, found.end()):
             return "", self._behind(pointer.end())

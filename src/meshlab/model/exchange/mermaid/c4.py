@@ -74,7 +74,7 @@ class _Reader:
     def _leave_out(self, found: re.Match[str], statement: str) -> None:
         line = self.source.line(found.end())
         self.unread.append(
-            Problem(self.file, line, 0, f"no part of a C4 diagram: {statement.strip()[:200]!r}")
+            Problem(self.file, line, 0, f"unrecognised C4 statement: {statement.strip()[:200]!r}")
         )
 
     def _element(self, element: re.Match[str]) -> None:

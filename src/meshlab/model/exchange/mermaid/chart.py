@@ -76,7 +76,10 @@ class Flowchart:
 def _problems(loose: Iterable[Edge], file: str) -> Iterable[Problem]:
     for edge in loose:
         yield Problem(
-            file, edge.line, 0, f"an arrow from {edge.source!r} to {edge.target!r}: one is not drawn"
+            file,
+            edge.line,
+            0,
+            f"the arrow from {edge.source!r} to {edge.target!r} refers to an undefined node",
         )
 
 

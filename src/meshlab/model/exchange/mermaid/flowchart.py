@@ -94,11 +94,11 @@ class _Reader:
         at = header.end()
         direction = _DIRECTIONS.get(header[1], "")
         if not direction:
-            self._leave_out(header.start(), "a direction is meant, as in `flowchart TD`")
+            self._leave_out(header.start(), "expected a direction, as in `flowchart TD`")
             direction = "TD"
         while (at := self._skip(at)) < len(self.text):
             if len(self.unread) == _MOST_UNREAD:
-                self._leave_out(at, "too much cannot be read; this line and all below it are left out")
+                self._leave_out(at, "too many syntax errors; skipped the rest of the diagram")
                 break
             try:
                 at = self._statement(at)
@@ -177,7 +177,7 @@ class _Reader:
         sources, at = self._group(begin)
         arrow, ends = link(self.text, at), _STATEMENT_ENDS.match(self.text, at)
         if not arrow and not ends and all(node.label is None for node in sources):
-            raise Unread("an arrow is meant", begin)  # words, not a drawing
+            raise Unread("expected an arrow", begin)  # words, not a drawing
         if arrow or sources[0].id not in self.edge_ids:  # else it is `e1@{…}`, which says how an arrow looks
             self._take_in(sources, member=True)
         while arrow:
@@ -186,7 +186,7 @@ class _Reader:
             self._connect([n.id for n in sources], [n.id for n in targets], arrow)
             sources, arrow, ends = targets, link(self.text, at), _STATEMENT_ENDS.match(self.text, at)
         if not ends:
-            raise Unread("an arrow is meant", at)
+            raise Unread("expected an arrow", at)
         return ends.end()
 
     def _group(self, at: int, arrow: int = -1) -> tuple[list[_Named], int]:
@@ -195,7 +195,7 @@ class _Reader:
         while True:
             name = _ID.match(self.text, at)
             if not name:
-                raise Unread("a node is meant", at if arrow < 0 else arrow)
+                raise Unread("expected a node", at if arrow < 0 else arrow)
             apart = _APART.match(self.text, name.end())
             end, words = label(self.text, apart.end() if apart else name.end())
             end, said = attributes(self.text, self._class(end))
@@ -224,7 +224,7 @@ class _Reader:
         line = self.source.line(arrow.begin)
         if len(self.edges) + len(sources) * len(targets) > _MOST_EDGES:
             many = f"more than {_MOST_EDGES} arrows"
-            raise InputError.single(self.file, many, "this is no drawing for people", line)
+            raise InputError.single(self.file, many, "simplify the diagram", line)
         pairs = [(s, t) for s in sources for t in targets]
         self.edge_ids |= {arrow.id, *(f"L_{s}_{t}_0" for s, t in pairs)}
         if arrow.shown:

@@ -44,7 +44,5 @@ def read(text: str, file: str = "<drawing>", first_line: int = 1) -> Flowchart:
     if source.kind in READERS:
         return READERS[source.kind](source, file)
     begin = source.text[source.begin :].split("\n", 1)[0][:40]
-    said = (
-        f"a flowchart is meant here, but it begins with {begin!r}" if begin else "there is no drawing in it"
-    )
+    said = f"expected a flowchart, but the diagram begins with {begin!r}" if begin else "no diagram found"
     raise InputError.single(file, said, "begin it with `flowchart TD`", source.line(source.begin))

@@ -23,12 +23,12 @@ def look(topology: Topology) -> Iterator[Finding]:
         "etcd-address-open",
         "warning",
         tuple(machine.name for machine in several),
-        f"{names([machine.name for machine in several])}: several addresses each, and nothing says which is etcd's",
-        "etcd's members find each other at the address that each tells. Talos takes the first that it sees; an "
-        "interface that comes up later, a new VLAN or a pod that adds one changes which that is.",
+        f"{names([machine.name for machine in several])}: multiple addresses, but etcd's advertised subnet is not set",
+        "Talos advertises the first address it finds to etcd peers. A late interface, a new VLAN or an address added "
+        "by a pod can change that choice.",
         f"machines {several[0].name}: address {several[0].address}, other-addresses; no advertised-subnets",
-        "control-plane: advertised-subnets, the masters' own network (Talos: cluster.etcd.advertisedSubnets); for the "
-        "kubelet machine.kubelet.nodeIP.validSubnets is the same.",
+        "Set control-plane.advertised-subnets (Talos: cluster.etcd.advertisedSubnets) to the control-plane network, "
+        "and likewise machine.kubelet.nodeIP.validSubnets.",
     )
 
 

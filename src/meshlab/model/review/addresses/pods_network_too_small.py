@@ -20,9 +20,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "pods-network-too-small",
             "error",
             tuple(machine.name for machine in topology.machines[room:]),
-            f"the pods network {pods} has {room} ranges of /{each} for {count} machines",
-            "kube-controller-manager gives each node a range of its own; a node that gets none stays not ready, since "
-            "its CNI has no addresses for pods.",
+            f"the pod CIDR {pods} has only {room} /{each} subnets for {count} nodes",
+            "Each node needs its own pod subnet. Without one, its CNI has no addresses and it stays NotReady.",
             f"networks: pods {pods}; {count} machines",
-            "A wider pods network; it cannot be changed once the cluster is up.",
+            "Use a larger pod CIDR; it cannot be changed after the cluster is created.",
         )

@@ -15,10 +15,10 @@ SOURCES = (
     "https://www.iana.org/assignments/iana-ipv4-special-registry/",
 )
 TAKEN: tuple[tuple[str, Severity, str], ...] = (
-    ("172.17.0.0/16", "warning", "Docker's own bridge on every laptop that has it, and some services of AWS"),
-    ("127.0.0.0/8", "error", "each machine itself"),
-    ("169.254.0.0/16", "error", "links without a router, and the clouds' metadata service"),
-    ("224.0.0.0/3", "error", "groups of receivers, or nobody"),
+    ("172.17.0.0/16", "warning", "Docker's default bridge and some AWS services"),
+    ("127.0.0.0/8", "error", "loopback interfaces"),
+    ("169.254.0.0/16", "error", "link-local addresses and cloud metadata services"),
+    ("224.0.0.0/3", "error", "multicast and reserved addresses"),
 )
 
 
@@ -37,9 +37,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "range-taken-elsewhere",
                 severity,
                 tuple(one.owner for one in found if one.owner) or everybody,
-                f"{text} belongs to {whose}; the design uses {words}",
-                "A machine that knows a range as its own sends nothing out for it: who works there reaches no machine "
-                "and no API at such an address, while a colleague does.",
+                f"{text} is used by {whose}, and overlaps {words}",
+                "Hosts that use this range locally do not route it, so they cannot reach nodes or APIs in it.",
                 words,
-                "Another private range.",
+                "Choose another private range.",
             )

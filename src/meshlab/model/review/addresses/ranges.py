@@ -51,8 +51,8 @@ def ranges(topology: Topology) -> Iterator[Range]:
         if balancer.address:
             words = f"{balancer.address} of {balancer.name}"
             yield Range(_network(balancer.address), "machine", balancer.name, "", words)
-    yield Range(_network(networks.pods), "pods", "", "", f"the pods network {networks.pods}")
-    yield Range(_network(networks.services), "services", "", "", f"the services network {networks.services}")
+    yield Range(_network(networks.pods), "pods", "", "", f"the pod CIDR {networks.pods}")
+    yield Range(_network(networks.services), "services", "", "", f"the service CIDR {networks.services}")
     # A range of half of all addresses or more is everybody, and no place.
     for text in (text for text in networks.operators if _network(text).prefixlen > 1):
         yield Range(_network(text), "operators", "", "", f"the operators' range {text}")

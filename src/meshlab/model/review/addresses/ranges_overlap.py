@@ -27,15 +27,15 @@ def look(topology: Topology) -> Iterator[Finding]:
             "warning" if people else "error",
             tuple(filter(None, (a.owner, b.owner))) or everybody,
             f"{b.words} overlaps {a.words}",
-            "The nodes send what is for pods and services to their own tables, never out of the cluster: people from "
-            "such an address ask and get no answer, from the day on that a service or pod has it."
+            "Nodes route pod and service addresses inside the cluster. Once a pod or service gets an operator's "
+            "address, that operator receives no replies."
             if people
-            else "A packet has one way by its address: nodes send what is for pods and services to their own tables, "
-            "and KubeSpan gives a range to the first peer that announces it. The other end is never reached.",
+            else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
+            "peer that announces it. The other user of the range is unreachable.",
             f"{a.words}; {b.words}",
-            "Another range for one of the two"
+            "Change one of the two ranges"
             + (
-                "; those of pods and services cannot be changed once the cluster is up."
+                "; pod and service CIDRs cannot be changed after the cluster is created."
                 if {"pods", "services"} & {a.kind, b.kind}
                 else "."
             ),

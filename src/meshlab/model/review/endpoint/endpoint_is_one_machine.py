@@ -27,12 +27,11 @@ def look(topology: Topology) -> Iterator[Finding]:
         "endpoint-is-one-machine",
         "warning" if machine.role == "control-plane" else "error",
         (machine.name, *([balancer.name] if balancer else [])),
-        f"the endpoint {topology.networks.endpoint} leads to {machine.name} alone"
+        f"the API endpoint {topology.networks.endpoint} points only to {machine.name}"
         + ("" if machine.role == "control-plane" else ", a worker, which has no API server"),
-        "Every kubeconfig has this address, and every machine that joins or boots asks there first. When that one "
-        "machine is down, the other API servers are up and nobody finds them; it can neither be replaced nor renamed "
-        "without touching all machines.",
+        "Every kubeconfig and every joining or booting node uses this address. If that machine is down, clients "
+        "cannot find the other API servers. Replacing or renaming it means reconfiguring all nodes.",
         f"networks: endpoint {topology.networks.endpoint}; "
         + (f"load-balancers {balancer.name}: targets" if balancer else f"machines {machine.name}"),
-        "A load balancer, a virtual address that the masters share, or a name with an address of each master.",
+        "Use a load balancer, a shared virtual IP, or a DNS name for all control-plane nodes.",
     )

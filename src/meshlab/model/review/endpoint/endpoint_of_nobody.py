@@ -23,7 +23,7 @@ def look(topology: Topology) -> Iterator[Finding]:
         found = address(at)
         wrong = _at(topology, found) if found else None
     if endpoint and urlsplit(endpoint).scheme != "https":
-        wrong = ("error", "is no https address, and the API server speaks nothing else")
+        wrong = ("error", "is not an https URL, which the API server requires")
     if wrong is None:
         return
     severity, what = wrong
@@ -32,10 +32,10 @@ def look(topology: Topology) -> Iterator[Finding]:
         severity,
         tuple(machine.name for machine in topology.control_plane),
         f"the endpoint {endpoint} {what}",
-        "Talos writes the endpoint into every kubeconfig and every machine's configuration: where nothing answers, no "
-        "worker joins and no kubectl works.",
+        "Talos writes the endpoint into every kubeconfig and machine configuration. If it is unreachable, workers "
+        "cannot join and kubectl fails.",
         f"networks: endpoint {endpoint}; no machine and no load balancer has that address",
-        "The name or address of what stands before the masters, and that as an entry of `load-balancers`.",
+        "Use the name or address of the control plane's load balancer, and add it to `load-balancers`.",
     )
 
 
@@ -43,13 +43,13 @@ def _at(topology: Topology, found: Address) -> tuple[Severity, str] | None:
     """What is wrong with an address that no part of the design has."""
     networks = topology.networks
     if found.is_loopback or found.is_link_local or found.is_multicast or found.is_unspecified:
-        return "error", "is an address that each machine takes for its own, or nobody has"
+        return "error", "is not a routable host address"
     for what, text in (("pods", networks.pods), ("services", networks.services)):
         if found in ipaddress.ip_network(text):
-            return "error", f"lies in the {what} network, which ends at the cluster's edge"
+            return "error", f"is in the {what} network, which is unreachable from outside the cluster"
     sites = [site.network if stated(site, "network") else "" for site in topology.sites]
     if found.is_global or any(found in ipaddress.ip_network(text) for text in sites if text):
-        return "info", "is an address that no part of the design has: a load balancer that is not stated?"
+        return "info", "matches no component; is a load balancer missing from the spec?"
     if all(sites):
-        return "warning", "is a private address outside of every site, and nobody's in the design"
+        return "warning", "is a private address that matches no site or component"
     return None

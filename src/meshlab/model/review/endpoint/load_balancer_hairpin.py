@@ -22,17 +22,17 @@ def look(topology: Topology) -> Iterator[Finding]:
         keeps = balancer.keeps_client_address or unsaid
         if not keeps or not balancer.targets or balancer.technology in ("vip", "dns"):
             continue
-        said = "is not said, and AWS keeps it where targets are instances" if unsaid else "true"
+        said = "is not set (AWS enables it for instance targets)" if unsaid else "true"
         yield Finding(
             "load-balancer-hairpin",
             "warning",
             (balancer.name, *balancer.targets),
-            f"{names(balancer.targets)} {'may get' if unsaid else 'get'} no answer through {balancer.name} "
-            "whenever it sends them to themselves",
-            "The packet comes back with the machine's own address as its sender, and is dropped. Of three masters each "
-            "fails at about every third try: joining, the first boot, a webhook by the endpoint. Workers in KubeSpan "
-            "fail to join for the same reason: the answer takes another way than the question.",
+            f"{names(balancer.targets)} {'may get' if unsaid else 'get'} no response when {balancer.name} routes "
+            "their requests back to themselves (hairpinning)",
+            "With client IP preservation, a node drops the packet because it comes from its own address. With three "
+            "control-plane nodes, about one request in three fails, affecting joins, first boots and webhooks. "
+            "KubeSpan workers also fail to join, because replies take a different route.",
             f"load-balancers {balancer.name}: keeps-client-address {said}, targets {names(balancer.targets)}",
-            "Turn it off (AWS: preserve_client_ip.enabled=false on a target group by address) and say "
-            "`keeps-client-address: false`; let machines use KubePrism, which asks no load balancer.",
+            "Disable client IP preservation (AWS: preserve_client_ip.enabled=false on an IP target group) and set "
+            "`keeps-client-address: false`. Use KubePrism on nodes to bypass the load balancer.",
         )

@@ -34,18 +34,17 @@ def look(topology: Topology) -> Iterator[Finding]:
             "vip-across-networks",
             "error",
             (balancer.name, *balancer.targets),
-            f"{balancer.address or balancer.name} is to move between machines in {names(places)}, which share no wire"
+            f"virtual IP {balancer.address or balancer.name} spans {names(places)}, which share no layer-2 network"
             if len(places) > 1
-            else f"{balancer.address} is to move to {names(far)}, whose own address is of another network"
+            else f"virtual IP {balancer.address} cannot fail over to {names(far)}: different subnet"
             if far
-            else f"{balancer.address} is to move between machines in {names(places)}, whose network is {subnet}",
-            "The machine that holds a virtual address says so by ARP on its own layer-2 network. In another zone, "
-            "subnet or site nobody hears it: the address works from one of the places, or from none, and is lost "
-            "when it moves.",
+            else f"virtual IP {balancer.address} is outside {subnet}, the network of {names(places)}",
+            "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. It works in at most one "
+            "of them and is lost on failover.",
             f"load-balancers {balancer.name}: technology vip, address {balancer.address or 'not given'}, targets "
             f"{names(balancer.targets)}",
-            "Masters on one switch and an address of their network; else a load balancer, or a name with an address "
-            "of each master. (An address that moves by BGP is `technology: other`.)",
+            "Keep the control plane and its virtual IP on one layer-2 network, or use a load balancer or a DNS name "
+            "for all control-plane nodes. For a BGP address, set `technology: other`.",
         )
 
 

@@ -28,9 +28,9 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "vip-is-taken",
                 "error",
                 (balancer.name, owner.name),
-                f"the virtual address {balancer.address} is {owner.name}'s own",
-                "The master that is elected answers for the address beside the machine that always has it: packets go "
-                "to either. etcd may tell its peers this address as the member's, and loses it when it moves.",
+                f"the virtual IP {balancer.address} is also the address of {owner.name}",
+                "Two machines can answer for this address, so packets may reach either. etcd may also advertise it as "
+                "a peer address and lose it on failover.",
                 f"load-balancers {balancer.name}: address; machines {owner.name}: address",
-                "An address of the same network that no machine and no DHCP server has.",
+                "Choose an unused address in the same subnet, outside the DHCP range.",
             )

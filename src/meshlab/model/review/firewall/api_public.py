@@ -21,9 +21,8 @@ SOURCES = ("https://kubernetes.io/docs/concepts/security/security-checklist/",)
 
 def look(topology: Topology) -> Iterator[Finding]:
     why = (
-        "An API server that everyone can reach is found by scanners within minutes and lives on one authentication "
-        "bug or one leaked kubeconfig. Workers reach it inside the mesh and people through Omni or a VPN: nobody "
-        "needs it public."
+        "Scanners find a public API server within minutes, and one authentication bug or leaked kubeconfig "
+        "compromises it. Workers can connect through the mesh, and operators through Omni or a VPN."
     )
     public = open_to_world(topology, 6443)
     for wall, rule in public:
@@ -31,10 +30,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "api-public",
             "error",
             (wall.name, *wall.machines),
-            f"{wall.name} lets everybody in on TCP 6443, the Kubernetes API",
+            f"{wall.name} opens the Kubernetes API (TCP 6443) to the internet",
             why,
             f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
-            "Let in the group itself and the operators' range only.",
+            "Allow only the security group itself and the operators' CIDR.",
         )
     unguarded = unwalled(topology)
     if unguarded:
@@ -42,10 +41,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "api-public",
             "warning",
             unguarded,
-            f"it is not stated what is let in to {names(unguarded)}, so not that TCP 6443 is closed to the world",
+            f"no inbound rules are specified for {names(unguarded)}, so TCP 6443 may be public",
             why,
-            "no entry of `firewalls` names these machines",
-            f"Write the rules down. {GUIDE} opens 6443 to the world: do not copy it.",
+            "no `firewalls` entry lists these machines",
+            f"Add the rules to `firewalls`. {GUIDE} opens 6443 to the internet; do not copy that rule.",
         )
     elif topology.control_plane and not public:
         rules = [
@@ -58,9 +57,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "api-public",
             "info",
             tuple(dict.fromkeys(w.name for m in topology.control_plane for w in walls_around(topology, m))),
-            "checked: the Kubernetes API, TCP 6443, is let in from known ranges only",
+            "checked: the Kubernetes API (TCP 6443) is open only to known ranges",
             why,
-            "firewalls " + ("; ".join(rules) or "let nobody in on tcp 6443"),
-            f"Nothing now. {GUIDE} opens 6443 to 0.0.0.0/0: following it would break this, and so would a public "
-            "load balancer in front.",
+            "firewalls " + ("; ".join(rules) or "allow no traffic on tcp 6443"),
+            f"No action needed. {GUIDE} opens 6443 to 0.0.0.0/0; that rule or a public load balancer would expose it.",
         )

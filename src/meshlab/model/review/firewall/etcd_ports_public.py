@@ -18,8 +18,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "etcd-ports-public",
             "error",
             (wall.name, *wall.machines),
-            f"{wall.name} lets everybody in on etcd's ports",
-            "etcd holds all secrets of the cluster; only the API servers and the other voters speak to it.",
+            f"{wall.name} opens the etcd ports to the internet",
+            "etcd stores all cluster secrets; only API servers and other etcd members need access.",
             f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
-            "Let in the group itself only.",
+            "Allow only the security group itself.",
         )

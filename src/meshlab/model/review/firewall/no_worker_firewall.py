@@ -20,10 +20,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "no-worker-firewall",
             "warning",
             open_,
-            f"no firewall is stated around {names(open_)}",
-            "Talos' apid (50000), the kubelet (10250), VXLAN (4789, which anyone in the rack can inject into) and "
-            "every node port answer to the whole network of the data centre.",
-            "no entry of `firewalls` names these machines",
-            "On the machines themselves: NetworkDefaultActionConfig ingress: block, and NetworkRuleConfig for UDP "
-            "51820 and the chains' peer ports. The kubespan and siderolink interfaces stay open.",
+            f"no firewall is specified for {names(open_)}",
+            "The Talos API (50000), the kubelet (10250), unauthenticated VXLAN (4789) and all NodePorts are open to "
+            "the whole data centre network.",
+            "no `firewalls` entry lists these machines",
+            "Enable the Talos ingress firewall: NetworkDefaultActionConfig ingress: block, plus NetworkRuleConfig for "
+            "UDP 51820 and blockchain peer ports. The kubespan and siderolink interfaces stay open.",
         )

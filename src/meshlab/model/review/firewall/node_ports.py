@@ -46,7 +46,7 @@ def services(topology: Topology) -> Iterator[Service]:
     yield from SERVICES
     port = VXLAN.get(topology.versions.cni)
     if port:
-        yield Service("the pods' VXLAN", "udp", (port, port), _ALL, _ALL)
+        yield Service("pod VXLAN", "udp", (port, port), _ALL, _ALL)
 
 
 def closed(topology: Topology, service: Service) -> Iterator[tuple[Machine, Machine]]:

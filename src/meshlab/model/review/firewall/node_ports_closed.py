@@ -29,16 +29,15 @@ def look(topology: Topology) -> Iterator[Finding]:
         "node-ports-closed",
         "error",
         (*walls, *targets),
-        f"{names(list(walls))} keep machines of the cluster away from {names([s.words for s in missing])}; so "
-        f"{source.name} does not reach {target.name}"
+        f"{names(list(walls))} block node-to-node traffic to {names([s.words for s in missing])}, so {source.name} "
+        f"cannot reach {target.name}"
         if len(walls) > 1
-        else f"{names(list(walls))} keeps machines of the cluster away from {names([s.words for s in missing])}; so "
-        f"{source.name} does not reach {target.name}",
-        "etcd's members vote at 2380, new machines get their certificates at 50001, API servers ask kubelets at 10250, "
-        "and the pods' packets travel in VXLAN. What is closed looks like a machine that is down: with etcd's ports "
-        "shut the first master waits for the others for ever.",
-        "overlay: not given; "
-        + "; ".join(f"{s.words}: {len(pairs)} ways closed" for s, pairs in missing.items()),
-        "A rule for each, with the firewall's own name, a site or the machines' range as its source; or KubeSpan, "
-        "which needs UDP 51820 alone.",
+        else f"{names(list(walls))} blocks node-to-node traffic to {names([s.words for s in missing])}, so "
+        f"{source.name} cannot reach {target.name}",
+        "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
+        "blocked port looks like a failed node; if etcd's are blocked, its first member waits forever.",
+        "overlay: not set; "
+        + "; ".join(f"{s.words}: {len(pairs)} node pairs blocked" for s, pairs in missing.items()),
+        "Allow each port from the firewall itself, a site or the node CIDR; or use KubeSpan, which needs only UDP "
+        "51820.",
     )

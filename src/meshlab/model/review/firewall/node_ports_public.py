@@ -18,7 +18,7 @@ SOURCES = (
 SERVICES = (
     ("the kubelet", "tcp", 10250),
     ("trustd", "tcp", 50001),
-    *(("the pods' VXLAN", "udp", port) for port in sorted(set(VXLAN.values()))),
+    *(("pod VXLAN", "udp", port) for port in sorted(set(VXLAN.values()))),
 )
 
 
@@ -33,11 +33,11 @@ def look(topology: Topology) -> Iterator[Finding]:
         services = found[wall.name]
         yield Finding(
             "node-ports-public",
-            "error" if "the pods' VXLAN" in services else "warning",
+            "error" if "pod VXLAN" in services else "warning",
             (wall.name, *wall.machines),
-            f"{wall.name} lets everybody in on {names(list(services))}",
-            "The kubelet runs commands in every pod of its machine, trustd signs certificates for whoever has the "
-            "machines' token, and VXLAN asks nobody who he is: a packet from outside arrives as if a pod had sent it.",
+            f"{wall.name} exposes {names(list(services))} to the internet",
+            "The kubelet can run commands in any pod on its node, trustd signs certificates for anyone with the "
+            "machine token, and VXLAN is unauthenticated, so outsiders can forge pod traffic.",
             f"firewalls {wall.name}: " + "; ".join(dict.fromkeys(services.values())),
-            "Let in the cluster's own machines only; with KubeSpan, nobody.",
+            "Allow only cluster nodes; with KubeSpan, close these ports.",
         )

@@ -17,8 +17,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "talos-api-public",
             "warning",
             (wall.name, *wall.machines),
-            f"{wall.name} lets everybody in on TCP 50000, the Talos API",
-            "It reboots, resets and wipes machines, and in maintenance mode it asks nobody who he is.",
+            f"{wall.name} opens the Talos API (TCP 50000) to the internet",
+            "The Talos API can reboot, reset and wipe nodes, and is unauthenticated in maintenance mode.",
             f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
-            "Let in the operators' range only; not at all where everything goes through Omni.",
+            "Allow only the operators' CIDR, or close the port if all access goes through Omni.",
         )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.model.components import Firewall, FirewallRule, Machine
 from meshlab.model.topology import Topology
 
-GUIDE = "The vendor's guide for AWS"
+GUIDE = "The Talos guide for AWS"
 _EVERYBODY = ("0.0.0.0/0", "::/0")
 
 

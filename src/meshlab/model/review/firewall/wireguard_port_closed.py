@@ -18,8 +18,7 @@ def look(topology: Topology) -> Iterator[Finding]:
         return
     port = overlay.port
     why = (
-        f"WireGuard is UDP. If the control plane does not let UDP {port} in, workers behind a NAT reach no master: no "
-        "mesh, no kubelet, no pod."
+        f"Unless the control plane allows UDP {port} (WireGuard), workers behind NAT cannot join or run pods."
     )
     unguarded = unwalled(topology)
     if unguarded:
@@ -27,10 +26,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "wireguard-port-closed",
             "warning",
             (overlay.name, *unguarded),
-            f"it is not stated what is let in to {names(unguarded)}, so not that UDP {port} is open",
+            f"no inbound rules are specified for {names(unguarded)}, so UDP {port} may be closed",
             why,
-            "no entry of `firewalls` names these machines; a new AWS security group lets nothing in",
-            f"Write a rule: UDP {port} from everywhere that peers come from. {GUIDE} says TCP by mistake.",
+            "no `firewalls` entry lists these machines; a new AWS security group denies all inbound traffic",
+            f"Allow UDP {port} from all peer addresses. {GUIDE} incorrectly lists TCP.",
         )
     walls = {w.name: w for m in topology.control_plane for w in walls_around(topology, m)}
     for wall in walls.values():
@@ -49,10 +48,11 @@ def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> It
             "wireguard-port-closed",
             "error",
             name,
-            f"{wall.name} does not let UDP {port} in"
-            + (" (it has TCP, which WireGuard is not)" if mistaken else ""),
+            f"{wall.name} blocks inbound UDP {port}"
+            + (" (it allows TCP, but WireGuard uses UDP)" if mistaken else ""),
             why,
-            f"firewalls {wall.name}: no udp rule for {port}" + (f"; tcp {port} is there" if mistaken else ""),
+            f"firewalls {wall.name}: no udp rule for {port}"
+            + (f"; tcp {port} is allowed" if mistaken else ""),
             f"Add {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}.",
         )
     elif hidden and not any(is_everybody(source) for source in sources):
@@ -60,18 +60,18 @@ def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> It
             "wireguard-port-closed",
             "warning",
             (*name, *hidden),
-            f"{wall.name} lets UDP {port} in from {names(sorted(sources))} only; {names(hidden)} are behind a NAT",
-            f"{why} Behind a NAT they are seen with the NAT's public address, not their own.",
+            f"{wall.name} allows UDP {port} only from {names(sorted(sources))}, but {names(hidden)} are behind NAT",
+            f"{why} Their traffic arrives from the NAT's public address.",
             f"firewalls {wall.name}: udp {port}; machines {names(hidden)}: nat true",
-            "Let in the NAT's public address if it is fixed, else 0.0.0.0/0: WireGuard does not answer strangers.",
+            "Allow the NAT's public address if it is static, otherwise 0.0.0.0/0; WireGuard ignores unknown peers.",
         )
     else:
         yield Finding(
             "wireguard-port-closed",
             "info",
             name,
-            f"checked: UDP {port} is let in to {names(wall.machines)}",
+            f"checked: UDP {port} is open on {names(wall.machines)}",
             why,
             f"firewalls {wall.name}: udp {port} from {names(sorted(sources))}",
-            f"Nothing now. {GUIDE} opens {port} as TCP: a security group made after it would close the mesh.",
+            f"No action needed. {GUIDE} opens {port} as TCP; copying that rule would break the mesh.",
         )

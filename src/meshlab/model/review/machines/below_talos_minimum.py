@@ -31,19 +31,19 @@ def look(topology: Topology) -> Iterator[Finding]:
                 found[machine.role, level, lacks].append(machine.name)
                 break
     for (role, level, lacks), machines in found.items():
-        what = "control-plane machine" if role == "control-plane" else "worker"
+        what = "control-plane node" if role == "control-plane" else "worker"
         rule = "minimum" if level == "minimum" else "recommendation"
         yield Finding(
             "below-talos-minimum",
             "error" if level == "minimum" else "warning",
             tuple(machines),
-            f"{names(machines)}: {lacks}; Talos' {rule} for a {what} is {_words(*NEEDS[role][level])}",
-            "etcd, API server, controllers and kubelet run on the same memory. When it ends the kernel kills one of "
-            "them, on all masters at about the same time, since all carry the same."
+            f"{names(machines)}: only {lacks}; the Talos {rule} for a {what} is {_words(*NEEDS[role][level])}",
+            "etcd, the API server, controllers and the kubelet share memory. All control-plane nodes carry the same "
+            "load, so OOM kills hit them at about the same time."
             if role == "control-plane"
-            else "Talos, kubelet and network pods take a part of a machine before the first pod of yours starts.",
+            else "Talos, the kubelet and CNI pods use part of each node before any workload starts.",
             f"machines {names(machines)}: memory, cores",
-            f"{_words(*NEEDS[role]['recommended'])}, more where pods run.",
+            f"Provide at least {_words(*NEEDS[role]['recommended'])}, plus capacity for your pods.",
         )
 
 

@@ -24,9 +24,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "hardly-ever-up",
             "warning",
             (component.name,),
-            f"by its numbers {component.name} is down for {down:.0%} of its life, {duration(repair)} at a time",
-            "Availability, forecasts and advice all rest on `fails` and `repair`; one that was meant in other units "
-            "makes them all wrong.",
+            f"the spec implies that {component.name} is down {down:.0%} of the time, {duration(repair)} per failure",
+            "A wrong unit in `fails` or `repair` invalidates availability figures, forecasts and advice.",
             f"{component.name}: fails {component.reliability.rate * 31_557_600:.3g}/y, repair {duration(repair)}",
-            "Look at the units of `fails` and `repair` again.",
+            "Check the units of `fails` and `repair`.",
         )

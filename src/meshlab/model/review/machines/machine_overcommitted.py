@@ -26,9 +26,9 @@ def look(topology: Topology) -> Iterator[Finding]:
                     "machine-overcommitted",
                     "error",
                     (machine.name, *(w.name for w in here)),
-                    f"{names([w.name for w in here])} want {text[0]} {what} of {machine.name}, which has {text[1]}"
-                    f" and keeps {text[2]} back",
-                    "The scheduler leaves a pod pending that does not fit, or the kernel kills it.",
+                    f"requests by {names([w.name for w in here])} total {text[0]} {what}, but {machine.name} has "
+                    f"{text[1]}, with {text[2]} reserved for the system",
+                    "A pod that does not fit stays Pending or is OOM-killed.",
                     f"machines {machine.name}: {what}; workloads: {what}",
-                    "A larger machine, or move a workload to another one.",
+                    "Use a larger machine, or move a workload to another node.",
                 ).on((machine, what), *((workload, what) for workload in here))

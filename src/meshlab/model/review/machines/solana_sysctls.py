@@ -27,9 +27,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "solana-sysctls",
                 "error",
                 (workload.name, name),
-                f"{workload.name} will not start on {name}, whose kernel gives it too little",
-                "The validator looks at these limits first and ends where they are lower: its network buffers would "
-                "overflow and its accounts could not all be mapped.",
+                f"{workload.name} will not start on {name}: sysctl limits are too low",
+                "The validator exits at startup if the limits on network buffers or memory-mapped files are too low.",
                 f"machines {name}: sysctls {', '.join(machine.sysctls)}",
-                f"machine.sysctls: {', '.join(short)}.",
+                f"Set machine.sysctls: {', '.join(short)}.",
             )

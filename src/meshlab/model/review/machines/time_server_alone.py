@@ -26,14 +26,14 @@ def look(topology: Topology) -> Iterator[Finding]:
         tuple(own) or tuple(machine.name for machine in topology.machines),
         f"the only time servers are the cluster's own machines, {names(own)}"
         if not outside
-        else f"all machines take their time from one server, {next(s for s in servers if not machine_at(topology, s))}",
-        "Talos holds kubelet and etcd back until the time is in sync. After a power cut "
+        else f"all machines depend on one time server, {next(s for s in servers if not machine_at(topology, s))}",
+        "Talos starts the kubelet and etcd only after time sync. After a power failure, "
         + (
-            "every machine waits for one that waits itself."
+            "the machines wait for each other indefinitely."
             if not outside
-            else "none comes back before that server."
+            else "no node recovers until that server does."
         )
-        + " And a clock that nobody contradicts may be wrong: certificates are refused, tokens end early.",
+        + " A wrong clock also goes undetected: certificates are rejected and tokens expire early.",
         f"networks: time-servers {names(servers)}",
-        "Four servers that do not depend on the cluster, or none: then Talos asks time.cloudflare.com.",
+        "Use four time servers outside the cluster, or omit `time-servers` to use time.cloudflare.com.",
     )

@@ -19,19 +19,18 @@ def look(topology: Topology) -> Iterator[Finding]:
             "discovery-down-reboot",
             "error",
             (overlay.name,),
-            "there is no discovery service in the design, and KubeSpan needs one",
-            "KubeSpan learns its peers' keys and addresses from the discovery service; Talos refuses KubeSpan "
-            "without it.",
-            f"overlay {overlay.name}: discovery is not given",
-            "Add `discovery:` and name it in the overlay.",
+            "KubeSpan needs a discovery service, but the spec has none",
+            "KubeSpan gets peer keys and addresses from discovery; Talos rejects KubeSpan without it.",
+            f"overlay {overlay.name}: discovery is not set",
+            "Add a `discovery` section and set `overlay.discovery` to its name.",
         )
     elif overlay is not None and discovery is not None:
         yield Finding(
             "discovery-down-reboot",
             "info",
             (discovery.name,),
-            f"a machine that reboots while {discovery.name} is away meets no peers until it is back",
-            "Peers are not kept over a reboot. Those that are up keep their tunnels for as long as they stay up.",
+            f"a node that reboots while {discovery.name} is down finds no KubeSpan peers until it recovers",
+            "The peer list is lost on reboot. Running nodes keep their tunnels.",
             f"discovery {discovery.name}: endpoint {discovery.endpoint}",
-            "Do not reboot masters while it is away: `meshlab simulate` shows what a reboot would cost.",
+            "Do not reboot control-plane nodes during a discovery outage; `meshlab simulate` shows the impact.",
         )

@@ -19,10 +19,9 @@ def look(topology: Topology) -> Iterator[Finding]:
             "discovery-embedded",
             "warning",
             (discovery.name, discovery.within),
-            f"the discovery service is embedded in {discovery.within}: both go at once",
-            "Peers that know each other keep talking. But a machine that reboots meanwhile, or whose address changes, "
-            "finds no peers until discovery is back, and with Omni away nobody can look into it. Omni's embedded "
-            "service does not tell public addresses either, so it gives no help to peers behind a NAT.",
+            f"the discovery service is embedded in {discovery.within}, so they fail together",
+            "Existing tunnels keep working, but a node that reboots or changes address finds no peers, and cannot be "
+            "inspected without Omni. The embedded service also does not report public addresses for peers behind NAT.",
             f"discovery {discovery.name}: within {discovery.within}",
-            "Use the public service, or one of your own apart from Omni.",
+            "Use the public discovery service, or host one separately from Omni.",
         )

@@ -18,10 +18,10 @@ def look(topology: Topology) -> Iterator[Finding]:
         "omni-is-the-only-door",
         "info",
         (omni.name,),
-        "while Omni is unreachable nobody can use kubectl or talosctl, scale, upgrade or join; what runs, runs",
-        "Access is proxied by Omni. The way round it (break-glass) must be fetched while Omni is there; it gives "
-        "operator rights only and taints the cluster, after which the certificate authorities have to be rotated.",
+        "an Omni outage blocks kubectl, talosctl, scaling, upgrades and joins; workloads keep running",
+        "Omni proxies all access. Break-glass credentials must be downloaded while Omni is up. They grant only the "
+        "operator role and taint the cluster, so the CAs must be rotated afterwards.",
         f"orchestrator {omni.name}: hosted {omni.hosted}",
-        "Keep break-glass configurations sealed away (omnictl talosconfig --break-glass, kubeconfig --break-glass) "
-        "and practise their use once.",
+        "Store break-glass credentials securely (omnictl talosconfig --break-glass, kubeconfig --break-glass) and "
+        "practise using them.",
     )

@@ -18,37 +18,36 @@ def look(topology: Topology) -> Iterator[Finding]:
     if omni is None:
         return
     why = (
-        "With Omni as the KMS of the disk encryption, a machine asks Omni for its key at every boot. If it reboots "
-        "while Omni cannot be reached, it cannot unlock STATE and EPHEMERAL and stays away: an Omni outage becomes a "
-        "cluster outage with the first power cut."
+        "With Omni as the disk encryption KMS, a node fetches its key at every boot. If Omni is unreachable, it "
+        "cannot unlock STATE and EPHEMERAL, so a power failure during an Omni outage keeps the cluster down."
     )
     if not stated(omni, "disk-encryption"):
         yield Finding(
             "omni-kms-reboot",
             "warning",
             (omni.name,),
-            "it is not stated whether the disks are encrypted with keys held by Omni",
+            "the design does not specify whether Omni holds disk encryption keys",
             why,
             f"orchestrator {omni.name}: disk-encryption is assumed",
-            "State it. If the disks must be encrypted, use the TPM or a static key beside Omni's as a second key slot.",
+            "Set `orchestrator.disk-encryption`. For encrypted disks, add a TPM or static key in a second key slot.",
         )
     elif omni.disk_encryption:
         yield Finding(
             "omni-kms-reboot",
             "error" if omni.hosted == "saas" else "warning",
             (omni.name, *(m.name for m in topology.machines)),
-            "no machine comes back from a reboot while Omni is unreachable, for it holds the keys of the disks",
+            "nodes cannot boot while Omni is unreachable, because it holds their disk encryption keys",
             why,
             f"orchestrator {omni.name}: disk-encryption true, hosted {omni.hosted}",
-            "Add a second key slot that needs no network (TPM), or turn the encryption by Omni off.",
+            "Add a second key slot that works offline (TPM), or disable Omni's disk encryption.",
         )
     else:
         yield Finding(
             "omni-kms-reboot",
             "info",
             (omni.name,),
-            "checked: the disks are not encrypted with keys held by Omni, so machines reboot without it",
+            "checked: Omni holds no disk encryption keys, so nodes can reboot without it",
             why,
             f"orchestrator {omni.name}: disk-encryption false",
-            "Nothing now. It breaks when disk encryption is switched on in Omni's cluster template.",
+            "No action needed unless you enable disk encryption in the Omni cluster template.",
         )

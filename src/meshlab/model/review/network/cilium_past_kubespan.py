@@ -20,10 +20,9 @@ def look(topology: Topology) -> Iterator[Finding]:
         "cilium-past-kubespan",
         "info",
         (topology.overlay.name,),
-        "Cilium beside KubeSpan needs `bpf.hostLegacyRouting: true`, which a spec does not have",
-        "With eBPF host routing, which comes with eBPF masquerading, packets of pods never meet the routes and rules "
-        "that lead into the tunnel: pods on machines behind NAT are not reached, or only in clear text.",
+        "Cilium with KubeSpan needs `bpf.hostLegacyRouting: true`, which cannot be checked from the spec",
+        "With eBPF host routing (enabled by eBPF masquerading), pod traffic bypasses the KubeSpan tunnel. Pods behind "
+        "NAT are then unreachable, or reached unencrypted.",
         "versions: cni cilium; overlay",
-        "Look at Cilium's Helm values. With native routing KubeSpan must also know the pods' networks: "
-        "overlay: advertise-kubernetes-networks.",
+        "Check Cilium's Helm values. With native routing, also set overlay.advertise-kubernetes-networks.",
     )

@@ -17,9 +17,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "clear-text-bypass",
             "warning",
             (overlay.name,),
-            "traffic to a peer whose tunnel is down is sent outside it, unencrypted",
-            "allowDownPeerBypass takes down and unknown peers out of the routed set, so 'all traffic is encrypted' "
-            "holds only while every tunnel is up.",
+            "traffic to a peer is sent unencrypted while its KubeSpan tunnel is down",
+            "allowDownPeerBypass routes traffic for down or unknown peers outside the tunnel.",
             f"overlay {overlay.name}: allow-down-peer-bypass true",
-            "Leave it off, or accept it in writing and close the clear-text ports in the firewall.",
+            "Disable allow-down-peer-bypass, or document the risk and block unencrypted ports in the firewall.",
         )

@@ -19,9 +19,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "doubly-wrapped-pods",
             "warning",
             (overlay.name,),
-            "KubeSpan advertises the pod networks although flannel wraps pod traffic itself",
-            "advertiseKubernetesNetworks is for CNIs with native routing; with flannel's VXLAN, whose outer packets "
-            "are in the tunnel anyway, two ways to the same pods compete.",
+            "KubeSpan advertises pod networks although flannel already encapsulates pod traffic",
+            "advertiseKubernetesNetworks is for native routing; with flannel's VXLAN it creates competing routes.",
             f"overlay {overlay.name}: advertise-kubernetes-networks true; versions cni flannel",
-            "Turn it off, or use a CNI with native routing.",
+            "Disable advertise-kubernetes-networks, or use a CNI with native routing.",
         )

@@ -18,9 +18,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "link-loses-much",
                 "warning",
                 (link.name,),
-                f"{link.name} loses {link.loss:.0%} of its packets all the time",
-                "`loss` is what the link loses in its ordinary state. At one in five TCP stands still and an etcd over "
-                "it has no leader for long.",
+                f"{link.name} has a permanent packet loss of {link.loss:.0%}",
+                "`loss` describes normal operation. At 20 %, TCP stalls and etcd cannot keep a leader.",
                 f"links {link.name}: loss {link.loss:g}",
-                "Give the loss of an ordinary day; what happens at times is a `degrade` in a scenario.",
+                "Set `loss` to its normal value; model temporary loss with a `degrade` fault in a scenario.",
             )

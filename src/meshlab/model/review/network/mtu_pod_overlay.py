@@ -23,35 +23,34 @@ def look(topology: Topology) -> Iterator[Finding]:
     most = overlay.mtu - VXLAN
     if not chosen and topology.versions.cni == "flannel" and _minor(topology.versions.talos) >= (1, 14):
         pod_mtu = min(pod_mtu, 1370)  # Talos PR 13547
-    how = f"{topology.versions.cni} chooses {pod_mtu} by itself" if not chosen else f"pod-mtu is {chosen}"
+    how = f"{topology.versions.cni} defaults to {pod_mtu}" if not chosen else f"pod-mtu is {chosen}"
     if not all(stated(part, "cni") for part in topology):
-        how += " (Talos' own CNI; the design names none)"
-    unfixed = f"Talos issue 13457, its fix is not in {topology.versions.talos}"
+        how += " (assuming the default Talos CNI)"
+    unfixed = f"Talos issue 13457, not fixed in {topology.versions.talos}"
     evidence = f"overlay {overlay.name}: mtu {overlay.mtu}; {how}; VXLAN adds {VXLAN}"
     why = (
-        "Pod packets between sites are wrapped twice, in VXLAN and in WireGuard. What exceeds the tunnel's MTU is "
-        "fragmented, or dropped where fragments are: small requests work, large answers hang. KubeSpan clamps the "
-        "TCP segment size only for packets that start on the node itself, not for those of pods."
+        "Pod traffic between sites is encapsulated in both VXLAN and WireGuard. Oversized packets are fragmented or "
+        "dropped, so small requests work and large responses hang. KubeSpan does not clamp TCP MSS for pods."
     )
     if pod_mtu > most:
         yield Finding(
             "mtu-pod-overlay",
             "warning",
             (overlay.name,),
-            f"pods send packets of {pod_mtu} bytes, {most} fit the tunnel with VXLAN around them",
+            f"the pod MTU is {pod_mtu}, but only {most} bytes fit the KubeSpan tunnel after VXLAN overhead",
             why,
             evidence + ("" if chosen or topology.versions.cni != "flannel" else f"; {unfixed}"),
-            f"Set networks.pod-mtu to {most} and give it to the CNI (flannel: net-conf Backend MTU).",
+            f"Set networks.pod-mtu and the CNI's MTU to {most} (flannel: net-conf Backend MTU).",
         ).on((overlay, "overlay"))
     else:
         yield Finding(
             "mtu-pod-overlay",
             "info",
             (overlay.name,),
-            f"checked: pod packets of {pod_mtu} bytes fit the tunnel, at most {most} do",
+            f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {most})",
             why,
             evidence,
-            "Nothing now. It breaks when the CNI's MTU is raised or the tunnel's is lowered.",
+            "No action needed unless you raise the CNI's MTU or lower the tunnel's.",
         )
 
 

@@ -22,8 +22,8 @@ def look(topology: Topology) -> Iterator[Finding]:
     known = [m for m in hidden if all(stated(*g) for g in ((m, "nat"), *whereabouts(topology, m)))]
     apart = [(a, b) for a, b in combinations(known, 2) if a.site != b.site]
     why = (
-        "KubeSpan does no hole punching and has no relay: of each pair of peers at least one must accept UDP "
-        "51820 from outside (Talos issues 12897, 9038). Such a pair is in no mesh, although discovery lists both."
+        "KubeSpan has no hole punching or relay: one peer of each pair must accept inbound UDP 51820 (Talos issues "
+        "12897, 9038). Otherwise they cannot connect, although discovery lists both."
     )
     if apart:
         sites = sorted({m.site for pair in apart for m in pair})
@@ -31,7 +31,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "error",
             tuple(sorted({m.name for pair in apart for m in pair})),
-            f"{len(apart)} pairs of machines are both behind a NAT, in {names(sites)}, and cannot reach each other",
+            f"{len(apart)} node pairs in {names(sites)} cannot connect because both ends are behind NAT",
             why,
             "nat: true on both, in different sites: "
             + "; ".join(f"{a.name} - {b.name}" for a, b in apart[:4]),
@@ -50,11 +50,11 @@ def look(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "warning",
             tuple(sorted({m.name for pair in closed for m in pair})),
-            f"machines behind a NAT in {names(sorted({a.site for a, _ in closed}))} have no address to reach "
-            f"{names(sorted({b.name for _, b in closed}))} at",
+            f"nodes behind NAT in {names(sorted({a.site for a, _ in closed}))} cannot reach "
+            f"{names(sorted({b.name for _, b in closed}))}: no public address",
             why,
             "nat: true on one side, no public-address on the other",
-            "Set public-address: true (and open UDP 51820), or join the sites by a private line.",
+            "Set public-address: true and open UDP 51820, or connect the sites with a private link.",
         )
     elif any(not stated(m, "nat") for m in topology.machines):
         unknown = tuple(m.name for m in topology.machines if not stated(m, "nat"))
@@ -62,11 +62,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "warning",
             unknown,
-            f"it is not stated whether {names(unknown)} can be reached on UDP 51820 from outside their site",
+            f"the design does not specify whether other sites can reach {names(unknown)} on UDP 51820",
             why,
-            "the design says nothing of NAT; `nat` was assumed",
-            "Find out how the data centre reaches the internet and set `nat`; if it is behind one, every machine in "
-            "another site must have a public address.",
+            "`nat` is assumed",
+            "Check whether the site is behind NAT and set `nat`. If it is, nodes in other sites need public addresses.",
         )
     elif hidden:
         sites = sorted({m.site for m in hidden})
@@ -74,11 +73,11 @@ def look(topology: Topology) -> Iterator[Finding]:
             "nat-peers-cannot-meet",
             "info",
             tuple(m.name for m in hidden),
-            f"checked: all machines behind a NAT are in one site, {names(sites)}; they meet each other inside it and "
-            "the others at public addresses",
+            f"checked: only {names(sites)} is behind NAT; its nodes reach each other locally and other sites by "
+            "public address",
             why,
             f"nat: true on {names([m.name for m in hidden])}; public-address: true on the others",
-            "Nothing now. It breaks with a second site behind a NAT, or when the public addresses are taken away.",
+            "No action needed unless you add a second site behind NAT or remove the public addresses.",
         )
 
 

@@ -18,12 +18,11 @@ def look(topology: Topology) -> Iterator[Finding]:
         "overlay-slash-24",
         "warning",
         (overlay.name,),
-        f"the design counts on a /{overlay.claimed_prefix} overlay, which KubeSpan does not have",
-        "KubeSpan's own addresses are one IPv6 ULA /64, computed from the cluster's id, with one /128 per node. "
-        "Node traffic does not even use them: packets to the peers' real addresses are routed into WireGuard. So "
-        "real addresses must be unique over all sites (the later of two equal ones is dropped, 'peer address "
-        "overlap'), and rules or routes written for a /24 match nothing.",
+        f"the design expects a /{overlay.claimed_prefix} overlay subnet, which KubeSpan does not provide",
+        "KubeSpan has only an IPv6 ULA /64, derived from the cluster ID, with a /128 per node. It routes the nodes' "
+        "real addresses through WireGuard, so these must be unique across sites (a duplicate is dropped with 'peer "
+        "address overlap'). Rules or routes for an overlay /24 match nothing.",
         f"overlay {overlay.name}: claimed-prefix {overlay.claimed_prefix}; Talos v1.13, network/ula.go",
-        "Plan unique private ranges per site instead and write firewall rules for those; the /24 that people "
-        "remember is the pod range that Kubernetes gives each node.",
+        "Give each site a unique private range and write firewall rules for those. The only /24 involved is each "
+        "node's pod CIDR.",
     )

@@ -20,10 +20,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "pods-reach-all-pods",
             "info",
             guarded,
-            f"no network policy is kept: {topology.versions.without_policies}",
-            "Whoever takes over one pod speaks to all the others: to the interfaces of chain nodes, which ask for no "
-            "password, and to Vault's raft port. Policies that are applied all the same only look like a fence.",
+            f"pods are not isolated: {topology.versions.without_policies}",
+            "A compromised pod can reach unauthenticated blockchain APIs and Vault's Raft port. NetworkPolicy objects "
+            "are accepted but have no effect.",
             f"versions: cni {topology.versions.cni}",
-            "A CNI that enforces them, with which a bring-up makes policies for Vault and the chain nodes (versions: "
-            "flannel-policies true, since Talos 1.13; or cni cilium or calico).",
+            "Set versions.flannel-policies (Talos 1.13+), or use Cilium or Calico. Bring-up then creates network "
+            "policies for Vault and the blockchain nodes.",
         )

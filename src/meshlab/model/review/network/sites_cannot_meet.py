@@ -30,13 +30,11 @@ def look(topology: Topology) -> Iterator[Finding]:
             "sites-cannot-meet",
             "error" if walled else "warning",
             (a.name, b.name, *(machine.name for machine in hidden)),
-            f"there is no overlay, and {names([machine.name for machine in hidden])} cannot be reached from the "
-            f"other site: {a.name} and {b.name} are no one cluster",
-            "API servers call kubelets and kubelets call API servers, and the pods' packets go from node to node: each "
-            "machine must reach each other one at its own address. Private addresses end at the site's router"
-            + (", and a NAT lets nobody in." if walled else "."),
-            "overlay: not given; "
+            f"{a.name} and {b.name} cannot form one cluster: without an overlay, the other site cannot reach "
+            f"{names([machine.name for machine in hidden])}",
+            "API server, kubelet and pod traffic needs every node to reach every other node. Private addresses are "
+            "not routed between sites" + (", and NAT blocks inbound connections." if walled else "."),
+            "overlay: not set; "
             + (f"nat true on {names(walled)}" if walled else "private addresses, and no link is `routed`"),
-            "KubeSpan (`overlay`); or, where a VPN, a peering or a line of your own joins the sites, `routed: true` on "
-            "the link between them.",
+            "Enable KubeSpan (`overlay`), or set `routed: true` on the link if it is a VPN, peering or leased line.",
         )

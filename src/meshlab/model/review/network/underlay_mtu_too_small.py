@@ -22,13 +22,13 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "underlay-mtu-too-small",
                 "warning",
                 (link.name, overlay.name),
-                f"tunnel packets of up to {overlay.mtu + WIREGUARD} bytes do not fit {link.name} of {link.mtu}",
-                "WireGuard adds up to 80 bytes. Outer packets that do not fit are fragmented or lost, and the inner "
-                "connection hangs on its first large packet (a TLS certificate, a snapshot).",
+                f"tunnel packets of up to {overlay.mtu + WIREGUARD} bytes exceed the MTU of {link.name} ({link.mtu})",
+                "WireGuard adds up to 80 bytes. Oversized packets are fragmented or lost, so connections hang on "
+                "their first large packet, such as a TLS certificate or a snapshot.",
                 f"link {link.name}: mtu {link.mtu}; overlay {overlay.name}: mtu {overlay.mtu}",
                 f"Set overlay mtu to {link.mtu - WIREGUARD}"
                 + (
-                    " - KubeSpan refuses less than 1280; raise the link's."
+                    " - but KubeSpan needs at least 1280, so raise the link's MTU."
                     if link.mtu - WIREGUARD < 1280
                     else "."
                 ),

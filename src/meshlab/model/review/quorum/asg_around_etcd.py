@@ -24,13 +24,12 @@ def look(topology: Topology) -> Iterator[Finding]:
             "asg-around-etcd",
             "error",
             (group.name, *voters),
-            f"the Auto Scaling group {group.name} holds the etcd voters {names(voters)} and may end them at any time",
-            "It terminates before it replaces; AZRebalance may end a healthy voter; scale-in protection does not stop "
-            "health-check replacement; an instance refresh rolls on EC2's health, not etcd's; volumes and addresses "
-            "do not follow. A replacement joins as a new member beside the dead one, so two replacements in a row "
-            "cost the quorum.",
+            f"the Auto Scaling group {group.name} can terminate the etcd voters {names(voters)} at any time",
+            "An ASG terminates before it replaces, and volumes and addresses are not carried over. AZRebalance can "
+            "terminate healthy voters, scale-in protection does not stop health-check replacement, and instance "
+            "refresh ignores etcd health. Dead members stay registered, so two replacements in a row lose quorum.",
             f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {names(voters)}",
-            "Three plain instances from a launch template, termination protection on, fixed private addresses. If an "
-            "ASG must be: one per zone with min = max = 1, AZRebalance, ReplaceUnhealthy and Terminate suspended, "
-            "and a terminating hook that leaves etcd first.",
+            "Use three standalone instances from a launch template, with termination protection and fixed private "
+            "addresses. If you need ASGs, use one per zone with min = max = 1, suspend AZRebalance, ReplaceUnhealthy "
+            "and Terminate, and leave etcd in a termination hook.",
         )

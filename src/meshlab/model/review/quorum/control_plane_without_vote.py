@@ -26,10 +26,9 @@ def look(topology: Topology) -> Iterator[Finding]:
         "control-plane-without-vote",
         "warning",
         (group.name, *silent),
-        f"{names(silent)} will vote in {group.name} too: it has {len(masters)} voters, not {len(group.voters)}",
-        "Talos starts etcd on every control-plane machine and promotes it to a voter. Quorum, margin and availability "
-        f"are those of {len(masters)} voters, which need {len(masters) // 2 + 1}; all that is computed from the list "
-        "is of another cluster.",
+        f"{names(silent)} will also join {group.name}, giving it {len(masters)} voters, not {len(group.voters)}",
+        f"Talos makes every control-plane node an etcd voter. With {len(masters)} voters, quorum is "
+        f"{len(masters) // 2 + 1}, so results computed from the listed voters are wrong.",
         f"raft-groups {group.name}: voters {names(group.voters)}; machines {names(silent)}: role control-plane",
-        "Name all control-plane machines as voters, or make those that shall not vote workers.",
+        "List all control-plane nodes as voters, or change the others to workers.",
     )

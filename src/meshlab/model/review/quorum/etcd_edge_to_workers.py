@@ -29,11 +29,10 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "etcd-edge-to-workers",
                 "warning",
                 (edge.source, edge.target, *strangers),
-                f"the arrow {edge.label!r} goes to {names(strangers)}, which are no members of etcd",
-                "Workers speak to the API server (6443, through KubePrism) and never to etcd; only control-plane "
-                "machines vote. Who trusts the drawing opens 2379-2380 to the workers, counts six voters, or puts a "
-                "voter behind the slow link.",
+                f"the diagram's arrow {edge.label!r} points to {names(strangers)}, which are not etcd members",
+                "Workers connect to the API server (6443, through KubePrism), never to etcd. Readers of the diagram "
+                "may open 2379-2380 to workers, miscount voters, or put a voter behind the slow link.",
                 f"drawn: {edge.source} -> {edge.target}; etcd voters: {names(sorted(voters)) or 'none'}",
-                f"Draw it as 'Kubernetes API, kubelet' between {edge.source} and {edge.target}, and keep 'etcd "
-                "quorum' within the control plane.",
+                f"Label the arrow between {edge.source} and {edge.target} 'Kubernetes API, kubelet', and draw 'etcd "
+                "quorum' inside the control plane.",
             )

@@ -24,16 +24,16 @@ def look(topology: Topology) -> Iterator[Finding]:
             continue
         round_trip, link = max(slow, key=lambda pair: pair[0])
         hard = group.election < 10 * round_trip
-        said = "" if stated(link, "latency") else " (assumed, not stated)"
+        said = "" if stated(link, "latency") else " (assumed)"
         yield Finding(
             "etcd-over-slow-link",
             "error" if hard else "warning",
             (group.name, link.name),
-            f"{group.name} votes over {link.name} with a round trip of {round_trip * 1000:.3g} ms (p99){said}; its "
-            f"heartbeat is {group.heartbeat * 1000:.4g} ms and its election time-out {group.election * 1000:.4g} ms",
-            "Heartbeats that arrive late look like a dead leader: elections without a fault, each a pause of all "
-            "writes. The rule is a heartbeat of about one round trip, an election time-out of at least ten.",
+            f"{group.name} replicates over {link.name} with a round trip of {round_trip * 1000:.3g} ms (p99){said}; "
+            f"its heartbeat is {group.heartbeat * 1000:.4g} ms and its election timeout {group.election * 1000:.4g} ms",
+            "Late heartbeats trigger needless elections, which pause writes. The heartbeat should be about one round "
+            "trip, and the election timeout at least ten.",
             f"link {link.name}: latency; raft-groups {group.name}: heartbeat, election; etcd tuning guide",
-            "Keep voters within one region, or set the heartbeat to "
-            f"{round_trip * 1000:.0f} ms and the election time-out to {10 * round_trip * 1000:.0f} ms or more.",
+            f"Keep voters in one region, or set the heartbeat to {round_trip * 1000:.0f} ms and the election timeout "
+            f"to at least {10 * round_trip * 1000:.0f} ms.",
         )

@@ -19,9 +19,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "etcd-voter-on-worker",
                 "error",
                 (group.name, *strangers),
-                f"{names(strangers)} are workers but voters of {group.name}",
-                "Talos runs etcd on control-plane machines only: these voters will never come up, and a quorum that "
-                "counts on them is not there.",
+                f"workers are listed as {group.name} voters: {names(strangers)}",
+                "Talos runs etcd only on control-plane nodes, so these voters never start or help form a quorum.",
                 f"raft-groups {group.name}: voters; machines {names(strangers)}: role worker",
-                "Make them control-plane machines or take them out of the voters.",
+                "Make these machines control-plane nodes, or remove them from `voters`.",
             ).on(*((topology.machine(name), "role") for name in strangers))

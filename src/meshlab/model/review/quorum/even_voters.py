@@ -18,10 +18,9 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "even-voters",
                 "warning",
                 (group.name, *group.voters),
-                f"{group.name} has {count} voters, which tolerate the loss of {group.tolerance}, no more than "
-                f"{count - 1} would",
-                f"{count} voters need {group.quorum} for a decision; the extra one only adds something that can fail, "
-                "and an even split leaves no side with a quorum.",
+                f"{group.name} has {count} voters and tolerates losing {group.tolerance}, the same as with {count - 1}",
+                f"{count} voters need {group.quorum} for quorum. The extra voter adds a point of failure, and an even "
+                "split leaves neither side with quorum.",
                 f"raft-groups {group.name}: voters {names(group.voters)}",
                 f"Use {count + 1} voters, or {count - 1}.",
             )

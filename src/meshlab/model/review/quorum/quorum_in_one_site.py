@@ -31,10 +31,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "quorum-in-one-site",
             "warning",
             (group.name, *decisive),
-            f"of the {len(voters)} voters of {group.name} {spread}: with {' or with '.join(decisive)} goes the quorum",
-            "Two sites cannot both be lost one at a time: one of them always holds the majority. Voters in the other "
-            "add their distance to every write, and save nothing when the first is gone.",
+            f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(decisive)} loses quorum",
+            "With two sites, quorum always depends on at least one of them. Voters in the other add write latency "
+            "without protecting against that site's loss.",
             f"raft-groups {group.name}: voters {names(group.voters)}, quorum {group.quorum}",
-            "A voter in a third site, so that no site holds a majority; or all voters in the zones of one site, and "
-            "snapshots in the other.",
+            "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
+            "store snapshots in the other.",
         ).on(*(ground for m in voters if m.site in decisive for ground in whereabouts(topology, m)))

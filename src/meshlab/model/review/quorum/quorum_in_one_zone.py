@@ -23,8 +23,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                     "quorum-in-one-zone",
                     "warning",
                     (group.name, place),
-                    f"{place} holds {count} of the {len(group.voters)} voters of {group.name}: with it goes the quorum",
-                    "Voters are spread so that one zone may fail. Here one place's power, cooling or network decides.",
+                    f"{place} hosts {count} of the {len(group.voters)} voters of {group.name}: losing it loses quorum",
+                    "A power, cooling or network failure in this one location stops the whole Raft group.",
                     f"raft-groups {group.name}: {count} voters in {place}, quorum {group.quorum}",
-                    "Spread the voters over three zones, or over three sites that are near each other.",
+                    "Spread the voters across three zones or three nearby sites.",
                 ).on(*(ground for m in voters if m.place == place for ground in whereabouts(topology, m)))

@@ -25,12 +25,11 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "warning",
                 (etcd.name, other.name, *shared),
                 f"{other.name} and {etcd.name} share {len(shared)} machines, {names(shared)}"
-                + (": whatever takes the quorum of one takes that of the other" if whole else ""),
-                "Secrets and the control plane go at the same moment, just when one is needed to mend the other: no "
-                "new pod gets its secrets and no one can edit the pods. Every reboot of a master costs both groups a "
-                "voter at once. Both write synchronously; on one disk, each waits for the other's fsync.",
+                + (", so they lose quorum together" if whole else ""),
+                "Secrets and the control plane fail together, when each is needed to repair the other. Every "
+                "control-plane reboot takes a voter from both groups. On a shared disk, their fsyncs delay each other.",
                 f"raft-groups {etcd.name} and {other.name}: voters {names(shared)}"
                 + (f"; one disk each on {names(disks)}" if disks else ""),
-                f"Roll masters one at a time and wait for both groups; give {other.name} a disk of its own; or run it "
-                "on three machines of its own, or use five masters with the groups on different threes.",
+                f"Reboot one node at a time and wait for both groups. Give {other.name} its own disk or three "
+                "dedicated nodes, or spread the groups differently over five control-plane nodes.",
             )

@@ -18,9 +18,9 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "single-voter",
                 "error",
                 (group.name, *group.voters),
-                f"{group.name} has one voter, {group.voters[0]}; when it stops, everything that needs it stops",
-                "There is no second copy: each reboot is an outage, and a lost disk is lost data.",
+                f"{group.name} has only one voter, {group.voters[0]}, a single point of failure",
+                "Without a replica, every reboot is an outage and a disk failure loses the data.",
                 f"raft-groups {group.name}: voters {group.voters[0]}",
-                "Use three voters in three zones, and take snapshots off the machine.",
+                "Use three voters in three zones, and store snapshots on another machine.",
             )
             yield finding.on((machine, "machines")) if machine else finding

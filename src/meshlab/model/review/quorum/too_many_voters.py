@@ -20,8 +20,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "warning",
             (group.name,),
             f"{group.name} has {len(group.voters)} voters; each write waits for {group.quorum} of them",
-            "Every write goes to every voter and is waited for by a majority: more voters are more traffic and a later "
-            "answer. etcd's own FAQ advises seven at most; five outlast two losses already.",
+            "More voters mean more replication traffic and slower writes. The etcd FAQ recommends at most seven; five "
+            "already tolerate two failures.",
             f"raft-groups {group.name}: {len(group.voters)} voters",
-            "Five voters; the other machines take part as clients or learners.",
+            "Use five voters, and make the other machines clients or learners.",
         )

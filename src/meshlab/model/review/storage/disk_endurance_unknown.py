@@ -23,9 +23,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                     "disk-endurance-unknown",
                     "warning",
                     (workload.name, name),
-                    f"it is not stated how many bytes may be written to the disks of {name}, on which "
-                    f"{workload.name} writes all day",
-                    "A busy chain node writes terabytes a day: a disk made for reading wears out within a year or two.",
+                    f"disk write endurance is not specified for {name}, where {workload.name} writes continuously",
+                    "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
                     f"machines {name}: disks {names(worn) or 'are assumed'}: endurance",
-                    "Give `endurance` (TBW of the data sheet) and watch the wear level that NVMe reports.",
+                    "Set `endurance` to the data sheet's TBW, and monitor the NVMe wear level.",
                 )

@@ -22,8 +22,9 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "disk-too-small",
                 "error" if need > have else "warning",
                 (machine.name, *(w.name for w in here)),
-                f"{names([w.name for w in here])} need {size(need)} on {machine.name}, which has {size(have)} for data",
-                "Chain data only grows; a full disk stops the node, and some stores do not start again from it.",
+                f"the volumes of {names([w.name for w in here])} need {size(need)} on {machine.name}, which has only "
+                f"{size(have)} for data",
+                "Blockchain data keeps growing. A full disk stops the node, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
-                "A larger disk, or pruning.",
+                "Use a larger disk, or enable pruning.",
             ).on((machine, "disks"), *((workload, "storage") for workload in here))

@@ -32,15 +32,14 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "etcd-disk-too-few-iops",
                 "warning",
                 (group.name, voter),
-                f"{disk.name} of {voter} may write {disk.iops:,} times a second; "
+                f"{disk.name} on {voter} is limited to {disk.iops:,} IOPS; "
                 + (
-                    f"etcd and Vault together are given {needed:,}"
+                    f"etcd and Vault together need {needed:,}"
                     if both
-                    else f"a loaded etcd wants {needed:,}"
+                    else f"etcd under load needs {needed:,}"
                 ),
-                "A cloud's volume slows down what exceeds its provision: writes queue, heartbeats are late, and etcd "
-                "changes its leader just when there is much to do.",
+                "Cloud volumes throttle excess I/O, which delays heartbeats and triggers elections under load.",
                 f"machines {voter}: disks {disk.name}: iops {disk.iops}",
-                f"{max(needed, 3000):,} IOPS (gp3 has 3,000 at no extra price)"
-                + (", or a disk of its own for Vault." if both else "."),
+                f"Provision {max(needed, 3000):,} IOPS (gp3 includes 3,000)"
+                + (", or give Vault its own disk." if both else "."),
             )

@@ -23,8 +23,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                     "etcd-disk-too-slow",
                     "warning",
                     (group.name, voter),
-                    f"a synchronous write on {voter} takes {worst * 1000:.3g} ms (p99); etcd wants under 10 ms",
-                    "Every commit waits for the fsync of a majority; slow ones delay heartbeats and cost elections.",
+                    f"fsync on {voter} takes {worst * 1000:.3g} ms (p99); etcd needs under 10 ms",
+                    "Every commit waits for fsync on a majority; slow disks delay heartbeats and cause elections.",
                     f"machines {voter}: system disk fsync",
                     "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk.",
                 ).on((machine, "disks"))

@@ -33,15 +33,14 @@ def look(topology: Topology) -> Iterator[Finding]:
             "etcd-quota",
             "error" if small else "warning" if over else "info",
             (group.name, *small),
-            f"{group.name} may grow to {size(group.quota)}, more than the disk holds"
+            f"the {group.name} quota of {size(group.quota)} exceeds the disk size"
             if small
-            else f"{group.name} may grow to {size(group.quota)}; etcd's documentation ends at {size(MOST)}"
+            else f"the {group.name} quota of {size(group.quota)} exceeds the recommended {size(MOST)}"
             if over
-            else f"checked: {group.name} may grow to {size(group.quota)}, which etcd is known to bear",
-            "At the quota etcd raises an alarm and takes no more writes until somebody compacts, defragments and "
-            "disarms. It gives space back only when it is defragmented, and a member answers nobody meanwhile: "
-            f"about {stands} with a full database.",
+            else f"checked: the {group.name} quota of {size(group.quota)} is within etcd's limits",
+            "At the quota, etcd rejects writes until you compact, defragment and disarm the alarm. Only "
+            f"defragmentation frees space, and it blocks the member for about {stands} with a full database.",
             f"raft-groups {group.name}: quota {size(group.quota)}",
-            "A quota of 8 GiB at most and an alert at 80 % of it. Defragment one member at a time, the leader last "
-            "(talosctl etcd defrag); move events to an etcd of their own before the database is too large.",
+            "Keep the quota at 8 GiB or less and alert at 80 %. Defragment one member at a time, leader last "
+            "(talosctl etcd defrag). Move events to a separate etcd before the database grows too large.",
         )

@@ -28,10 +28,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "etcd-shares-its-disk",
                 "warning",
                 (group.name, voter, *here),
-                f"the data of {names(here)} lies on {machine.disks[0].name} of {voter}, where etcd writes too",
-                "Each commit of etcd waits until its few bytes are on the disk, behind whatever else is written there. "
-                "Late writes are late heartbeats and elections; a disk that another program fills stops etcd as well.",
+                f"etcd shares disk {machine.disks[0].name} on {voter} with {names(here)}",
+                "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
                 f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
-                "A disk of its own for the data, or a worker for it: ordinary pods belong on the control plane only "
-                "where they write nothing.",
+                "Move the data to a separate disk or a worker; keep pods that write off the control plane.",
             )

@@ -30,10 +30,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "grace-too-short",
             "warning",
             (workload.name,),
-            f"{workload.name} is killed {duration(workload.grace_period)} after it is told to stop; it may need "
-            f"{duration(needs)}",
-            "Kubernetes sends SIGTERM, waits for the grace period and kills. Chain clients hold gigabytes in memory "
-            "and write them out on the way; cut short, they start with a damaged database, and repair it for hours.",
+            f"{workload.name} has a termination grace period of {duration(workload.grace_period)}, but may need "
+            f"{duration(needs)} to stop",
+            "Blockchain clients flush gigabytes of state on SIGTERM. If killed first, they restart with a corrupt "
+            "database that takes hours to repair.",
             f"workloads {workload.name}: grace-period {duration(workload.grace_period)}",
-            f"terminationGracePeriodSeconds: {needs:.0f} or more; and as much for the drain before an upgrade.",
+            f"Set terminationGracePeriodSeconds and the drain timeout to at least {needs:.0f} s.",
         )

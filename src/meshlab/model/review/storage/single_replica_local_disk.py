@@ -9,9 +9,9 @@ from meshlab.model.topology import Topology
 
 SOURCES = ("https://kubernetes.io/docs/concepts/storage/volumes/#local",)
 _RESYNC = {
-    "solana": "from a snapshot within hours, with a full history never",
+    "solana": "hours from a snapshot, without the full history",
     "ethereum": "a snap sync of many hours to days",
-    "tron": "a download of a multi-terabyte snapshot, else weeks",
+    "tron": "a multi-terabyte snapshot download, or weeks without one",
 }
 
 
@@ -24,10 +24,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "single-replica-local-disk",
             "warning",
             (workload.name, machine),
-            f"{workload.name} has one replica with its data on a disk of {machine}; when {machine} is down, it is down",
-            "A pod on a local volume is tied to its node: the scheduler never moves it. While the machine is being "
-            f"repaired it waits, and after a lost disk it syncs anew: {_RESYNC[workload.role]}.",
+            f"{workload.name} has one replica on a local disk, so it is down whenever {machine} is down",
+            "A pod with a local volume cannot be rescheduled, so it waits for its node's repair. After a disk failure "
+            f"it must resync: {_RESYNC[workload.role]}.",
             f"workloads {workload.name}: replicas 1, volume local, machines {machine}",
-            "A second replica on another machine with its own disk, behind one service; or accept it, keep a recent "
-            "snapshot of the data in the site and a spare machine, and write the recovery time down.",
+            "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
+            "and a spare machine on site, and document the recovery time.",
         )

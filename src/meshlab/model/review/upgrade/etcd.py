@@ -12,10 +12,10 @@ from meshlab.model.review.voting import etcd_groups
 from meshlab.model.topology import Topology
 
 _ARGUMENTS = "cluster.etcd.extraArgs."
-_ENDS_IT = "An argument that etcd does not know ends it: each master that is upgraded is a voter less."
+_ENDS_IT = "etcd exits on unknown flags, so each control-plane node that you upgrade loses its voter."
 _NOT_AT_ONCE = (
-    " Where it was 3.5 a moment ago, wait until each member has saved a snapshot of raft (10,000 entries): 3.7.1 panics"
-    " on what 3.5 wrote into its log."
+    " If you just upgraded from 3.5, wait until each member has saved a Raft snapshot (10,000 entries): 3.7.1 panics "
+    "on log entries written by 3.5."
 )
 """Seen with 3.5.36, 3.6.16 and 3.7.1: docs/reliability.md."""
 
@@ -28,7 +28,7 @@ def _before(least: Version) -> Callable[[Topology], Concern | None]:
         if not now or now >= least[: len(now)]:
             return None
         own = bool(topology.versions.etcd)
-        evidence = f"etcd {written(now)}" + ("" if own else f", which Talos {written(talos)} brings")
+        evidence = f"etcd {written(now)}" + ("" if own else f", bundled with Talos {written(talos)}")
         members = tuple(voter for group in etcd_groups(topology) for voter in group.voters)
         return Concern(members, f"versions: {evidence}", first=least if own else patch_with(talos, least))
 
@@ -50,10 +50,10 @@ CHANGES = (
         "etcd",
         (3, 6),
         "warning",
-        "members of etcd that were removed long ago can come back and cost {parts} their quorum",
+        "previously removed etcd members can reappear and break the quorum of {parts}",
         "https://etcd.io/blog/2025/zombie_members_upgrade/",
-        "etcd 3.6 takes its members from another store than 3.5 did, and the two may differ. 3.5.26 puts that right.",
-        "Before: etcd 3.5.26 or later on all members (Talos 1.10.9 brings it), and wait until all are healthy.",
+        "etcd 3.6 reads membership from a different store than 3.5, and they can disagree. 3.5.26 fixes this.",
+        "First upgrade all members to etcd 3.5.26 or later (Talos 1.10.9) and wait until they are healthy.",
         _before((3, 5, 26)),
     ),
     Change(
@@ -61,11 +61,11 @@ CHANGES = (
         "etcd",
         (3, 6),
         "error",
-        "etcd does not start on {parts}: it has arguments of version 2 and of its proxy, which are gone",
+        "etcd will not start on {parts}: the configured v2 and proxy flags were removed",
         "https://etcd.io/docs/v3.6/upgrades/upgrade_3_6/#flags-removed",
         _ENDS_IT,
-        "Before: look with `etcdutl check v2store` of etcd 3.5.32 whether data of version 2 is left, then take the "
-        "arguments out of `cluster.etcd.extraArgs`.",
+        "First check for v2 data with `etcdutl check v2store` (etcd 3.5.32), then remove the flags from "
+        "`cluster.etcd.extraArgs`.",
         lambda topology: configured(
             topology,
             *(_ARGUMENTS + name for name in ("enable-v2", "experimental-enable-v2v3", "proxy", "proxy-*")),
@@ -76,10 +76,10 @@ CHANGES = (
         "etcd",
         (3, 7),
         "warning",
-        "the etcd of {parts} is too old to go to 3.7 member by member",
+        "the etcd version of {parts} is too old for a rolling upgrade to 3.7",
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#update-36",
-        "While members of both versions vote they must understand each other; those before 3.6.11 may not.",
-        "Before: etcd 3.6.11 or later on all members (Talos 1.12.8 and 1.13.1 bring it).",
+        "Members older than 3.6.11 may be incompatible with 3.7 members during the upgrade.",
+        "First upgrade all members to etcd 3.6.11 or later (Talos 1.12.8 or 1.13.1).",
         _before((3, 6, 11)),
     ),
     Change(
@@ -87,10 +87,10 @@ CHANGES = (
         "etcd",
         (3, 7),
         "error",
-        "etcd does not start on {parts}: all arguments --experimental-… are gone",
+        "etcd will not start on {parts}: all --experimental-* flags were removed",
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#flags-removed",
         _ENDS_IT,
-        "Before, with etcd 3.6: the same argument without `experimental-`, or the feature gate that took its place.",
+        "While still on etcd 3.6, drop the `experimental-` prefix or use the equivalent feature gate.",
         lambda topology: configured(topology, f"{_ARGUMENTS}experimental-*"),
     ),
     *(
@@ -99,10 +99,10 @@ CHANGES = (
             "etcd",
             numbers(minor),
             "info",
-            f"once all members of {{parts}} are on etcd {minor} there is no going back by changing them again",
+            f"once all members of {{parts}} run etcd {minor}, reinstalling the old version cannot roll back",
             f"https://etcd.io/docs/v{minor}/upgrades/upgrade_{minor.replace('.', '_')}/#rollback",
-            "The data is written in a new form as soon as the last member is new. Until then the old one will do.",
-            "Before: `talosctl etcd snapshot`, and keep it until the cluster has proven itself."
+            "The storage format changes when the last member is upgraded. Until then you can roll back.",
+            "First run `talosctl etcd snapshot`, and keep the snapshot until the upgrade is verified."
             + (_NOT_AT_ONCE if minor == "3.7" else ""),
             _with_etcd,
         )

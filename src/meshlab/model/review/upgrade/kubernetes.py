@@ -28,9 +28,7 @@ _OF_CADVISOR = (
     ),
     *("log-cadvisor-usage", "machine-id-file", "storage-driver-*"),
 )
-_ENDS_IT = (
-    "An argument that the kubelet does not know ends it, and with it all that is to run on the machine."
-)
+_ENDS_IT = "The kubelet exits on unknown flags, so the node cannot run pods."
 
 
 def _from_own_registry(topology: Topology) -> Concern | None:
@@ -50,10 +48,10 @@ CHANGES = (
         "kubernetes",
         (1, 34),
         "error",
-        "the kubelet does not start on {parts}: it knows no --cloud-config any more",
+        "the kubelet will not start on {parts}: --cloud-config was removed",
         _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
         _ENDS_IT,
-        "Before: take it out of `machine.kubelet.extraArgs`; a cloud's own controller reads that file.",
+        "First remove the flag from `machine.kubelet.extraArgs`; the cloud controller reads that file.",
         lambda topology: configured(topology, "machine.kubelet.extraArgs.cloud-config"),
     ),
     Change(
@@ -61,10 +59,10 @@ CHANGES = (
         "kubernetes",
         (1, 34),
         "warning",
-        "static pods of {parts} that name a Secret, a ConfigMap or a service account do not start",
+        "static pods on {parts} will not start if they reference a Secret, ConfigMap or service account",
         _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
-        "They used to run without what they named, unseen by the API server; the kubelet refuses them now.",
-        "Before: look through `machine.pods`; what needs the API belongs into a DaemonSet.",
+        "The kubelet now rejects such pods. They used to run without those objects, invisible to the API server.",
+        "First check `machine.pods`, and move pods that need API objects to a DaemonSet.",
         lambda topology: configured(topology, "machine.pods"),
     ),
     Change(
@@ -72,7 +70,7 @@ CHANGES = (
         "kubernetes",
         (1, 34),
         "info",
-        "alerts on the API server's metrics of its cache and of etcd find nothing where they go by the old labels",
+        "alerts that use the old labels of the API server's cache and etcd metrics stop matching",
         _CHANGELOG.format("1.34") + "#urgent-upgrade-notes",
     ),
     Change(
@@ -80,10 +78,10 @@ CHANGES = (
         "kubernetes",
         (1, 35),
         "error",
-        "the kubelet does not start on {parts}: it knows no --pod-infra-container-image any more",
+        "the kubelet will not start on {parts}: --pod-infra-container-image was removed",
         _CHANGELOG.format("1.35") + "#urgent-upgrade-notes",
         _ENDS_IT,
-        "Before: take it out of `machine.kubelet.extraArgs`; containerd knows its pause image.",
+        "First remove the flag from `machine.kubelet.extraArgs`; containerd sets the pause image.",
         lambda topology: configured(topology, "machine.kubelet.extraArgs.pod-infra-container-image"),
     ),
     Change(
@@ -91,10 +89,10 @@ CHANGES = (
         "kubernetes",
         (1, 35),
         "warning",
-        "a feature gate that depends on one that is off stops its component; the configuration of {parts} sets some",
+        "feature gates are set on {parts}; a component will not start if a gate depends on a disabled one",
         _CHANGELOG.format("1.35") + "#api-change",
-        "What gates depend on is checked at the start since 1.35; AllAlpha=true alone does not pass any more.",
-        "Before: hold the gates against those of the new release, and take out what is on by default by now.",
+        "Since 1.35, feature gate dependencies are checked at startup; AllAlpha=true alone now fails.",
+        "First compare your feature gates with the new release, and remove those now enabled by default.",
         lambda topology: configured(
             topology, "cluster.apiServer.extraArgs.feature-gates", "machine.kubelet.extraArgs.feature-gates"
         ),
@@ -104,10 +102,10 @@ CHANGES = (
         "kubernetes",
         (1, 35),
         "warning",
-        "kube-proxy's mode ipvs, which the configuration of {parts} asks for, will be removed",
+        "kube-proxy's ipvs mode, configured on {parts}, is deprecated",
         _CHANGELOG.format("1.35") + "#deprecation",
-        "It works with a warning for now. The release that has it no more does not start with it.",
-        "Change `cluster.proxy.mode` to nftables while both are there.",
+        "kube-proxy only warns for now, but will fail to start once ipvs mode is removed.",
+        "Change `cluster.proxy.mode` to nftables while both modes are supported.",
         lambda topology: configured(topology, "cluster.proxy.mode"),
     ),
     Change(
@@ -115,11 +113,11 @@ CHANGES = (
         "kubernetes",
         (1, 35),
         "info",
-        "a pod gets the image of {parts} only with credentials for its registry, even where the machine has it already",
+        "pods need registry credentials for the image of {parts}, even if the node has it cached",
         _CHANGELOG.format("1.35") + "#api-change",
-        "Until now an image that another pod had pulled was there for all. A pod that lived on that now waits with "
-        "ErrImagePull. A registry that asks for no credentials is not concerned.",
-        "Before: see that each pod with such an image names its imagePullSecrets.",
+        "Pods that relied on an image pulled by another pod now fail with ErrImagePull. Public registries are "
+        "unaffected.",
+        "First set imagePullSecrets on every pod that uses a private image.",
         _from_own_registry,
     ),
     Change(
@@ -135,10 +133,10 @@ CHANGES = (
         "kubernetes",
         (1, 37),
         "error",
-        "the kubelet does not start on {parts}: it has arguments of cAdvisor, which are gone",
+        "the kubelet will not start on {parts}: the configured cAdvisor flags were removed",
         _CHANGELOG.format("1.37") + "#dependency",
         _ENDS_IT,
-        "Before: take them out of `machine.kubelet.extraArgs`; of cAdvisor's only housekeeping-interval is left.",
+        "First remove all cAdvisor flags except housekeeping-interval from `machine.kubelet.extraArgs`.",
         lambda topology: configured(
             topology, *(f"machine.kubelet.extraArgs.{argument}" for argument in _OF_CADVISOR)
         ),
@@ -156,7 +154,7 @@ CHANGES = (
         "kubernetes",
         (1, 37),
         "info",
-        "objects of scheduling.k8s.io/v1alpha2 have to be deleted before",
+        "scheduling.k8s.io/v1alpha2 objects must be deleted before the upgrade",
         _CHANGELOG.format("1.37") + "#urgent-upgrade-notes",
     ),
 )

@@ -42,8 +42,8 @@ CHANGES = (
         "error",
         "{parts} does not start without --sqlite-storage-path, which has no default",
         _RELEASE.format("1.4.0"),
-        "Logs, audit and discovery are in one SQLite file since 1.4. The first start moves what was there before.",
-        "Before: give the path, on a volume that stays; leave the old storage flags as they are for that first start.",
+        "Since 1.4, logs, audit and discovery data share one SQLite file. The first start migrates old data.",
+        "Set the path to a persistent volume first, and keep the old storage flags for the first start.",
         _own,
     ),
     Change(
@@ -51,11 +51,11 @@ CHANGES = (
         "omni",
         (1, 6),
         "warning",
-        "{parts} does not start while it still has a storage flag from before 1.4",
+        "{parts} will not start with storage flags from before 1.4",
         _RELEASE.format("1.6.5"),
-        "The flags were left for the move to SQLite: --audit-log-dir, --secondary-storage-path, --log-storage-path, "
-        "--machine-log-…, --embedded-discovery-service-snapshot-path. So was what moves the data.",
-        "Before: start 1.4 once, then take the flags away.",
+        "The SQLite migration was removed along with its flags: --audit-log-dir, --secondary-storage-path, "
+        "--log-storage-path, --machine-log-…, --embedded-discovery-service-snapshot-path.",
+        "First run Omni 1.4 once, then remove the flags.",
         _own,
     ),
     Change(
@@ -63,10 +63,10 @@ CHANGES = (
         "omni",
         (1, 7),
         "warning",
-        "{parts} answers no command until somebody has accepted its license agreement",
+        "{parts} rejects all commands until its license agreement is accepted",
         "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
-        "Until then its API is closed, to pipelines and to people alike.",
-        "Give --eula-accept-name and --eula-accept-email, or accept it in the web page right after the start.",
+        "The Omni API is blocked for both users and automation until the agreement is accepted.",
+        "Pass --eula-accept-name and --eula-accept-email, or accept in the web UI after startup.",
         _own,
     ),
     Change(
@@ -76,8 +76,8 @@ CHANGES = (
         "error",
         "Omni does not start while {parts} are connected: their Talos is older than 1.6",
         _RELEASE.format("1.8.0"),
-        "Machines prove who they are by tokens of their own, which Talos has since 1.6.",
-        "Before: a newer Talos; or --join-tokens-mode=legacy for as long as that takes.",
+        "Machines authenticate with unique tokens, which need Talos 1.6 or later.",
+        "Upgrade Talos first, or use --join-tokens-mode=legacy until you have.",
         _with_talos_before((1, 6)),
     ),
     Change(
@@ -87,8 +87,8 @@ CHANGES = (
         "error",
         "Omni does not start while {parts} are registered: their Talos is older than 1.9",
         "https://docs.siderolabs.com/omni/getting-started/talos-version-support-policy",
-        "Since 1.11 the oldest Talos that Omni supports is a condition, no longer a warning.",
-        "Before: Talos 1.9 or later on every machine that this Omni has, of other clusters too.",
+        "Since 1.11, Omni enforces its minimum Talos version instead of warning.",
+        "First upgrade every machine in this Omni, including other clusters, to Talos 1.9 or later.",
         _with_talos_before((1, 9)),
     ),
     Change(
@@ -96,11 +96,11 @@ CHANGES = (
         "omni",
         (1, 14),
         "warning",
-        "{parts} does not start while it has a flag by its old name",
+        "{parts} will not start with the old flag names",
         "https://github.com/siderolabs/omni/discussions/3741",
-        "Gone are --siderolink-api-…, --embedded-discovery-service-endpoint, --debug and the image factory's settings "
+        "Removed: --siderolink-api-…, --embedded-discovery-service-endpoint, --debug and the Image Factory settings "
         "under `registries`.",
-        "Before: the new names, --machine-api-…, --embedded-discovery-service-port, --log-level; the notes have all.",
+        "First switch to --machine-api-…, --embedded-discovery-service-port and --log-level; see the release notes.",
         _own,
     ),
     Change(
@@ -108,7 +108,7 @@ CHANGES = (
         "omni",
         (1, 8),
         "info",
-        "cluster templates that take in files from outside of their folder need --allowed-dir",
+        "cluster templates that include files outside their directory need --allowed-dir",
         _RELEASE.format("1.8.0"),
     ),
     Change(
@@ -116,8 +116,8 @@ CHANGES = (
         "omni",
         (1, 8),
         "info",
-        "an Omni that was set up with `docker run` between April and August 2026 may keep its data inside the "
-        "container, and loses all of it with the old container",
+        "an Omni installed with `docker run` between April and August 2026 may store its data in the container, and "
+        "lose it all when the container is replaced",
         "https://docs.siderolabs.com/omni/self-hosted/upgrading-omni",
     ),
     Change(
@@ -125,7 +125,7 @@ CHANGES = (
         "omni",
         (1, 10),
         "info",
-        "patches that set Kubernetes' certificate authority or its service account key cannot be changed any more",
+        "patches that set the Kubernetes CA or service account key can no longer be edited",
         _RELEASE.format("1.10.0"),
     ),
 )

@@ -113,10 +113,10 @@ def _beyond_meshlab(design: Topology, step: Step, number: int) -> Iterator[Fores
         "meshlab-does-not-configure-it",
         "info",
         tuple(machine.name for machine in design.machines),
-        f"meshlab writes no configuration for Talos {written(step.after)}: `plan` and `apply` refuse the cluster then",
-        "Each minor release of Talos takes other documents, and meshlab writes only what it knows to be taken.",
-        f"data/versions.csv: Talos {written(row.lowest)} to {written(row.highest)}",
-        "Where meshlab brought the cluster up and keeps it, wait for a meshlab that knows this Talos.",
+        f"meshlab cannot configure Talos {written(step.after)}, so `plan` and `apply` will reject the cluster",
+        "Talos configuration changes with each minor release; meshlab generates it only for known releases.",
+        f"meshlab supports Talos {written(row.lowest)} to {written(row.highest)}",
+        "If meshlab manages this cluster, wait for a meshlab release that supports this Talos version.",
         row.source.partition(" ")[2],
         number,
     )
@@ -137,8 +137,8 @@ def _not_judged(topology: Topology, steps: list[Step], passed: list[Change]) -> 
         if any(not stated(part, key) for part in topology for key in (name, "versions"))
     ]
     said = [
-        f"the release notes of {names(unread)} are in no table yet" if unread else "",
-        f"which {names(assumed)} runs now is assumed, not stated" if assumed else "",
+        f"meshlab has no release notes for {names(unread)}" if unread else "",
+        f"the current version of {names(assumed)} is assumed" if assumed else "",
         *(change.message for change in passed),
     ]
     if any(said):
@@ -146,10 +146,10 @@ def _not_judged(topology: Topology, steps: list[Step], passed: list[Change]) -> 
             "not-judged",
             "info",
             tuple(site.name for site in topology.sites),
-            f"not judged: {'; '.join(filter(None, said))}",
-            "Whether that concerns you is in no spec. Which arguments the machines' configuration gives to etcd, "
-            "kubelet and API server is known only where it was imported.",
+            f"not checked: {'; '.join(filter(None, said))}",
+            "The spec does not show whether these changes affect you. Extra flags for etcd, the kubelet and the API "
+            "server are known only if the machine configuration was imported.",
             "; ".join(dict.fromkeys(change.source for change in passed)) or "versions",
-            "Look these up before the step; `meshlab import` takes Talos configurations and Omni templates.",
+            "Check these before upgrading; `meshlab import` reads Talos configurations and Omni templates.",
             step=len(steps),
         )

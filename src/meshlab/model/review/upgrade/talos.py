@@ -32,7 +32,7 @@ def _first_to_be_killed(topology: Topology) -> Concern | None:
         return None
     return Concern(
         tuple(dict.fromkeys(workload.name for _, workload in found)),
-        "; ".join(f"{w.name} wants {size(w.memory)} of {m.name}'s {size(m.memory)}" for m, w in found),
+        "; ".join(f"{w.name} requests {size(w.memory)} of {m.name}'s {size(m.memory)}" for m, w in found),
         tuple((part, "memory") for pair in found for part in pair),
     )
 
@@ -111,11 +111,11 @@ CHANGES = (
         "talos",
         (1, 12),
         "info",
-        "Talos itself ends pods when memory gets short, first of all {parts} where they have no memory limit",
+        "Talos now kills pods under memory pressure, starting with {parts} if no memory limit is set",
         f"{_DOCS}configure-your-talos-cluster/system-configuration/oom",
-        "It acts on pressure, well before the kernel would. Of the pods without a memory limit the largest goes first, "
-        "and a chain node that is killed may have to mend or sync its database.",
-        "Before: a memory limit equal to what the pod requests, as the pods have that meshlab makes; or an OOMConfig.",
+        "The Talos OOM handler acts before the kernel's and kills the largest pod without a memory limit. A killed "
+        "blockchain node may have to repair or resync its database.",
+        "First set memory limits equal to requests, as meshlab's manifests do, or add an OOMConfig.",
         _first_to_be_killed,
     ),
     Change(
@@ -123,11 +123,11 @@ CHANGES = (
         "talos",
         (1, 13),
         "warning",
-        "pods on the graphics cards of {parts} do not start until the old NVIDIA plugin is gone",
+        "GPU pods on {parts} will not start until the old NVIDIA device plugin is removed",
         f"{_UPGRADING}#nvidia-gpu-users",
-        "Talos hands out devices by CDI now; the runtime class and the device plugin of before stand in its way.",
-        "Before: uninstall the Helm release of nvidia-device-plugin and delete the RuntimeClass nvidia; after: the "
-        "GPU operator.",
+        "Talos now exposes devices through CDI, which conflicts with the old RuntimeClass and device plugin.",
+        "First uninstall the nvidia-device-plugin Helm release and delete the nvidia RuntimeClass. After the upgrade, "
+        "install the GPU Operator.",
         _with_nvidia,
     ),
     Change(
@@ -135,11 +135,11 @@ CHANGES = (
         "talos",
         (1, 14),
         "warning",
-        "the kernel arguments in the configuration of {parts} may be gone after the upgrade, and nothing says so",
+        "the upgrade may silently drop the kernel arguments configured on {parts}",
         _UPGRADING,
-        "The upgrade API that Talos has since 1.13 does not pass them to the installer. Machines that boot by GRUB, "
-        "with a configuration from before 1.12, have them from nowhere else.",
-        "Put them into the image's schematic and set grubUseUKICmdline, or upgrade with `talosctl upgrade --legacy`.",
+        "The upgrade API in Talos 1.13+ does not pass kernel arguments to the installer. This affects GRUB machines "
+        "with a configuration from before 1.12.",
+        "Add the arguments to the image schematic and set grubUseUKICmdline, or use `talosctl upgrade --legacy`.",
         lambda topology: configured(topology, "machine.install.extraKernelArgs"),
     ),
     Change(
@@ -147,10 +147,10 @@ CHANGES = (
         "talos",
         (1, 14),
         "error",
-        "Talos 1.14 runs no etcd before 3.6, and that of {parts} is older",
+        "Talos 1.14 needs etcd 3.6 or later, but an older version runs on {parts}",
         f"{_NOTES}#etcd",
-        "It starts etcd with arguments that 3.5 does not know.",
-        "Before: etcd 3.6, or none in the configuration, so that Talos brings its own.",
+        "Talos 1.14 starts etcd with flags that 3.5 does not support.",
+        "First upgrade to etcd 3.6, or unpin etcd to use the version bundled with Talos.",
         _etcd_too_old,
     ),
     Change(
@@ -158,10 +158,10 @@ CHANGES = (
         "talos",
         (1, 14),
         "warning",
-        "etcd's metrics and health are at port 2383, no longer at 2379; nobody is let in there by {parts}",
+        "etcd metrics and health checks move from port 2379 to 2383, which is blocked by {parts}",
         f"{_NOTES}#etcd",
-        "Whoever scrapes etcd from outside of the control plane sees nothing more, and alerts on it stay silent.",
-        "Before: open TCP 2383 to the same sources. After: scrape there, with the same client certificate.",
+        "Scrapes from outside the control plane will fail, and alerts on etcd metrics will not fire.",
+        "First open TCP 2383 to the same sources. After the upgrade, scrape it with the same client certificate.",
         _metrics_from_outside,
     ),
     Change(
@@ -169,11 +169,11 @@ CHANGES = (
         "talos",
         (1, 14),
         "error",
-        "etcd does not start on {parts}: its configuration has arguments that it may not have any more",
+        "etcd will not start on {parts}: some configured flags are no longer allowed",
         f"{_SOURCE}app/machined/pkg/system/services/etcd.go",
-        "Talos sets them itself now, and TLS 1.3 leaves no ciphers to choose. One argument too many and the service "
-        "fails: each master that is upgraded is a voter less.",
-        "Before: take these arguments out of `cluster.etcd.extraArgs`.",
+        "Talos now sets these flags itself, and TLS 1.3 ciphers are not configurable. Any such flag stops etcd, so "
+        "each control-plane node that you upgrade loses its voter.",
+        "First remove these flags from `cluster.etcd.extraArgs`.",
         lambda topology: configured(
             topology,
             *(
@@ -193,10 +193,10 @@ CHANGES = (
         "talos",
         (1, 14),
         "error",
-        "the API servers of {parts} do not start: their configuration sets tls-min-version",
+        "the API server will not start on {parts}: its configuration sets tls-min-version",
         f"{_SOURCE}app/machined/pkg/controllers/k8s/control_plane_final.go",
-        "Talos sets it to TLS 1.3 and makes no pod of a configuration that says otherwise.",
-        "Before: take `tls-min-version` out of `cluster.apiServer.extraArgs`.",
+        "Talos now enforces TLS 1.3 and does not create the API server pod if this is overridden.",
+        "First remove `tls-min-version` from `cluster.apiServer.extraArgs`.",
         lambda topology: configured(topology, "cluster.apiServer.extraArgs.tls-min-version"),
     ),
     Change(
@@ -204,11 +204,11 @@ CHANGES = (
         "talos",
         (1, 14),
         "warning",
-        "`ghcr.io/siderolabs/installer` has no Talos 1.14: an upgrade of {parts} to it is broken off",
+        "`ghcr.io/siderolabs/installer` has no Talos 1.14 image, so upgrading {parts} from it fails",
         f"{_UPGRADING}#talosctl-upgrade",
-        "Installers come from Image Factory alone, with the extensions of their schematic.",
-        "`talosctl upgrade --image factory.talos.dev/metal-installer/SCHEMATIC:VERSION`, with the schematic that the "
-        "machine was installed from.",
+        "Installer images now come only from Image Factory, with the extensions in their schematic.",
+        "Run `talosctl upgrade --image factory.talos.dev/metal-installer/SCHEMATIC:VERSION` with the machine's "
+        "original schematic.",
         _without_omni,
     ),
     Change(
@@ -216,11 +216,11 @@ CHANGES = (
         "talos",
         (1, 14),
         "warning",
-        "the time comes by NTS now: without a way out on TCP 4460 there is none for {parts}",
+        "time sync now uses NTS, and fails on {parts} unless outbound TCP 4460 is open",
         f"{_SOURCE}app/machined/pkg/controllers/network/timeserver_config.go",
-        "Where neither configuration nor DHCP names a time server, time.cloudflare.com is asked, now with encryption "
-        "and no longer over UDP 123 alone. A machine that boots without the time starts no etcd and no kubelet.",
-        "Before: let the machines out on TCP 4460, or name `time-servers` of your own.",
+        "Unless the configuration or DHCP sets a time server, Talos uses time.cloudflare.com with NTS, so UDP 123 "
+        "alone is not enough. Without time sync, etcd and the kubelet do not start.",
+        "First allow outbound TCP 4460, or set your own `time-servers`.",
         _time_from_the_default,
     ),
     Change(
@@ -230,8 +230,8 @@ CHANGES = (
         "error",
         "{parts} does not offer Talos 1.14",
         "https://github.com/siderolabs/omni/blob/v1.10.4/client/pkg/constants/constants.go",
-        "Each release of Omni has a newest Talos that it takes clusters to; up to Omni 1.10 that is 1.13.",
-        "Before: a later Omni, `--to omni=1.11,…`.",
+        "Omni 1.10 and earlier support Talos only up to 1.13.",
+        "Upgrade Omni first: `--to omni=1.11,…`.",
         _old_omni,
     ),
     Change(
@@ -239,10 +239,10 @@ CHANGES = (
         "talos",
         (1, 14),
         "info",
-        "{parts} offers no Talos 1.14 where it is older than 1.11; which it is, is not stated",
+        "{parts} must be 1.11 or later to offer Talos 1.14, but its version is not specified",
         "https://github.com/siderolabs/omni/blob/v1.10.4/client/pkg/constants/constants.go",
-        "Each release of Omni has a newest Talos that it takes clusters to; up to Omni 1.10 that is 1.13.",
-        "Look which Omni runs, and give `versions: {omni: …}`.",
+        "Omni 1.10 and earlier support Talos only up to 1.13.",
+        "Check your Omni version and set `versions: {omni: …}`.",
         _some_omni,
     ),
     Change(
@@ -250,7 +250,7 @@ CHANGES = (
         "talos",
         (1, 14),
         "info",
-        "clients of the API server and of etcd that do not speak TLS 1.3 are turned away",
+        "the API server and etcd reject clients without TLS 1.3",
         f"{_NOTES}#tls-1-3-minimum-version",
     ),
     Change(
@@ -258,7 +258,7 @@ CHANGES = (
         "talos",
         (1, 14),
         "info",
-        "volumes of FlexVolume drivers are not mounted",
+        "FlexVolume volumes are no longer mounted",
         f"{_NOTES}#flexvolume-host-path-removed",
     ),
 )

@@ -34,13 +34,13 @@ def asked(topology: Topology, text: str) -> Mapping[str, Version]:
         match = _ASKED.fullmatch(part)
         name, version = (match[1].lower(), numbers(match[2])) if match else ("", ())
         if not match:
-            said = f"{part.strip()[:80]!r} is no software with a version", f"for example {FORM}"
+            said = f"expected SOFTWARE=VERSION, got {part.strip()[:80]!r}", f"for example {FORM}"
         elif name not in SOFTWARE:
             near = near_names(name, SOFTWARE)
             known = f"known: {', '.join(sorted(SOFTWARE))}"
-            said = f"there are no upgrades of {name!r} here", f"did you mean {near[0]!r}?" if near else known
+            said = f"unknown software {name!r}", f"did you mean {near[0]!r}?" if near else known
         elif name in wanted:
-            said = f"{name} is named twice", ""
+            said = f"{name} is listed twice", ""
         else:
             said = _refused(SOFTWARE[name], SOFTWARE[name].now(topology), version)
             wanted[name] = version
@@ -55,16 +55,16 @@ def _refused(software: Software, now: Version, version: Version) -> tuple[str, s
     """Why one cannot go to a version, and what to do; nothing where one can."""
     title = software.title
     if not now:
-        return f"the design does not say which {title} runs", software.unsaid
+        return f"the spec does not specify the current {title} version", software.unsaid
     if version < now[: len(version)]:
         return (
-            f"{title} {written(version)} is older than {written(now)}, which runs: {software.no_way_back}",
+            f"{title} {written(version)} is older than the current {written(now)}: {software.no_way_back}",
             software.source,
         )
     if version[:2] > software.newest:
         return (
-            f"{title} {written(version)} is not known here; the newest is {written(software.newest)}",
-            "what it changes is in no table yet",
+            f"unknown {title} version {written(version)}; the newest known is {written(software.newest)}",
+            "meshlab has no release notes for that version",
         )
     return "", ""
 

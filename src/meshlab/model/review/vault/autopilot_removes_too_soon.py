@@ -27,12 +27,12 @@ def look(topology: Topology) -> Iterator[Finding]:
             "autopilot-removes-too-soon",
             "warning",
             (group.name, slowest),
-            f"{group.name} removes a voter after {duration(group.dead_server_after)} of silence; {slowest} may be away "
-            f"for {duration(away)} and come back",
-            "Dead-server cleanup takes a silent voter out of the group. Its pod comes back with the data of a member "
-            "that is none any more and must be wiped to join; until then the group is smaller, and tolerates less.",
+            f"{group.name} removes voters unreachable for {duration(group.dead_server_after)}, but {slowest} can take "
+            f"{duration(away)} to recover",
+            "After autopilot's dead-server cleanup, a returning pod must be wiped before it can rejoin. Until then, "
+            "the group tolerates fewer failures.",
             f"raft-groups {group.name}: dead-server-after; machines {slowest}: boot, repair",
-            "dead_server_last_contact_threshold: 24h, its default, and min_quorum: 3.",
+            "Set dead_server_last_contact_threshold to 24h (the default) and min_quorum to 3.",
         )
 
 

@@ -16,13 +16,12 @@ SOURCES = (
 def look(topology: Topology) -> Iterator[Finding]:
     for workload in (w for w in topology.workloads if w.role == "vault"):
         why = (
-            "A restarted Vault pod is sealed and serves nothing until a threshold of key holders has typed their "
-            "shares, pod by pod. After a rolling reboot of the masters, or one zone's power cut at night, Vault is "
-            "down for as long as it takes to wake them; automatic upgrades cannot finish."
+            "A restarted Vault pod stays sealed until enough key holders enter their shares. After a rolling reboot "
+            "or a zone power failure, Vault can be down until they respond, and automatic upgrades cannot finish."
         )
         fix = (
-            "Auto-unseal with a KMS key (seal: awskms) in the masters' region, its deletion guarded, with recovery "
-            "keys held by people; or write down who is called and how long it takes."
+            "Use auto-unseal (seal: awskms) with a deletion-protected KMS key in the control plane's region, and "
+            "distribute recovery keys. Otherwise document who is paged and how long unsealing takes."
         )
         known = stated(workload, "seal") and workload.seal != ""
         if known and workload.seal == "shamir":
@@ -30,7 +29,7 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "shamir-seal-needs-people",
                 "warning",
                 (workload.name, *workload.machines),
-                f"after every reboot of {names(workload.machines)} people must unseal the Vault pod there",
+                f"Vault must be unsealed manually after every reboot of {names(workload.machines)}",
                 why,
                 f"workloads {workload.name}: seal shamir",
                 fix,
@@ -40,8 +39,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "shamir-seal-needs-people",
                 "warning",
                 (workload.name,),
-                f"it is not stated how {workload.name} is unsealed; Vault's own default is Shamir shares, by people",
+                f"the seal type of {workload.name} is not specified; Vault defaults to manual Shamir unsealing",
                 why,
-                f"workloads {workload.name}: seal " + ("is assumed" if workload.seal else "is not given"),
+                f"workloads {workload.name}: seal " + ("is assumed" if workload.seal else "is not set"),
                 fix,
             )

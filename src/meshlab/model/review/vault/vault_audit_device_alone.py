@@ -22,9 +22,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "vault-audit-device-alone",
             "warning",
             (workload.name,),
-            f"{workload.name} has one audit device, a {device}: when that cannot be written, Vault is down",
-            "A request counts as served only when an audit device has it. One full disk or one log server that is away "
-            "stops every secret in the cluster, on all pods at once.",
+            f"{workload.name} has only one audit device ({device}); Vault is down if it cannot write to it",
+            "Vault rejects requests that it cannot audit. A full disk or unreachable log server blocks all secrets.",
             f"workloads {workload.name}: audit-devices {device}",
-            "A second device of another kind: a file on a volume of its own, and the pod's standard output.",
+            "Use two different audit devices, such as a file on its own volume and the pod's stdout.",
         )

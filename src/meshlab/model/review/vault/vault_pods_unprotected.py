@@ -16,13 +16,13 @@ def look(topology: Topology) -> Iterator[Finding]:
             "vault-pods-unprotected",
             "info",
             (workload.name,),
-            f"to be made sure when {workload.name} is deployed: probes, disruption budget, anti-affinity, service",
-            "A liveness probe that fails while sealed restarts the pod before anyone can unseal it; without a budget "
-            "of maxUnavailable 1 a drain takes two voters; without required anti-affinity two pods share a machine; "
-            "a client service that publishes not-ready pods sends a third of the requests to a sealed one (the "
-            "chart's default, vault-helm issue 430).",
+            f"when deploying {workload.name}, check its probes, disruption budget, anti-affinity and Service",
+            "A liveness probe that fails while sealed restarts the pod before it can be unsealed. Without a "
+            "disruption budget, a drain can evict two voters; without anti-affinity, two can share a node. A Service "
+            "that publishes unready pods sends a third of requests to a sealed one (the chart's default, vault-helm "
+            "issue 430).",
             f"workloads {workload.name}: the spec has no fields for these",
-            "Liveness /v1/sys/health?standbyok=true&sealedcode=204&uninitcode=204, PodDisruptionBudget maxUnavailable "
-            "1, required podAntiAffinity on hostname, publishNotReadyAddresses only on the headless service, "
-            "updateStrategy OnDelete.",
+            "Use the liveness probe /v1/sys/health?standbyok=true&sealedcode=204&uninitcode=204, a "
+            "PodDisruptionBudget with maxUnavailable 1, required podAntiAffinity on hostname, "
+            "publishNotReadyAddresses only on the headless Service, and updateStrategy OnDelete.",
         )

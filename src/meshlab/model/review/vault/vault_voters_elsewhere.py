@@ -21,9 +21,9 @@ def look(topology: Topology) -> Iterator[Finding]:
             "vault-voters-elsewhere",
             "error",
             (group.name, *(workload.name for workload in pods), *sorted(set(machines) ^ set(group.voters))),
-            f"{group.name} votes on {names(sorted(group.voters))}, its pods run on {names(machines)}",
-            "A voter of Vault's integrated storage is a pod of Vault. Which machines may fail is judged by the voters, "
-            "and pods are deployed by the other list: one of the two is wrong.",
+            f"{group.name} lists voters on {names(sorted(group.voters))}, but its pods run on {names(machines)}",
+            "Each Vault voter is a pod. Availability is computed from `voters` and pods are deployed to `machines`, "
+            "so the lists must match.",
             f"raft-groups {group.name}: voters; workloads {names([workload.name for workload in pods])}: machines",
-            "The same machines in both.",
+            "List the same machines in the Raft group and the workload.",
         )

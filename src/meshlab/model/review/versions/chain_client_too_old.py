@@ -25,10 +25,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "chain-client-too-old",
             "error",
             (workload.name,),
-            f"{workload.name} runs {name} {written(version)}; since {row.since} the main network needs "
-            f"{written(row.lowest)}",
-            "A client that does not know the rules of a fork takes the first block after it for a false one: it runs, "
-            "answers, and stands still. A database that went wrong there must be synced anew.",
-            f"workloads {workload.name}: image {workload.image}; data/versions.csv: {row.source}",
-            f"{name} {written(row.lowest)} or later; follow the client's releases, each fork has its day.",
+            f"{workload.name} runs {name} {written(version)}, but mainnet has required {written(row.lowest)} since "
+            f"{row.since}",
+            "An outdated client rejects the first block after a hard fork: it keeps responding but stops syncing, and "
+            "may need a full resync.",
+            f"workloads {workload.name}: image {workload.image}; source: {row.source}",
+            f"Upgrade to {name} {written(row.lowest)} or later, and watch its releases for fork dates.",
         )

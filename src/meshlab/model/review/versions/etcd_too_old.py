@@ -28,8 +28,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "etcd-too-old",
             "warning",
             (group.name,),
-            f"etcd {topology.versions.etcd} is older than {written(row.lowest)}, the oldest that {who} takes",
-            "Older releases lack what Talos and API servers ask for; some have faults that lose or mix up data.",
-            f"versions: etcd {topology.versions.etcd}; data/versions.csv: {row.source}",
-            "Leave `etcd` out: Talos brings the one that it was tested with.",
+            f"etcd {topology.versions.etcd} is older than {written(row.lowest)}, the minimum for {who}",
+            "Older etcd releases lack features that Talos and the API server need; some lose or corrupt data.",
+            f"versions: etcd {topology.versions.etcd}; source: {row.source}",
+            "Remove `versions.etcd` to use the version bundled with Talos.",
         )

@@ -22,8 +22,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "image-not-published",
             "error",
             (workload.name,),
-            f"{workload.name} runs {workload.image}; {repository} has none after {written(row.highest)}",
-            "The machine cannot pull what is not there: the pod waits, and a bring-up with it.",
-            f"workloads {workload.name}: image {workload.image}; data/versions.csv: {row.source}",
-            "Build the image, push it to a registry of your own, and name it there; docs/how-to.md has the recipe.",
+            f"{workload.name} uses {workload.image}, but {repository} has no images after {written(row.highest)}",
+            "The pod will be stuck in ImagePullBackOff, which blocks bring-up.",
+            f"workloads {workload.name}: image {workload.image}; source: {row.source}",
+            "Build the image, push it to your registry and update `image`; see docs/bring-up.md.",
         )

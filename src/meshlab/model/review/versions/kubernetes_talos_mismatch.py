@@ -20,10 +20,7 @@ def look(topology: Topology) -> Iterator[Finding]:
     talos, kubernetes = numbers(given.talos)[:2], numbers(given.kubernetes)[:2]
     rows = {row.version: row for row in spans() if (row.what, row.needs) == ("talos", "kubernetes")}
     machines = tuple(machine.name for machine in topology.machines)
-    why = (
-        "Talos checks the version before it starts or upgrades Kubernetes, and its manifests and settings are those of "
-        "the releases that it was tested with."
-    )
+    why = "Talos checks the Kubernetes version before starting or upgrading it, and supports only tested releases."
     evidence = f"versions: talos {given.talos}, kubernetes {given.kubernetes}; "
     row = rows.get(talos)
     if row is None:
@@ -31,10 +28,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "kubernetes-talos-mismatch",
             "info",
             machines,
-            f"it is not known which Kubernetes Talos {given.talos} runs: the table ends before it",
+            f"meshlab has no Kubernetes compatibility data for Talos {given.talos}",
             why,
-            evidence + f"data/versions.csv has Talos {written(min(rows))} to {written(max(rows))}",
-            "Look at the support matrix of that Talos, and add a row to data/versions.csv.",
+            evidence + f"meshlab has data for Talos {written(min(rows))} to {written(max(rows))}",
+            "Check the support matrix in the documentation of that Talos release.",
         )
     elif not row.has(kubernetes):
         # An import writes what it had to assume of a version into the gaps of some component.
@@ -46,10 +43,10 @@ def look(topology: Topology) -> Iterator[Finding]:
             "kubernetes-talos-mismatch",
             "info" if assumed else "error",
             machines,
-            f"Talos {given.talos} does not run Kubernetes {given.kubernetes}, only {written(row.lowest)} to "
-            f"{written(row.highest)}" + ("; one of the two is assumed, not stated" if assumed else ""),
+            f"Talos {given.talos} does not support Kubernetes {given.kubernetes}, only {written(row.lowest)} to "
+            f"{written(row.highest)}" + ("; one of the two versions is assumed" if assumed else ""),
             why,
             evidence + f"data/versions.csv: {row.source}",
-            f"Kubernetes {written(row.highest)}"
+            f"Use Kubernetes {written(row.highest)}"
             + (f", or Talos {fitting[0]} to {fitting[-1]}." if fitting else "."),
         )

@@ -24,9 +24,8 @@ def look(topology: Topology) -> Iterator[Finding]:
         "omni-asks-through-masters",
         "warning",
         (omni.name,),
-        f"Omni {version} asks machines through the masters in turn: with one master dead, others seem dead too",
-        "Questions that go by the dead one wait in vain. During an incident machines that are well pass for silent,"
-        " and what depends on them is refused.",
-        f"versions: omni {version}; since 1.7 Omni asks each machine itself",
-        "Upgrade Omni to 1.7 or later; `meshlab review --to omni=1.7` says what that takes.",
+        f"Omni {version} proxies through control-plane nodes in turn; if one is down, healthy nodes appear down",
+        "Requests through the failed node time out, so operations that need the healthy nodes are refused.",
+        f"versions: omni {version}; since 1.7 Omni contacts each machine directly",
+        "Upgrade Omni to 1.7 or later; `meshlab review --to omni=1.7` lists the steps.",
     )

@@ -26,11 +26,11 @@ def look(topology: Topology) -> Iterator[Finding]:
             "raft-without-pre-vote",
             "warning",
             (group.name, *group.voters),
-            f"{group.name} votes without pre-vote: {reason}",
-            "A member that was cut off raises its term again and again; when it is back, the others must follow that "
-            "term, and a leader that was well steps down. With one bad link of three there is no lasting leader.",
+            f"{group.name} runs without Raft pre-vote: {reason}",
+            "A partitioned member keeps raising its term, and forces a healthy leader to step down when it returns. "
+            "One bad link out of three can prevent stable leadership.",
             f"raft-groups {group.name}: {reason}",
-            "OpenBao from 2.1, Vault from 1.18, etcd from 3.5 on ask before they vote.",
+            "Use a version with pre-vote enabled: OpenBao 2.1+, Vault 1.18+ or etcd 3.5+.",
         )
 
 

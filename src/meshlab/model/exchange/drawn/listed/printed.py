@@ -28,9 +28,7 @@ def printed_nodes(words: str, file: str) -> Stated:
         parts[row["name"]] = Part(Machine, row["name"], {"role": role, **address}, f"{file}:{number}")
         versions[version_of(row["version"])] = None
     first = next(filter(None, versions), "")
-    several = (
-        f"kubernetes: the nodes have {', '.join(versions)}; {first} is taken" if len(versions) > 1 else ""
-    )
+    several = f"kubernetes: the nodes run {', '.join(versions)}; using {first}" if len(versions) > 1 else ""
     said = {"kubernetes": first} if first else {}
     return Stated(
         tuple(parts.values()), said, places=dict.fromkeys(said, file), doubts=(several,) if several else ()

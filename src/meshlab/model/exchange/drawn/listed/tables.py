@@ -88,11 +88,9 @@ def beside(rows: Sequence[Part], drawn: Sequence[Part]) -> Stated:
             said = {key: value for key, value in row.said.items() if key != "site"}
             parts.append(replace(row, said=said))
         elif row.get("role"):
-            left_out.append(f"{row.where}: {row.name} of a table: it is in no drawing")
+            left_out.append(f"{row.where}: {row.name} is in a table but not in any diagram")
         elif not drawn:
-            left_out.append(
-                f"{row.where}: {row.name} of a table or list: its role in the cluster is not plain"
-            )
+            left_out.append(f"{row.where}: {row.name} is in a table or list, but its role is unclear")
     etcd = [row for row in rows if not row.get("role") and ETCD_HOST.fullmatch(row.name)]
     doubts = () if drawn or not etcd else (etcd_apart([row.name for row in etcd], etcd[0].where),)
     return Stated(tuple(parts), left_out=tuple(left_out), doubts=doubts)

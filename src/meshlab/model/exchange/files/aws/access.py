@@ -41,13 +41,13 @@ def firewalls(resources: Resources, names: Names, file: str, left_out: list[str]
             continue
         kept = tuple(rule for rule in rules[address] if rule.sources) if address in wanted else ()
         if address in wanted and len(kept) < len(rules[address]):
-            left_out.append(f"{file}: {address}: rules whose sources are not ranges or groups of this file")
+            left_out.append(f"{file}: {address}: rules whose sources are not CIDRs or groups in this file")
         said: dict[str, Any] = {"machines": inside[address], "rules": kept}
         if address in wanted and out[address]:
             said["egress"] = tuple(rule for rule in out[address] if rule.destinations)
             if len(said["egress"]) < len(out[address]):
                 left_out.append(
-                    f"{file}: {address}: rules whose destinations are not ranges or groups of this file"
+                    f"{file}: {address}: rules whose destinations are not CIDRs or groups in this file"
                 )
         found.append(Part(Firewall, called[address], said, f"{file}: {address}"))
     return found
@@ -139,7 +139,7 @@ def _balancer(
 ) -> Part:
     name = name_of(f"{one.text('name') or one.called}-lb")
     known = tuple(sorted({int(port) for port in ports if port}))
-    doubts = () if known else ("ports: the file does not say on which ports it listens; 6443 is assumed",)
+    doubts = () if known else ("ports: the file specifies no listener ports; assuming 6443",)
     said |= {"targets": tuple(dict.fromkeys(targets)), **({"ports": known} if known else {})}
     return Part(LoadBalancer, name, said, f"{file}: {one.address}", doubts)
 

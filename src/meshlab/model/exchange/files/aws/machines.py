@@ -22,7 +22,7 @@ from meshlab.model.exchange.stated import Part, Stated
 GIB = 2.0**30
 _MOST = 10_000
 """Machines of one scaling group that are written out."""
-_ANY = "any type that has what it asks for"
+_ANY = "any type that meets its instance requirements"
 _ASIDE = re.compile(
     r"(?:^|[-_ .])(?:bastion|jump(?:box|host)?|mg[mn]t|management|nat|vpn|runner|jenkins|gitlab"
     r"|(?:ha)?proxy|lb|load[-_ ]?balancer|nfs|db|database|monitoring|ansible|sonar\w*|nexus)(?:[-_ .\d]|$)",
@@ -69,7 +69,7 @@ def stated(resources: Resources, file: str) -> Stated:
         if one.data:
             continue
         if beside_the_cluster(one.called, one.base):
-            machines.left_out.append(f"{where}: by its name it stands beside the cluster")
+            machines.left_out.append(f"{where}: the name suggests it is not a cluster node")
             continue
         name = names[one.address]
         machines.parts[one.address] = [_instance(resources, one, name, where, machines, one.address in first)]
@@ -86,8 +86,8 @@ def stated(resources: Resources, file: str) -> Stated:
     ]
     parts = (*_networks(resources, machines, found, file), *found, *groups, *lists[0], *lists[1])
     machines.left_out += [
-        f"{file}: {address}: {attribute} is {local}, which a plan does not spell out, so what it ties together"
-        " may be missing; import the state or the .tf files"
+        f"{file}: {address}: {attribute} is {local}, which a Terraform plan does not resolve, so related resources "
+        "may be missing; import the state or the .tf files"
         for (address, attribute), local in resources.unfollowed.items()
     ]
     return Stated(parts, left_out=tuple(machines.left_out))
@@ -120,7 +120,7 @@ def _instance(
     region = one.text("region") or resources.where
     if subnets and region and not zone:
         zone = f"{region}{_letter(resources, subnets[0])}"
-        doubts += (f"zone: its subnet names none; {zone} is assumed for all in {subnets[0].called}",)
+        doubts += (f"zone: the subnet has no zone; assuming {zone} for all of {subnets[0].called}",)
     if len(set(zones)) > 1:
         doubts += (f"zone: {where} is in one of {', '.join(sorted(set(zones)))}; {zone} is assumed",)
     said |= _place(region, zone, where, machines)
@@ -157,7 +157,7 @@ def _group(
     count = int(one.number("desired_capacity") or one.number("min_size"))
     of_each: tuple[str, ...] = ()
     if count and (unit := one.text("desired_capacity_type")) not in ("", "units"):
-        of_each = (f"machines: {where} wants {count} {unit} in whatever number of machines; one is assumed",)
+        of_each = (f"machines: {where} requests {count} {unit}, not an instance count; assuming one",)
         count = 1
     name = name_of(one.text("name") or one.called)
     subnets = resources.linked(one, "vpc_zone_identifier", "aws_subnet", "aws_default_subnet")
@@ -166,19 +166,19 @@ def _group(
     types = _types(one)
     kind = next(iter(types), template.text("instance_type") if template else "")
     if types:
-        of_each += (f"instance-type: {where} takes {' or '.join(types)}",)
+        of_each += (f"instance-type: {where} allows {' or '.join(types)}",)
     if not count:
-        machines.left_out.append(f"{where}: it wants no machine, or the file does not say how many")
+        machines.left_out.append(f"{where}: the instance count is zero or unspecified")
         return
     if count > _MOST:
-        machines.left_out.append(f"{where}: {count} machines, of which {_MOST} are taken")
+        machines.left_out.append(f"{where}: {count} machines, of which only {_MOST} were imported")
     made = []
     for i in range(min(count, _MOST)):
         said, doubts = _role(one, first)
-        doubts += (f"name: {where} makes {count} machines and names none", *of_each)
+        doubts += (f"name: {where} creates {count} unnamed machines", *of_each)
         if zones:
             said |= _place(resources.where, zones[i % len(zones)], where, machines)
-            doubts += ("zone: the group spreads its machines over its zones; this one is assumed here",)
+            doubts += ("zone: the group spans several zones; this machine's zone is assumed",)
         if kind and kind != _ANY:
             said["instance_type"] = kind
         if disks := _disks_of(template):
@@ -227,7 +227,7 @@ def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
     """Gives the role that one of a machine's names tells, as what is said and the doubt about it."""
     for role, pattern in (("control-plane", _CONTROL_PLANE), ("worker", _WORKER)):
         if any(map(pattern.search, names)):
-            return {"role": role}, (f"role: by its name it is taken for a {role} machine",)
+            return {"role": role}, (f"role: inferred {role} from the name",)
     return {}, ()
 
 

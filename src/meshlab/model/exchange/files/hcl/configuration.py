@@ -278,7 +278,7 @@ class _Module:
 
 def _counted(count: Any) -> Any:
     if not isinstance(count, int) or count < 0:
-        return unknown([count]) or Unknown("a count that is no whole number")
+        return unknown([count]) or Unknown("a non-integer count")
     return [(i, {"count": {"index": i}}) for i in range(min(count, _MOST))]
 
 

@@ -189,7 +189,7 @@ class _Parser:
         if heredoc := _HEREDOC.match(self.text, self.at):
             return self.heredoc(heredoc)
         if digits := self.take(_NUMBER):
-            value = number(float(digits)) if len(digits) <= 15 else Unknown("a number's digits")
+            value = number(float(digits)) if len(digits) <= 15 else Unknown("a high-precision number")
             return lambda _: value
         for begin, end, read in (("(", ")", self.expression), ("[", "]", self.items), ("{", "}", self.pairs)):
             if self.sign(begin):
@@ -258,7 +258,7 @@ class _Parser:
                 value = _item(value, key)
             else:
                 return value
-        raise InputError.single(self.file, "it is nested too deeply", "", self.line())
+        raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
 
     def names(self, value: Expression) -> Expression:
         while step := self.take(_STEP):
@@ -315,7 +315,7 @@ class _Parser:
             found = []
             for pair in items:
                 if not self.steps.take():
-                    return Unknown("a loop too long")
+                    return Unknown("an oversized loop")
                 inner = {**scope, **dict(zip(names, pair[-len(names) :], strict=True))}
                 wanted = truth(kept(inner)) if kept else True
                 if isinstance(wanted, Unknown):
@@ -342,7 +342,7 @@ class _Parser:
             self.text, begin.end()
         )
         if not end:
-            raise self.wrong(f"{begin[2]} at the end of the text")
+            raise self.wrong(f"the heredoc terminator {begin[2]}")
         lines = self.text[begin.end() : end.start()]
         inner = _Parser(_flush(lines) if begin[1] else lines, self.file)
         inner.depth, inner.steps = self.depth, self.steps
@@ -350,7 +350,7 @@ class _Parser:
             parts = inner.template(_PLAIN_LINES, lambda: inner.at >= len(inner.text))
         except InputError:
             # A template with directives: it says nothing of a design that another place does not.
-            parts = [lambda _: Unknown("a text of several lines")]
+            parts = [lambda _: Unknown("a multi-line string")]
         self.at = end.end()
         return _template([_SIGN.sub(r"\1{", part) if isinstance(part, str) else part for part in parts])
 
@@ -366,14 +366,14 @@ class _Parser:
                 strips = self.sign("~")
                 value = self.expression()
                 strips |= self.sign("~")
-                parts.append((lambda _: Unknown("a template's directive")) if strips else value)
+                parts.append((lambda _: Unknown("a template directive")) if strips else value)
                 self.must("}")
                 self.open -= 1
             elif self.text.startswith("%{", self.at):
                 self.at = self.text.find("}", self.at) + 1 or len(self.text)
-                parts.append(lambda _: Unknown("a template's directive"))
+                parts.append(lambda _: Unknown("a template directive"))
             else:
-                raise self.wrong("the end of the text in quotes")
+                raise self.wrong("a closing quote")
         return parts
 
     # -- letters
@@ -410,7 +410,7 @@ class _Parser:
     def go_deeper(self) -> None:
         self.depth += 1
         if self.depth > _DEEPEST:
-            raise InputError.single(self.file, "it is nested too deeply", "", self.line())
+            raise InputError.single(self.file, "expressions are nested too deeply", "", self.line())
 
     def line(self) -> int:
         at, line = self._counted
@@ -419,8 +419,8 @@ class _Parser:
         return self._counted[1]
 
     def wrong(self, wanted: str) -> InputError:
-        message = f"it is not HCL as Terraform has it: {wanted} is missing here"
-        return InputError.single(self.file, message, "`terraform fmt` says more", self.line())
+        message = f"not valid HCL: expected {wanted}"
+        return InputError.single(self.file, message, "run `terraform fmt` for details", self.line())
 
 
 def _choice(condition: Expression, yes: Expression, no: Expression, steps: _Steps) -> Expression:
@@ -473,7 +473,7 @@ def keyed(value: Any) -> Any:
         return sorted(value.items())
     if isinstance(value, Unknown):
         return value
-    return (Fails if value is None else Unknown)("a loop over no list")
+    return (Fails if value is None else Unknown)("a loop over a non-collection")
 
 
 def _list(values: list[Any]) -> Any:
@@ -485,7 +485,7 @@ def _map(pairs: list[tuple[Any, Any]], *, once: bool = False) -> Any:
     if missing := failure(values) or unknown(keys):
         return missing
     found = dict(zip(keys, values, strict=True))
-    return Fails("a key that comes twice") if once and len(found) < len(keys) else bounded(found)
+    return Fails("a duplicate key") if once and len(found) < len(keys) else bounded(found)
 
 
 def _grouped(pairs: list[tuple[Any, Any]]) -> Any:

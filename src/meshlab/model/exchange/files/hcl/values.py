@@ -23,7 +23,7 @@ class Unknown:
     why: str
 
 
-_TOO_LARGE = Unknown("a value too large")
+_TOO_LARGE = Unknown("an oversized value")
 
 
 class Fails(Unknown):
@@ -47,7 +47,7 @@ class Lazy:
 
     def __getitem__(self, name: str) -> Any:
         if name not in self._values:
-            self._values[name] = Unknown(f"{name}, which hangs on itself")
+            self._values[name] = Unknown(f"{name} (circular reference)")
             self._values[name] = self._work_out(name)
         return self._values[name]
 
@@ -108,8 +108,10 @@ def text(value: Any) -> Any:
         return str(value if isinstance(value, int) else int(value)).lower()
     if isinstance(value, float):
         # Terraform writes a third with 154 digits.
-        return repr(value) if re.fullmatch(r"-?[\d.]{1,12}", repr(value)) else Unknown("a number's digits")
-    return Fails("a text")
+        return (
+            repr(value) if re.fullmatch(r"-?[\d.]{1,12}", repr(value)) else Unknown("a high-precision number")
+        )
+    return Fails("a string")
 
 
 def number(value: Any) -> Any:
@@ -126,7 +128,7 @@ def number(value: Any) -> Any:
 def truth(value: Any) -> Any:
     """Gives a yes or no, also one that is written as a text."""
     said = {"true": True, "false": False}.get(value, value) if isinstance(value, str) else value
-    return said if isinstance(said, (bool, Unknown)) else Unknown("a yes or no")
+    return said if isinstance(said, (bool, Unknown)) else Unknown("a boolean")
 
 
 def alike(values: list[Any]) -> Any:
@@ -181,7 +183,7 @@ def _counted(work: Callable[[Any, Any], Any], *, exactly: bool = True) -> Callab
             return missing
         # Terraform rounds a tenth at 512 bits: 30 of them may be a little more than 3 there and less here.
         if exactly and any(side * 1024 % 1 for side in numbers):
-            return Unknown("a number's digits")
+            return Unknown("a high-precision number")
         try:
             found = work(*numbers)
         except (ZeroDivisionError, ValueError):
@@ -196,7 +198,7 @@ def _joined(decides: bool) -> Callable[[Any, Any], Any]:
 
     def done(one: Any, other: Any) -> Any:
         sides = truth(one), truth(other)
-        if any(side is decides for side in sides) and Unknown("a yes or no") not in sides:
+        if any(side is decides for side in sides) and Unknown("a boolean") not in sides:
             return decides
         return Unknown(missing.why) if (missing := unknown(sides)) else not decides
 

@@ -147,7 +147,7 @@ def _machine(config: Config, document: Document) -> None:
     document.keys("machine", "kubelet", "extraArgs")
     if document.has("machine", "install", "diskSelector"):
         document.part("machine", "install", "diskSelector")
-        config.disk = "a disk chosen by its properties", document.at("machine", "install", "diskSelector")
+        config.disk = "a disk matched by a selector", document.at("machine", "install", "diskSelector")
     for i in range(document.count("machine", "network", "interfaces")):
         interface(config, document, "machine", "network", "interfaces", i)
     nodes = document.texts("machine", "kubelet", "nodeIP", "validSubnets")
@@ -226,7 +226,7 @@ def _cluster(config: Config, document: Document) -> None:
     if ranges := tuple(text for text in map(range_of, subnets) if text):
         _set(config, document, "cluster", "etcd", advertised_subnets=ranges)
     config.left_out += [
-        f"{document.at('cluster', 'etcd')}: cluster.etcd.advertisedSubnets: what it excludes"
+        f"{document.at('cluster', 'etcd')}: cluster.etcd.advertisedSubnets: excluded subnets"
         for text in subnets
         if text.startswith("!")
     ]
@@ -345,7 +345,7 @@ def _flannel(config: Config, document: Document) -> None:
 
 def _unattended(config: Config, document: Document) -> None:
     _version(config, document, "talos", "installer", "image")
-    config.disk = "a disk chosen by its properties", document.at("provisioning")
+    config.disk = "a disk matched by a selector", document.at("provisioning")
 
 
 def volume(config: Config, document: Document) -> None:
@@ -355,7 +355,7 @@ def volume(config: Config, document: Document) -> None:
     if any(sizes):
         least, most = sizes
         wish = f"{least} to {most}" if all(sizes) else f"{least} or more" if least else f"up to {most}"
-        config.volumes[name] = f"{document.at('provisioning')} wants {wish} of a disk for {name}"
+        config.volumes[name] = f"{document.at('provisioning')} requests {wish} of disk space for {name}"
     document.part("provisioning")
     for key in ("mount", "filesystem", "encryption", "volumeType"):
         document.part(key)

@@ -106,11 +106,11 @@ def _machine(node: Node) -> list[Part]:
         doubts.append(f"name: {node.unnamed}")
     disk, place = config.disk
     if disk:
-        doubts.append(f"disks: {place} puts the system on {disk} and gives no size")
+        doubts.append(f"disks: {place} installs Talos on {disk} but gives no size")
     doubts += [f"disks: {wish}" for wish in config.volumes.values()]
     if config.role == "worker":
         doubts += [
-            f"vip: {place} gives it the shared address {address}; Talos lets masters have one, no worker"
+            f"vip: {place} assigns virtual IP {address} to a worker; Talos allows this only on the control plane"
             for address, place in config.vips.items()
         ]
     return [

@@ -40,7 +40,7 @@ class Patches:
         for i, one in enumerate(value if isinstance(value, List) else [value]):
             at = value.places[i][0] if isinstance(value, List) else line
             if not isinstance(one, Map):
-                return self.unread(config, f"{self.file}:{at}", "a patch of another form than is known")
+                return self.unread(config, f"{self.file}:{at}", "a patch in an unsupported format")
             found.append(Document(_as_map(one), self.file))
         return config.with_documents(found)
 
@@ -53,7 +53,7 @@ class Patches:
                 config = self.unread(config, where, f"the patch {name}, which cannot be read")
                 if config.kubespan is None and _TURNS_ON.search(name):
                     config.kubespan, config.places["overlay"] = True, where
-                    config.left_out[-1] += "; by its name it turns KubeSpan on"
+                    config.left_out[-1] += "; its name suggests that it enables KubeSpan"
                 return config
             return self.text(config, text, name, 0)
         return config.with_documents(self._known[name])
@@ -81,7 +81,7 @@ class Patches:
         try:
             found = found or list(_documents(text, file, before))
         except InputError:
-            return self.unread(config, f"{Path(file).name}:{before + 1}", "a patch that is no YAML")
+            return self.unread(config, f"{Path(file).name}:{before + 1}", "a patch that is not valid YAML")
         self._read[file, before, text] = found
         if not before:
             self._known[file] = found
