@@ -233,7 +233,7 @@ def test_destination_controls_and_diagram_share_one_screen(by_browser: Seen) -> 
 @pytest.mark.browser
 def test_a_held_run_survives_its_kernel_and_is_attached_to_again(by_browser: Seen) -> None:
     assert by_browser.held.startswith("Paused")
-    assert "Reattaching applies nothing twice" in by_browser.dead and "meshlab hold " in by_browser.dead
+    assert "Reattaching applies nothing twice" in by_browser.dead and "meshlab pause " in by_browser.dead
     assert by_browser.reattached == by_browser.held
 
 

@@ -312,9 +312,9 @@ def test_the_hold_command_is_there_while_a_run_is_and_short(
 ) -> None:
     plan = plan_of(step(world.path, "one", "slow"), step(world.path, "two", "named", "one"))
     panel = panel_of(plan, cluster, target)
-    assert panel.hold_command() == "" and "hold" not in panel.advice()
+    assert panel.hold_command() == "" and "meshlab pause" not in panel.advice()
     panel.apply(phrase(plan))
-    assert panel.hold_command() == f"meshlab hold {cluster.origin}"
+    assert panel.hold_command() == f"meshlab pause {cluster.origin}"
     assert panel.hold_command() in panel.advice()
     (world.path / "gate").touch()
     done(panel, monkeypatch)

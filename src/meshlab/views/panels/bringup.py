@@ -260,7 +260,7 @@ class BringUpPanel(Panel):
         if self.run is None or self.run.in_process or self.run.outcome is Outcome.DONE:
             return ""
         target = "" if self.target.name == "embedded" else f" --target {self.target.name}"
-        return f"meshlab hold {shlex.quote(self.topology.origin or 'SPEC')}{target}"
+        return f"meshlab pause {shlex.quote(self.topology.origin or 'SPEC')}{target}"
 
     def advice(self) -> str:
         """Return what to do when the kernel does not answer."""
