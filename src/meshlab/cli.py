@@ -24,6 +24,7 @@ from meshlab.commands.bringup import plans as bringup
 from meshlab.commands.bringup import status as standing
 from meshlab.commands.capacity import availability, explore, planning, report, site
 from meshlab.commands.failures import meant_for_a_person
+from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, watching
 from meshlab.commands.incidents import evidence as saved
 from meshlab.commands.incidents import group as incidents
@@ -35,6 +36,7 @@ from meshlab.model.reading import VARIABLE, Limits
 
 app = typer.Typer(
     name="meshlab",
+    cls=Group,
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode="markdown",
@@ -62,7 +64,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "apply": bringup.apply,
         "destroy": bringup.destroy,
         "status": standing.status,
-        "hold": holding.hold,
+        "pause": holding.hold,
         "drift": bringup.drift,
         "media": media.media,
         "export": export.export,
@@ -71,19 +73,9 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "restore": secrets.restore,
         "journal": journals.journal,
     },
-    "Incident": {
-        "triage": saved.triage,
-        "observe": watching.observe,
-        "advise": advising.advise,
-    },
-    "Emulate": {
-        "demo": road.demo,
-        "lab": road.lab,
-    },
-    "Trust": {
-        "validate": validation.validate,
-        "calibrate": calibration.calibrate,
-    },
+    "Incident": {"triage": saved.triage, "observe": watching.observe, "advise": advising.advise},
+    "Emulate": {"demo": road.demo, "lab": road.lab},
+    "Accuracy": {"validate": validation.validate, "calibrate": calibration.calibrate},
 }
 """The commands by the job that they belong to, in the order in which `--help` lists them."""
 GROUPS = {"Incident": {"incident": incidents.app}, "Emulate": {"emulate": emulation.app}}
@@ -96,6 +88,10 @@ for job, commands in COMMANDS.items():
     for name, command in commands.items():
         settings = PASSED_ON if name == "lab" else None
         app.command(name, rich_help_panel=job, context_settings=settings)(command)
+app.command("hold", hidden=True)(holding.hold)
+for group in (app, incidents.app, emulation.app):
+    for registered in group.registered_commands:
+        registered.cls = Command
 
 
 def _version(asked: bool) -> None:
@@ -109,7 +105,7 @@ def meshlab(
     version: Annotated[
         bool,
         typer.Option(
-            "--version", is_eager=True, callback=_version, help="say meshlab's and Python's version"
+            "--version", is_eager=True, callback=_version, help="show the meshlab and Python versions"
         ),
     ] = False,
     limits: Annotated[
@@ -118,11 +114,14 @@ def meshlab(
             "--limits",
             metavar="size=200MB,…",
             envvar=VARIABLE,
-            help="read files that are larger than usual: size, depth, values, time (see docs/reference.md)",
+            help="raise the limits on input files: size, depth, values, time",
         ),
     ] = "",
 ) -> None:
-    """Model, simulate, bring up and explain one hybrid Kubernetes cluster on Talos."""
+    """Model, simulate, provision and troubleshoot a hybrid Kubernetes cluster on Talos.
+
+    Start with `meshlab init`, or try `meshlab review reference` on the bundled example cluster.
+    """
     Limits().with_text(limits)
     if limits:
         os.environ[VARIABLE] = limits  # a runner, and whatever else is started from here, has them too

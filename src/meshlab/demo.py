@@ -60,10 +60,11 @@ class _Clock:
         return round(time.monotonic() - self._start, 1)
 
 
-def run(output: Path, say: Say) -> Result:
+def run(output: Path, say: Say, status: Say | None = None) -> Result:
     """Walks the whole road on the reference cluster and writes report, pictures and summary to a folder.
 
     What an earlier demo left, killed or not, is cleaned up first; afterwards nothing is left but the folder.
+    With `status`, which redraws a progress line, the bring-up reports phases instead of steps.
     """
     from meshlab.emulate import lifecycle
     from meshlab.incident.post_mortem import post_mortem
@@ -72,31 +73,33 @@ def run(output: Path, say: Say) -> Result:
     from meshlab.provision.cluster.records import Outcome
     from meshlab.provision.run.drive import drive
 
+    def detail(text: str) -> None:
+        if status is None or not text.startswith(("starting ", "powering on ")):
+            say(f"  {text}")
+
     clock = _Clock(say)
     spec = data_file("reference.yaml")
     output.mkdir(parents=True, exist_ok=True)
     state = state_root() / "demo"
     lifecycle.down(state)
-    with clock.part("model", "reading and reviewing the design"):
+    with clock.part("model", "Reviewing the reference cluster's design"):
         topology = load(spec)
         findings = _review(topology, output)
     try:
-        with clock.part("up", "starting the embedded world: an empty cloud, three racked machines"):
-            target = lifecycle.up(spec, state=state, progress=say)
-        with clock.part(
-            "bring-up", "bringing the cluster up through boto3, the Talos API, kubernetes and hvac"
-        ):
+        with clock.part("up", "Starting the emulator: AWS, Omni and three bare-metal machines"):
+            target = lifecycle.up(spec, state=state, progress=detail)
+        with clock.part("bring-up", "Bringing up the cluster"):
             plan = plan_bringup(topology, target)
-            attached = drive(plan, topology, target, lambda words: words, lambda text: say(f"  {text}"))
+            attached = drive(plan, topology, target, lambda words: words, detail, status=status)
             verified = attached.outcome is Outcome.DONE
-        with clock.part("incident", f"watching, taking {VICTIM}'s power away, watching what happens"):
+        with clock.part("incident", f"Recording the cluster for {WATCHED_S:.0f} s and powering off {VICTIM}"):
             incident, killed_at = _break(topology, target, state, output, say)
-        with clock.part("predict", "simulating that fault, knowing only who led before it"):
+        with clock.part("predict", "Simulating the same fault for comparison"):
             predicted = _predict(topology, incident, killed_at)
-        with clock.part("explain", "simulating every candidate cause, without telling which it was"):
+        with clock.part("explain", "Diagnosing the cause from the recording alone"):
             result = post_mortem(incident, seed=0)
     finally:
-        with clock.part("down", "taking everything down"):
+        with clock.part("down", "Removing the emulated cluster"):
             lifecycle.down(state)
     return _result(output, clock, findings, verified, predicted, result)
 
@@ -124,7 +127,7 @@ def _break(topology: Topology, target: Target, state: Path, output: Path, say: S
     def progress(now: float, end: float, silent: str) -> None:
         if silent and now < CALM_S and not waited:
             waited.append(now)
-            say(f"  {silent} is silent before anything was broken; this host may be too busy: waiting")
+            say(f"  waiting to inject the fault: no response from {silent}; this host may be too busy")
         if now >= CALM_S and not killed:
             killed.append(now)
             say(f"  {Control.of(state).call('/fault', {'fault': 'fail', 'component': VICTIM})['text']}")
@@ -135,7 +138,7 @@ def _break(topology: Topology, target: Target, state: Path, output: Path, say: S
         output / "incident",
         seconds=WATCHED_S,
         interval_s=0.5,
-        name="the demo's incident",
+        name="Demo incident",
         omni=management_call(target),
         calm_s=CALM_S,
         progress=progress,
@@ -175,8 +178,8 @@ def _result(
     write_report(result.report, output)
     seen = result.incident
     panel = IncidentPanel(seen.topology, result.report.observed, result.replay.predicted)
-    said = f"Recorded on the embedded cluster of a demo; {answer_line(result.explanation)}."
-    write_page(panel, output / "incident.html", f"{VICTIM} loses its power", said)
+    said = f"Recorded on the demo's emulated cluster; {answer_line(result.explanation)}."
+    write_page(panel, output / "incident.html", f"{VICTIM} loses power", said)
     names = ("report.html", "incident.html", "topology.png", "timeline.png", "summary.json")
     files = [output / name for name in names]
     summary = {
@@ -191,11 +194,13 @@ def _result(
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
+        f"bring-up verified: {_yes(verified)}; {VICTIM} identified as the cause: {_yes(named)};"
+        f" {clock.total:.0f} s in total",
+        answer_line(result.explanation),
+        "",
         _table(predicted),
         "This table simulates the injected fault; the report and outages.png simulate the diagnosed cause.",
-        answer_line(result.explanation),
-        f"bring-up verified: {_yes(verified)}; {VICTIM} named as the cause: {_yes(named)}; {clock.total:.0f} s in all",
-        *(str(path) for path in files),
+        f"wrote {', '.join(map(str, files))}",
     ]
     return Result(verified and named, "\n".join(lines), summary)
 

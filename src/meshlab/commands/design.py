@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from collections import Counter
 from dataclasses import replace
 from enum import StrEnum
 from pathlib import Path
@@ -13,6 +14,7 @@ import typer
 
 from meshlab.commands.output import (
     Json,
+    Seed,
     Sources,
     Spec,
     answer,
@@ -48,21 +50,19 @@ class FailOn(StrEnum):
 def review(
     spec: Spec,
     fail_on: Annotated[
-        FailOn, typer.Option(help="end with exit code 1 where there is such a finding, or a graver one")
+        FailOn, typer.Option(help="exit with 1 on a finding of at least this severity")
     ] = FailOn.error,
     to: Annotated[
         str,
         typer.Option(
-            metavar="SOFTWARE=VERSION,…",
-            help="rehearse an upgrade: what it would break, for example talos=1.14,kubernetes=1.37",
+            metavar="SOFTWARE=VERSION,…", help="check an upgrade, such as talos=1.14,kubernetes=1.37"
         ),
     ] = "",
     as_json: Json = False,
 ) -> None:
-    """Says what an expert would say of a design. Example: `meshlab review data/reference.yaml`
+    """Check a design for errors and risks. Example: `meshlab review cluster.yaml`
 
-    With `--to` it says what an upgrade would break, and in which order to go. Exit code 1 where it finds an error;
-    `--fail-on` sets another bound.
+    With `--to`, list the steps of an upgrade in order and what each would break.
     """
     from meshlab.model.review import review as review_design
     from meshlab.model.review.upgrade import rehearse
@@ -74,12 +74,14 @@ def review(
         document = rehearsal.as_json()
         lines = [f"{i}. {step}" for i, step in enumerate(rehearsal.steps, 1)]
         lines += [f"\n{_told(f, f' (step {f.step})', f.source)}".rstrip("\n") for f in rehearsal.findings]
-        nothing = "the design has these versions already"
+        nothing = "the spec already has these versions"
     else:
         findings = review_design(topology_of(spec))
         document = {"findings": [f.as_json() for f in findings]}
         lines = [_told(f) for f in findings]
         nothing = "no findings"
+    if counts := Counter(f.severity for f in findings):
+        lines.insert(0, ", ".join(f"{n} {severity}{'s' * (n > 1)}" for severity, n in counts.items()) + "\n")
     answer(document, as_json, "\n".join(lines) or nothing)
     grave = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[fail_on]
     if any(f.severity in grave for f in findings):
@@ -104,18 +106,14 @@ def show(
     sources: Sources = False,
     as_json: Json = False,
 ) -> None:
-    """Shows a topology. Example: `meshlab show data/reference.yaml --format png -o topology.png`"""
+    """Show or convert the topology. Example: `meshlab show cluster.yaml --format png -o topology.png`"""
     ready(output)
     topology = topology_of(spec)
     if as_json and form not in ("table", "node-link", "png"):
-        raise InputError.single(
-            "--json", f"--format {form} is a document of its own", "leave one of the two out"
-        )
+        raise InputError.single("--json", f"cannot be combined with --format {form}", "use only one of them")
     if form == "png":
         if output is None:
-            raise InputError.single(
-                "--format png", "a picture needs a file to go to", "add `-o topology.png`"
-            )
+            raise InputError.single("--format png", "requires an output file", "add `-o topology.png`")
         from meshlab.views.topology.plot import plot_topology
 
         with writing(output):
@@ -134,15 +132,18 @@ def show(
 
 def _exported(topology: Topology, form: str, as_json: bool, sources: bool) -> str:
     from meshlab.model.exchange import EXPORTERS
+    from meshlab.planning.provenance import describe
 
     if as_json:
         return EXPORTERS["node-link"](topology)
     if form == "table":
-        rows = [[c.name, c.kind, _fails(c), c.source if sources else ""] for c in topology]
-        return table(topology.name, ["component", "kind", "fails", "source"], rows)
+        rows = [
+            [c.name, c.kind, _fails(c), describe(c.source, urls=True) if sources else ""] for c in topology
+        ]
+        return table(topology.name, ["component", "kind", "failure rate, repair time", "source"], rows)
     if form not in EXPORTERS:
         raise InputError.single(
-            "--format", f"{form!r} is not a format", f"known: table, png, {', '.join(EXPORTERS)}"
+            "--format", f"unknown format {form!r}", f"available: table, png, {', '.join(EXPORTERS)}"
         )
     return EXPORTERS[form](topology)
 
@@ -160,10 +161,10 @@ def import_(
     designs: Annotated[
         list[Path] | None,
         typer.Argument(
-            metavar="DESIGN…",
-            help="drawings (Mermaid or PlantUML, in Markdown or alone), Omni and Cluster API templates, "
-            "Talos configurations, talconfig.yaml, topf.yaml, "
-            "Terraform configurations, plans or states, and kubectl's nodes, pods and volumes (both JSON)",
+            metavar="FILE",
+            help="Mermaid or PlantUML diagrams (also in Markdown), Omni or Cluster API templates, Talos machine"
+            " configs, talconfig.yaml, topf.yaml, Terraform source, Terraform plans or state (JSON), kubectl"
+            " nodes, pods and volumes (JSON)",
         ),
     ] = None,
     output: Annotated[Path | None, typer.Option("--output", "-o", help="the spec file to write")] = None,
@@ -172,33 +173,37 @@ def import_(
         typer.Option(
             "--live",
             metavar="TALOSCONFIG",
-            help="ask a running cluster, and keep its keys: day two is worked on it from here then",
+            help="import a running cluster and store its credentials for maintenance",
         ),
     ] = None,
     target: Annotated[
         str,
         typer.Option(
-            "--target",
-            help="with --live: `live`, or a target file; a new one reaches machines as talosctl does",
+            "--target", help="with --live: `live` or a target file (if missing, created from the talosconfig)"
         ),
     ] = "live",
     said: Annotated[
         list[str] | None,
         typer.Option(
-            "--as", metavar="BOX=KIND", help="what a box is: worker, control-plane, load-balancer, nothing …"
+            "--as",
+            metavar="BOX=KIND",
+            help="classify a diagram box: worker, control-plane, load-balancer, nothing …",
         ),
     ] = None,
-    interactive: Annotated[bool, typer.Option(help="ask what is not plain")] = False,
+    interactive: Annotated[bool, typer.Option(help="prompt for unrecognised diagram boxes")] = False,
     as_json: Json = False,
 ) -> None:
-    """Makes one spec of drawings and files, its gaps marked. Example: `meshlab import design.md -o cluster.yaml`"""
+    """Build a spec from configs, diagrams or a live cluster. Example: `meshlab import design.md -o cluster.yaml`
+
+    Assumed values are listed under `gaps` in the spec.
+    """
     from meshlab.model.exchange import import_design
     from meshlab.model.exchange.told import told
     from meshlab.model.spec import dump
 
     ready(output)
     if not designs and live is None:
-        raise InputError.single("import", "nothing to import is named", "name files, or --live TALOSCONFIG")
+        raise InputError.single("import", "no input given", "specify files or --live TALOSCONFIG")
     said_as = dict(_said_as(one) for one in said or ())
     found, where = _running(live, target) if live else (None, None)
     beside = found.stated if found else ()
@@ -230,10 +235,10 @@ def import_(
     for line in told(imported):
         say(line)
     for one in found.silent if found else ():
-        say(f"not asked: {one}")
+        say(f"could not query: {one}")
     if found and where:
         say(
-            f"its keys are kept in {where.directory}; try `meshlab status {output or 'SPEC'} --target {target}`"
+            f"credentials stored in {where.directory}; try `meshlab status {output or 'SPEC'} --target {target}`"
         )
 
 
@@ -254,7 +259,7 @@ def _running(talosconfig: Path, target: str) -> tuple[Running, Target]:
     path = Path(target)
     new = path.suffix == ".json" and not path.exists()
     where = through_its_endpoints(config, path) if new else Target.named(target)
-    with working("asking the cluster"):
+    with working("querying the cluster"):
         found = running(config, where)
     if new:
         where.save(path)
@@ -268,7 +273,7 @@ def _said_as(text: str) -> tuple[str, str]:
 
     box, _, kind = text.rpartition("=")
     if not box or kind not in AS:
-        raise InputError.single("--as", f"{text!r} does not say what a box is", f"BOX={' or BOX='.join(AS)}")
+        raise InputError.single("--as", f"expected BOX=KIND, got {text!r}", f"BOX={' or BOX='.join(AS)}")
     return box, kind
 
 
@@ -289,22 +294,20 @@ def simulate(
     scenario: Annotated[
         Path, typer.Option("--scenario", help="a scenario file, or a bundled name such as lose-master")
     ],
-    replicates: Annotated[int, typer.Option(min=1, help="how many histories to simulate")] = 100,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
-    workers: Annotated[int, typer.Option(min=1, help="processes; the answer is the same for any number")] = 1,
-    scheduler: Annotated[
-        str, typer.Option(help="replicates on a Dask cluster: its scheduler's address, tcp://HOST:8786")
-    ] = "",
+    replicates: Annotated[int, typer.Option(min=1, help="number of simulation runs")] = 100,
+    seed: Seed = 0,
+    workers: Annotated[int, typer.Option(min=1, help="number of processes; does not affect the result")] = 1,
+    scheduler: Annotated[str, typer.Option(help="run on this Dask scheduler: tcp://HOST:8786")] = "",
     measured: Annotated[
         Path | None,
-        typer.Option("--parameters", help="what `calibrate` measured (.calibration.json), or a CSV"),
+        typer.Option("--parameters", help="parameters from `calibrate` (.calibration.json) or a CSV"),
     ] = None,
     as_json: Json = False,
     horizon: Annotated[
         str | None, typer.Option(help="time to simulate instead of the scenario's horizon, for example 4h")
     ] = None,
 ) -> None:
-    """Simulates a scenario. Example: `meshlab simulate reference --scenario lose-zone`"""
+    """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
     from tqdm import tqdm
 
     from meshlab.parameters import Parameters

@@ -27,9 +27,11 @@ def meant_for_a_person(error: BaseException) -> MeshlabError | None:
     if isinstance(error, OSError) and error.errno in _PLACES:
         place = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
         why = (error.strerror or str(error)).lower()
-        return InputError.single(place, why, "make room or choose another place; $MESHLAB_STATE is for state")
+        return InputError.single(
+            place, why, "check free space and permissions, or use another path ($MESHLAB_STATE for state)"
+        )
     if isinstance(error, RecursionError):
-        return InputError.single("the input", "nests or leans on itself too deeply", "make it flatter")
+        return InputError.single("the input", "is nested too deeply or refers to itself", "reduce nesting")
     if isinstance(error, MemoryError):
-        return InputError.single("the input", "needs more memory than there is", "ask for less at once")
+        return InputError.single("the input", "needs more memory than is available", "reduce its size")
     return None

@@ -36,7 +36,7 @@ def init(
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Creates a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
+    """Create a project with a spec, scenarios and notebooks. Example: `meshlab init prod --from talconfig.yaml`
 
     Without `--from` the spec is a small starter cluster. Existing files are never overwritten.
     """

@@ -18,39 +18,24 @@ import typer
 from meshlab.model.errors import InputError, MeshlabError
 from meshlab.model.plain_text import plain
 from meshlab.views.terminal import told, width
-from meshlab.views.text_table import text_table as table
+from meshlab.views.text_table import text_table
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.planning.progress import Progress
 
-__all__ = [
-    "Json",
-    "Sources",
-    "Spec",
-    "TargetName",
-    "answer",
-    "complain",
-    "finite",
-    "hand_over",
-    "one_line",
-    "progress_bar",
-    "ready",
-    "say",
-    "span",
-    "table",
-    "target_of",
-    "topology_of",
-    "working",
-    "write",
-    "writing",
-]
+table = text_table
 
-Spec = Annotated[Path, typer.Argument(metavar="SPEC", help="a spec file, for example data/reference.yaml")]
-Json = Annotated[bool, typer.Option("--json", help="one JSON document on stdout; progress on stderr")]
-Sources = Annotated[bool, typer.Option("--sources", help="also where each number comes from")]
-TargetName = Annotated[str, typer.Option("--target", help="embedded, live, or a target file")]
+Spec = Annotated[Path, typer.Argument(metavar="SPEC", help="a spec file, or `reference` for the example")]
+Json = Annotated[bool, typer.Option("--json", help="print the result as JSON")]
+Sources = Annotated[bool, typer.Option("--sources", help="show the source of each number")]
+Samples = Annotated[int, typer.Option(min=100, help="number of Monte Carlo samples")]
+Seed = Annotated[int, typer.Option(min=0, help="random seed")]
+Verbose = Annotated[bool, typer.Option("--verbose", "-v", help="show full details")]
+TargetName = Annotated[
+    str, typer.Option("--target", help="`embedded` (the emulator), `live` or a target file")
+]
 
 
 def complain(error: MeshlabError) -> None:
@@ -98,6 +83,8 @@ def hand_over(text: str) -> None:
 
 def one_line(text: str) -> None:
     """Shows one line on a terminal in place of the one before; "" takes it away."""
+    if not sys.stderr.isatty():
+        return
     room = width(sys.stderr) - 1
     shown = plain(text, line=True)
     shown = shown if len(shown) <= room else shown[: room - 1] + "…"
@@ -139,7 +126,7 @@ def span(option: str, text: str, hint: str) -> float:
     except UnitError as error:
         raise InputError.single(option, str(error), hint) from None
     if seconds <= 0:
-        raise InputError.single(option, f"{text} is no time ahead", hint)
+        raise InputError.single(option, f"must be a positive duration, got {text}", hint)
     return seconds
 
 
@@ -148,7 +135,7 @@ def finite(option: str, value: float) -> float:
     from math import isfinite
 
     if not isfinite(value):
-        raise InputError.single(option, f"{value:g} is no number to reckon with", "give a finite one")
+        raise InputError.single(option, f"must be a finite number, got {value:g}")
     return value
 
 
@@ -159,7 +146,7 @@ def writing(file: Path) -> Iterator[None]:
         yield
     except OSError as error:
         why = (error.strerror or str(error)).lower()
-        raise InputError.single(str(file), f"cannot be written: {why}", "choose another place") from None
+        raise InputError.single(str(file), f"cannot be written: {why}", "choose another path") from None
 
 
 def ready(file: Path | None, *, folder: bool = False) -> None:
@@ -206,8 +193,8 @@ def topology_of(spec: Path) -> Topology:
         notation = notation_of(spec) if spec.is_file() else ""
         if not notation:
             raise
-        hint = f"make one of it: `meshlab import {spec} -o cluster.yaml`"
-        raise InputError.single(spec, f"this is no spec but {notation}", hint, 1) from None
+        hint = f"convert it: `meshlab import {spec} -o cluster.yaml`"
+        raise InputError.single(spec, f"expected a meshlab spec, found {notation}", hint, 1) from None
 
 
 def target_of(name: str, topology: Topology) -> Target:

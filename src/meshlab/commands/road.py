@@ -14,7 +14,7 @@ from typing import Annotated
 import typer
 
 from meshlab.commands.init import summary
-from meshlab.commands.output import Json, answer, ready, say
+from meshlab.commands.output import Json, Verbose, answer, one_line, ready, say
 from meshlab.model.errors import CheckFailed, MeshlabError
 from meshlab.model.extras import require
 
@@ -25,16 +25,15 @@ NO_QUESTION = {"disabledExtensions": {"@jupyterlab/apputils-extension:announceme
 
 
 def demo(
-    output: Annotated[
-        Path, typer.Option("--output", "-o", help="folder for report, pictures and summary")
-    ] = Path("out"),
+    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("out"),
     as_json: Json = False,
+    verbose: Verbose = False,
 ) -> None:
-    """Models, simulates, brings up, breaks and explains the reference cluster. Example: `meshlab demo`"""
+    """Bring up an emulated cluster, break it and diagnose the failure. Example: `meshlab demo`"""
     from meshlab.demo import run
 
     ready(output, folder=True)
-    result = run(output, say)
+    result = run(output, say, None if verbose else one_line)
     answer(result.summary, as_json, result.text)
     if not result.holds:
         raise typer.Exit(CheckFailed.exit_code)
@@ -42,14 +41,13 @@ def demo(
 
 def lab(
     context: typer.Context,
-    notebooks: Annotated[Path, typer.Argument(help="folder of the notebooks")] = Path("notebooks"),
+    notebooks: Annotated[Path, typer.Argument(help="notebook directory")] = Path("notebooks"),
     as_json: Json = False,
 ) -> None:
-    """Opens JupyterLab on the notebooks. Example: `meshlab lab`, `meshlab lab notebooks --port 8899 --no-browser`
+    """Open the notebooks in JupyterLab. Example: `meshlab lab`, `meshlab lab notebooks --port 8899 --no-browser`
 
-    It serves the folder above the notebooks: what they write stands in `out/` there, and their links lead to it. What
-    it does not know is passed on to JupyterLab. As root (in a container) JupyterLab wants `--allow-root` said.
-    In a folder without notebooks it offers to run `meshlab init`.
+    Serves the parent of the notebook directory; notebooks write to `out/` there. Other options are passed to
+    JupyterLab; as root, add `--allow-root`. If there are no notebooks, offers to run `meshlab init`.
     """
     given = list(context.args)
     if str(notebooks).startswith("-"):  # an option of JupyterLab where the folder was left out
@@ -60,8 +58,8 @@ def lab(
     require("jupyterlab")
     if os.geteuid() == 0 and "--allow-root" not in given:
         raise MeshlabError(
-            "JupyterLab does not run as root unless told so: meshlab lab --allow-root (whoever reaches its port acts as"
-            " root then), or run it as another user"
+            "JupyterLab refuses to run as root. Switch user, or run `meshlab lab --allow-root`, which gives"
+            " root access to anyone who can use the server"
         )
     if not notebooks.is_dir():
         _offer_init(notebooks)
@@ -84,8 +82,9 @@ def _offer_init(notebooks: Path) -> None:
 def _no_notebooks(notebooks: Path) -> MeshlabError:
     project = notebooks.parent if notebooks.name == "notebooks" else notebooks
     return MeshlabError(
-        f"there is no folder {notebooks}. Create a project with `meshlab init {shlex.quote(str(project))}`"
-        " (add `--from FILE` to import your cluster), or name a folder of notebooks"
+        f"directory {notebooks} not found. Create a project with `meshlab init"
+        f" {shlex.quote(str(project))}` (add `--from FILE` to import your cluster), or specify a notebook"
+        " directory"
     )
 
 

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import shlex
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Literal
+from typing import TYPE_CHECKING, Literal, get_args
 
 from meshlab.model.errors import InputError
 
@@ -19,6 +19,19 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
 
 Recovered = Literal["etcd", "vault"]
+OPTION_NAMES = {
+    "reseal": "migrate_seal",
+    "save": "snapshot",
+    "mend_members": "repair_members",
+    "mend_clocks": "sync_clocks",
+    "make_room": "wipe_ephemeral",
+}
+"""The option for each field of `Asked` that is named differently."""
+_MODIFIERS = ("lost", "snapshot", "leave_out")
+
+
+def _flag(field: str) -> str:
+    return "--" + OPTION_NAMES.get(field, field).replace("_", "-")
 
 
 @dataclass(frozen=True)
@@ -78,35 +91,29 @@ class Asked:
     leave_out: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
-        kinds = {
-            "--destroy": self.destroy,
-            "--recover": self.recover,
-            "--retire": self.retire,
-            "--upgrade": self.upgrade,
-            "--reboot": self.reboot,
-            "--rekey": self.rekey,
-            "--reseal": self.reseal,
-            "--rotate-ca": self.rotate_ca,
-            "--rotate-jwt": self.rotate_jwt,
-            "--save": self.save,
-            "--defragment": self.defragment,
-            "--mend-members": self.mend_members,
-            "--mend-clocks": self.mend_clocks,
-            "--make-room": self.make_room,
-        }
-        given = [option for option, value in kinds.items() if value]
+        if not (self.recover or self.save) and str(self.snapshot) in get_args(Recovered):
+            # Outside a recovery, the option names what to take a snapshot of.
+            object.__setattr__(self, "save", str(self.snapshot))
+            object.__setattr__(self, "snapshot", None)
+        given = [_flag(name) for name, value in asdict(self).items() if value and name not in _MODIFIERS]
         if len(given) > 1:
             raise InputError.single(
-                given[0], f"this and {given[1]} are two plans", f"leave {given[1]} out; it can come after"
+                given[0], f"cannot be combined with {given[1]}", "run one operation at a time"
             )
         if self.leave_out and not self.destroy:
-            raise InputError.single("--leave-out", "only a destroy leaves machines out", "add --destroy")
+            raise InputError.single(
+                "--leave-out", "applies only when destroying the cluster", "add --destroy"
+            )
         if self.lost and not (self.recover == "etcd" or self.retire):
             raise InputError.single(
-                "--lost", "this goes with another option", "add --retire MACHINE or --recover etcd"
+                "--lost",
+                "applies only when retiring a machine or recovering etcd",
+                "add --retire MACHINE or --recover etcd",
             )
         if self.snapshot and not self.recover:
-            raise InputError.single("--snapshot", "this is for a recovery", "add --recover etcd or vault")
+            raise InputError.single(
+                "--snapshot", "expected etcd or vault", "to restore from a file, add --recover etcd or vault"
+            )
 
     @classmethod
     def of(cls, plan: Plan, topology: Topology) -> Asked:
@@ -224,20 +231,8 @@ class Asked:
         """Gives the command that runs such a plan, or goes on with its run."""
         words = ["meshlab", "destroy" if self.destroy else "apply", spec]
         words += [] if target == "embedded" else ["--target", target]
-        words += [word for name in self.reboot for word in ("--reboot", name)]
-        words += ["--upgrade", self.upgrade] if self.upgrade else []
-        words += [word for name in self.retire for word in ("--retire", name)]
-        words += ["--recover", self.recover] if self.recover else []
-        words += [word for name in self.lost for word in ("--lost", name)]
-        words += ["--snapshot", str(self.snapshot)] if self.snapshot else []
-        words += ["--rekey", self.rekey] if self.rekey else []
-        words += ["--reseal"] if self.reseal else []
-        words += ["--rotate-ca", self.rotate_ca] if self.rotate_ca else []
-        words += ["--rotate-jwt"] if self.rotate_jwt else []
-        words += ["--save", self.save] if self.save else []
-        words += ["--defragment"] if self.defragment else []
-        words += ["--mend-members"] if self.mend_members else []
-        words += ["--mend-clocks"] if self.mend_clocks else []
-        words += ["--make-room", self.make_room] if self.make_room else []
-        words += [word for name in self.leave_out for word in ("--leave-out", name)]
+        for name, value in asdict(self).items():
+            if value and name != "destroy":
+                for one in value if isinstance(value, (tuple, list)) else (value,):
+                    words += [_flag(name)] if one is True else [_flag(name), str(one)]
         return shlex.join(words)

@@ -11,9 +11,10 @@ from typing import Any
 from meshlab.api.arguments import names
 from meshlab.model import InputError, Topology
 from meshlab.model.near import near_names
-from meshlab.provision.request import Asked
+from meshlab.provision.request import OPTION_NAMES, Asked
 
 _DEFAULTS = {field.name: field.default for field in fields(Asked)}
+_FIELDS = {option: field for field, option in OPTION_NAMES.items() if option not in _DEFAULTS}
 _CHOICES = {
     "mode": ("omni", "direct"),
     "upgrade": ("talos", "kubernetes"),
@@ -25,16 +26,18 @@ _CHOICES = {
 
 def request_from(topology: Topology, options: Mapping[str, Any]) -> Asked:
     """Return the request for these options. Errors name Python arguments, not command-line flags."""
-    known = ["mode", *_DEFAULTS]
+    known = ["mode", *dict.fromkeys(OPTION_NAMES.get(name, name) for name in _DEFAULTS)]
     for name in options:
-        if name not in known:
+        if name in _FIELDS and _FIELDS[name] in options:
+            raise InputError.single(name, f"cannot be combined with its former name {_FIELDS[name]}")
+        if name not in (*known, *_DEFAULTS):
             near = near_names(name, known)
             hint = f"did you mean {near[0]!r}?" if near else f"the options are {', '.join(known)}"
             raise InputError.single("plan", f"unknown option {name!r}", hint)
     values = {name: _value(topology, name, value) for name, value in options.items() if value is not None}
     values.pop("mode", None)
     try:
-        return Asked(**values)
+        return Asked(**{_FIELDS.get(name, name): value for name, value in values.items()})
     except InputError as error:
         raise InputError(
             replace(p, file=as_keywords(p.file), message=as_keywords(p.message), hint=as_keywords(p.hint))
@@ -54,7 +57,7 @@ def as_keywords(text: str) -> str:
     def keyword(found: re.Match[str]) -> str:
         return f"{found[1].replace('-', '_')}={repr(found[2]) if found[2] else ''}"
 
-    flags = "|".join(name.replace("_", "-") for name in ("mode", *_DEFAULTS))
+    flags = "|".join(name.replace("_", "-") for name in ("mode", *_DEFAULTS, *_FIELDS))
     return re.sub(rf"--({flags})\b(?: (etcd|vault|omni|direct|MACHINE)\b)?", keyword, text)
 
 
@@ -65,7 +68,7 @@ def _value(topology: Topology, name: str, value: Any) -> Any:
             message = f"must be {' or '.join(map(repr, _CHOICES[name]))}, got {value!r}"
             raise InputError.single(name, message, hint if name == "upgrade" else "")
         return value
-    if _DEFAULTS[name] is False:
+    if _DEFAULTS[_FIELDS.get(name, name)] is False:
         if not isinstance(value, bool):
             raise InputError.single(name, f"must be True or False, got {value!r}")
         return value
@@ -79,7 +82,7 @@ def _value(topology: Topology, name: str, value: Any) -> Any:
     # An empty selection must not turn into the default operation, a bring-up.
     if not machines and name not in ("lost", "leave_out"):
         raise InputError.single(name, "no machine was given")
-    if name == "make_room":
+    if name in ("wipe_ephemeral", "make_room"):
         if len(machines) > 1:
             raise InputError.single(name, f"takes one machine, got {len(machines)}")
         return machines[0]

@@ -16,10 +16,12 @@ if TYPE_CHECKING:
     from meshlab.live.secret import Secret
     from meshlab.provision.cluster.strongbox import Strongbox
 
-Approve = Annotated[str | None, typer.Option("--approve", help="the words that a real cluster asks for")]
+Approve = Annotated[
+    str | None,
+    typer.Option("--approve", metavar="PHRASE", help="confirmation phrase; prompted for if needed"),
+]
 PassphraseFile = Annotated[
-    Path | None,
-    typer.Option("--passphrase-file", help="file whose first line is the passphrase; else asked for"),
+    Path | None, typer.Option("--passphrase-file", help="read the passphrase from this file's first line")
 ]
 SHORTEST = 12
 """Characters of a passphrase: a backup may be guessed at for years."""
@@ -28,19 +30,14 @@ SHORTEST = 12
 def credentials(
     spec: Spec,
     target: TargetName = "embedded",
-    output: Annotated[Path, typer.Option("--output", "-o", help="folder for the files")] = Path(
-        "credentials"
-    ),
+    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("credentials"),
     shares: Annotated[
-        bool, typer.Option("--shares", help="also Vault's unseal shares and its root token")
+        bool, typer.Option("--shares", help="also write Vault's unseal keys and root token")
     ] = False,
     approve: Approve = None,
     as_json: Json = False,
 ) -> None:
-    """Writes kubeconfig and talosconfig to files that only their owner may read.
-
-    Example: `meshlab credentials data/reference.yaml -o credentials`
-    """
+    """Write the admin kubeconfig and talosconfig (mode 0600). Example: `meshlab credentials cluster.yaml`"""
     from meshlab.live import private_file
     from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
     from meshlab.provision.systems.vault.keys import INIT_REPLY, TO_COME
@@ -49,11 +46,7 @@ def credentials(
     where = target_of(target, topology)
     box = _box(where, topology.name)
     if where.real:
-        _insist(
-            f"credentials {topology.name}",
-            approve,
-            "who reads these files is an administrator of a real cluster",
-        )
+        _insist(f"credentials {topology.name}", approve, "these files grant admin access to a real cluster")
     texts = {}
     kubeconfig, talosconfig, reply = box.get(KUBECONFIG), box.get(TALOSCONFIG), box.get(INIT_REPLY)
     if kubeconfig is not None:
@@ -62,7 +55,7 @@ def credentials(
         texts["talosconfig"] = talosconfig.reveal_text()
     if shares and reply is None:
         raise InputError.single(
-            "--shares", "Vault has none yet: it is not initialised", "see `meshlab status`"
+            "--shares", "Vault is not initialised, so it has no unseal keys", "see `meshlab status`"
         )
     if shares and reply is not None:
         texts["vault-shares.json"] = reply.reveal_text()
@@ -71,7 +64,9 @@ def credentials(
             texts["vault-shares-to-come.json"] = to_come.reveal_text()
     if not texts:
         raise InputError.single(
-            "credentials", f"the cluster {topology.name} has none yet", "bring it up: meshlab apply SPEC"
+            "credentials",
+            f"cluster {topology.name} has no credentials yet",
+            "bring it up: meshlab apply SPEC",
         )
     output.mkdir(mode=0o700, parents=True, exist_ok=True)
     for name, text in texts.items():
@@ -87,9 +82,9 @@ def backup(
     passphrase_file: PassphraseFile = None,
     as_json: Json = False,
 ) -> None:
-    """Writes all secrets of a cluster to one file, sealed with a passphrase; keep it away from this machine.
+    """Back up the cluster's secret store. Example: `meshlab backup cluster.yaml -o secrets.backup`
 
-    Example: `meshlab backup data/reference.yaml -o strongbox.backup`
+    The file is encrypted with a passphrase; keep it off this machine. For etcd or Vault data, use `apply --snapshot`.
     """
     from meshlab.provision.cluster.strongbox import Strongbox
 
@@ -100,59 +95,56 @@ def backup(
             "backup", f"the cluster {topology.name} has no secrets yet", "see `meshlab apply`"
         )
     if output.exists():
-        raise InputError.single(
-            output, "this is there already, and no backup is overwritten", "name a new file"
-        )
+        raise InputError.single(output, "file already exists", "name a new file")
     box.fill(Strongbox(output, passphrase=_passphrase(passphrase_file, again=True)))
-    answer({"file": str(output)}, as_json, f"wrote {output}: `meshlab restore {spec} {output}` opens it")
+    answer(
+        {"file": str(output)}, as_json, f"wrote {output}; restore it with `meshlab restore {spec} {output}`"
+    )
 
 
 def restore(
     spec: Spec,
-    file: Annotated[Path | None, typer.Argument(help="what `meshlab backup` wrote")] = None,
+    file: Annotated[Path | None, typer.Argument(help="a file written by `meshlab backup`")] = None,
     target: TargetName = "embedded",
     lost: Annotated[
         bool,
-        typer.Option("--lost", help="instead of a file: there is none, go on without the cluster's keys"),
+        typer.Option(
+            "--lost", help="without a backup: create an empty store, giving up access to running machines"
+        ),
     ] = False,
     passphrase_file: PassphraseFile = None,
     approve: Approve = None,
     as_json: Json = False,
 ) -> None:
-    """Puts the secrets of a cluster back from a backup, where its strongbox is gone.
-
-    Example: `meshlab restore data/reference.yaml strongbox.backup`
-    """
+    """Restore a lost secret store from a backup. Example: `meshlab restore cluster.yaml secrets.backup`"""
     from meshlab.provision.cluster.strongbox import Strongbox
     from meshlab.provision.cluster.workspace import Workspace
 
     if (file is None) != lost:
-        raise InputError.single("restore", "this takes a backup or --lost", "see `meshlab restore --help`")
+        raise InputError.single(
+            "restore", "specify either a backup file or --lost", "see `meshlab restore --help`"
+        )
     topology = topology_of(spec)
     workspace = Workspace.of(target_of(target, topology), topology.name)
     if workspace.strongbox.exists():
         raise InputError.single(
-            workspace.strongbox,
-            "the strongbox is there, and is not overwritten",
-            "move it away if it is not the right one",
+            workspace.strongbox, "the secret store already exists", "to replace it, move it elsewhere first"
         )
     box = Strongbox(workspace.strongbox, workspace.strongbox_key)
     if file is None:
         _insist(
-            f"lost {topology.name}",
-            approve,
-            "machines that run keep the old keys, and answer to nobody any more",
+            f"lost {topology.name}", approve, "without the old keys, you cannot manage the running machines"
         )
         box.empty()
         told = (
-            "an empty strongbox was made: `meshlab destroy` takes the cloud away, with --leave-out for each machine of"
-            " your own; wipe those by hand"
+            "created an empty secret store. Run `meshlab destroy` to delete the cloud resources, with"
+            " --leave-out for each bare-metal machine; wipe those manually"
         )
     else:
         if not file.exists():
-            raise InputError.single(file, "there is no such file", "name what `meshlab backup` wrote")
+            raise InputError.single(file, "no such file", "specify a file written by `meshlab backup`")
         Strongbox(file, passphrase=_passphrase(passphrase_file)).fill(box)
-        told = f"put {len(box.names())} secrets back"
+        told = f"restored {len(box.names())} secrets"
     answer({"strongbox": str(workspace.strongbox), "names": list(box.names())}, as_json, told)
 
 
@@ -169,11 +161,13 @@ def write_kubeconfig(target: Target, cluster: str, path: Path, machine: str) -> 
     from meshlab.provision.cluster.connections import KUBECONFIG
 
     if target.real:
-        raise InputError.single("kubeconfig", "this is for the embedded cluster", "see `meshlab credentials`")
+        raise InputError.single(
+            "kubeconfig", "works only on an emulated cluster", "see `meshlab credentials`"
+        )
     found = _box(target, cluster).get(KUBECONFIG)
     if found is None:
         raise InputError.single(
-            "kubeconfig", f"the cluster {cluster} has none yet", "bring it up: meshlab apply SPEC"
+            "kubeconfig", f"cluster {cluster} has no kubeconfig yet", "bring it up: meshlab apply SPEC"
         )
     private_file.write(path, _addressed(found, target, cluster, machine))
 
@@ -220,10 +214,10 @@ def _insist(wanted: str, typed: str | None, because: str) -> None:
         They were not said.
     """
     if typed is None and sys.stdin.isatty():
-        say(f"{because}; to go on, type: {wanted}")
+        say(f"{because}; to confirm, type: {wanted}")
         typed = input("> ")
     if " ".join((typed or "").split()) != wanted:
-        raise InputError.single("--approve", because, f'say --approve "{wanted}"')
+        raise InputError.single("--approve", because, f'confirm with --approve "{wanted}"')
 
 
 def _passphrase(file: Path | None, *, again: bool = False) -> Secret[str]:
@@ -236,12 +230,12 @@ def _passphrase(file: Path | None, *, again: bool = False) -> Secret[str]:
         found = read_text(file).partition("\n")[0]
     elif sys.stdin.isatty():
         found = getpass("passphrase: ")
-        if again and getpass("again: ") != found:
-            raise InputError.single("passphrase", "the two are not the same", "try again")
+        if again and getpass("repeat passphrase: ") != found:
+            raise InputError.single("passphrase", "the passphrases do not match", "try again")
     else:
-        raise InputError.single("passphrase", "there is nobody to ask", "name a file: --passphrase-file")
+        raise InputError.single("passphrase", "cannot prompt without a terminal", "use --passphrase-file")
     if again and len(found) < SHORTEST:
         raise InputError.single(
-            "passphrase", f"it has fewer than {SHORTEST} characters", "take several words"
+            "passphrase", f"must have at least {SHORTEST} characters", "use several words"
         )
     return Secret(found, name="passphrase")

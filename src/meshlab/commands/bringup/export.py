@@ -14,14 +14,14 @@ def export(
     spec: Spec,
     mode: Annotated[
         Literal["direct", "omni"] | None,
-        typer.Option(help="who configures the machines; without it Omni, where the spec has one"),
+        typer.Option(help="configure machines directly or through Omni (default: omni if in the spec)"),
     ] = None,
-    output: Annotated[Path, typer.Option("--output", "-o", help="folder for the files")] = Path("export"),
+    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("export"),
     as_json: Json = False,
 ) -> None:
-    """Writes a design for Terraform, Omni or talosctl, and kubectl. Example: `meshlab export your.yaml`
+    """Export the spec for Terraform, Omni or talosctl, and kubectl. Example: `meshlab export cluster.yaml`
 
-    What Terraform has made of it is in place for `meshlab plan`. No live system is asked; no secret is in the files.
+    Works offline; the files contain no secrets. `meshlab plan` recognises resources that Terraform creates from them.
     """
     from meshlab.live.target import Target
     from meshlab.provision.export.files import exported
@@ -33,5 +33,7 @@ def export(
             (output / name).parent.mkdir(parents=True, exist_ok=True)
             (output / name).write_text(text, encoding="utf-8")
     written = [str(output / name) for name in files]
-    left = "what only a run can do is in none: found etcd, initialise and unseal Vault, make keys and certificates"
+    left = (
+        "not included: bootstrapping etcd, initialising and unsealing Vault, generating keys and certificates"
+    )
     answer({"files": written}, as_json, f"wrote {', '.join(written)}; {left}")

@@ -14,18 +14,16 @@ from meshlab.model.errors import InputError
 def hold(
     spec: Spec,
     target: TargetName = "embedded",
-    release: Annotated[bool, typer.Option("--release", help="take the hold away again")] = False,
+    release: Annotated[bool, typer.Option("--resume", help="resume the paused run")] = False,
     end: Annotated[
-        bool, typer.Option("--end", help="also end its runner, so that another plan can be run")
+        bool, typer.Option("--stop", help="also terminate the runner process, so that another plan can run")
     ] = False,
     as_json: Json = False,
 ) -> None:
-    """Holds the open run: what is in flight finishes, nothing more starts. Example: `meshlab hold data/reference.yaml`
+    """Pause the current run after its active steps finish. Example: `meshlab pause cluster.yaml`
 
-    The flag is in the run's journal and outlives every process. `--release` lets a runner that waits go on; where none
-    is at work, `meshlab apply` (or `destroy`) goes on with the run. `--end` is for one that waits for what never comes.
-
-    A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--end` interrupts it.
+    The pause survives restarts. If the runner process has exited, repeat `meshlab apply` (or `destroy`) to continue.
+    A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--stop` interrupts it.
     """
     from meshlab.provision.cluster.journal import Journal
     from meshlab.provision.cluster.lease import runner_alive
@@ -33,26 +31,24 @@ def hold(
     from meshlab.provision.run.attach import attach, open_runs
 
     if release and end:
-        raise InputError.single("--end", "a run that is released goes on", "leave one of the two out")
+        raise InputError.single("--stop", "cannot be combined with --resume", "use only one of them")
     topology = topology_of(spec)
     where = target_of(target, topology)
     runs = open_runs(where, topology.name)
     if not runs:
         raise InputError.single(
-            "hold", f"no run of {topology.name} is open on {where.name}", "see `meshlab apply`"
+            "pause", f"{topology.name} has no unfinished run on {where.name}", "see `meshlab apply`"
         )
     workspace = Workspace.of(where, topology.name)
     with Journal(workspace.journal) as journal:
         journal.hold(not release, by=getpass.getuser())
     if end:
-        with working(f"ending the runner of {runs[-1]}"):
+        with working(f"stopping run {runs[-1]}"):
             attach(where, topology.name, runs[-1]).end()
     alive = runner_alive(workspace)
-    said = f"{runs[-1]}: " + (
-        "released" if release else "held: nothing more is started, what is in flight finishes"
-    )
+    said = f"{runs[-1]}: " + ("resumed" if release else "paused: active steps finish, and no new steps start")
     if release and alive and attach(where, topology.name, runs[-1]).paused:
         said += "; still paused at its stop point: `meshlab status` shows how to continue"
     if not alive:
-        said += "; no runner is at work: the command that started the run goes on with it"
+        said += "; no runner process is active: to continue, repeat the command that started the run"
     answer({"run": runs[-1], "held": not release, "runner_alive": alive}, as_json, said)

@@ -11,16 +11,15 @@ from meshlab.model.errors import CheckFailed, InputError
 
 
 def journal(
-    action: Annotated[Literal["verify", "mend"], typer.Argument(help="look, or go on from a damaged one")],
+    action: Annotated[Literal["verify", "repair", "mend"], typer.Argument(help="verify or repair")],
     spec: Spec,
     target: TargetName = "embedded",
     as_json: Json = False,
 ) -> None:
-    """Checks the journal of a cluster: every row, their order, and that none is missing; names the first broken entry.
+    """Verify or repair the journal of a cluster's runs. Example: `meshlab journal verify cluster.yaml`
 
-    `mend` puts a damaged one aside and goes on with what is whole; the next plan finds the rest by looking.
-
-    Example: `meshlab journal verify data/reference.yaml`
+    `verify` reports the first altered, missing or reordered entry. `repair` archives a damaged journal and keeps its
+    intact entries; the next plan reads the remaining state from the live systems.
     """
     from meshlab.provision.cluster.journal import Journal, JournalDamaged
     from meshlab.provision.cluster.mend import mend
@@ -32,15 +31,18 @@ def journal(
     workspace = Workspace.of(target_of(target, topology), topology.name)
     if not workspace.journal.exists():
         raise InputError.single(
-            "journal", f"nothing was ever run on {topology.name} there", "see `meshlab apply`"
+            "journal", f"no run of {topology.name} is recorded for this target", "see `meshlab apply`"
         )
     box = Strongbox(workspace.strongbox, workspace.strongbox_key)
-    if action == "mend":
+    if action != "verify":
         done = mend(workspace, box.names())
         if workspace.strongbox.exists():
             with Journal(workspace.journal) as anew:
                 seal_anew(anew, box)
-        text = f"{done.rows} rows are whole and kept; the damaged journal is {done.aside}; see `meshlab plan {spec}`"
+        text = (
+            f"kept {done.rows} intact entries; archived the damaged journal as {done.aside}; next: `meshlab"
+            f" plan {spec}`"
+        )
         answer({"rows": done.rows, "aside": str(done.aside)}, as_json, text)
         return
     try:
@@ -49,5 +51,7 @@ def journal(
             rows = len(found.records())
     except JournalDamaged as error:
         raise CheckFailed(str(error)) from None
-    text = f"{rows} rows, each as it was written" + ("" if sealed else "; nothing was sealed yet")
+    text = f"journal is intact: {rows} entries" + (
+        "" if sealed else "; the secret store has no checkpoint yet to detect a rewritten journal"
+    )
     answer({"rows": rows, "sealed": sealed}, as_json, text)

@@ -14,14 +14,14 @@ from meshlab.model.errors import InputError
 def media(
     spec: Spec,
     target: TargetName = "embedded",
-    output: Annotated[Path, typer.Option("--output", "-o", help="folder for the files")] = Path("media"),
+    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("media"),
     as_json: Json = False,
 ) -> None:
-    """Writes what racked machines boot with to join Omni: kernel arguments, and a schematic for the Image Factory.
+    """Write the boot settings with which bare-metal machines join Omni.
 
-    Both hold the join token of the run that waits for the machines: only their owner may read the files.
+    Example: `meshlab media cluster.yaml --target prod.json`
 
-    Example: `meshlab media your.yaml --target prod.json`
+    The kernel arguments and the Image Factory schematic contain the current run's join token (file mode 0600).
     """
     from meshlab.live import private_file, yaml_text
     from meshlab.live.secret import Secret
@@ -31,14 +31,14 @@ def media(
 
     topology = topology_of(spec)
     where = target_of(target, topology)
-    with working(f"asking Omni of {where.name}"), opened(where, topology.name) as context:
+    with working(f"querying Omni on {where.name}"), opened(where, topology.name) as context:
         kept = context.strongbox.get(JOIN_TOKEN)
         with context.connections.omni() as omni:
             if kept is None or kept.reveal_text() not in valid_tokens(omni, topology.name):
                 raise InputError.single(
                     "media",
-                    f"there is no join token of {topology.name} that lets machines in",
-                    f"a run makes one and waits for the machines: meshlab apply {spec} --mode omni",
+                    f"cluster {topology.name} has no valid Omni join token",
+                    f"start a bring-up to create one: meshlab apply {spec} --mode omni",
                 )
             arguments = omni.join_arguments(Secret(kept.reveal_text(), name=JOIN_TOKEN)).reveal()
     extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
@@ -50,7 +50,7 @@ def media(
         private_file.write(output / name, text)
     written = [str(output / name) for name in files]
     said = (
-        f"wrote {', '.join(written)}: boot each racked machine from a Talos {topology.versions.talos} image with these "
-        "arguments; the token in them ends after two days, or once all machines are in"
+        f"wrote {', '.join(written)}: boot each bare-metal machine from a Talos {topology.versions.talos}"
+        " image with these arguments; the token expires after two days, or once all machines have joined"
     )
     answer({"files": written}, as_json, said)

@@ -30,7 +30,7 @@ def remove_vault_peer(machine: str, state: Path | None = None) -> None:
     running = next((one["running"] for one in status(state)["machines"] if one["name"] == machine), ())
     pod = next((pod for pod in _pods(state) if f"pod-{vault.NAMESPACE}-{pod}-vault" in running), None)
     if pod is None:
-        raise InputError.single("emulate remove-peer", f"no Vault runs on {machine[:60]}")
+        raise InputError.single("emulate remove-peer", f"no Vault pod is running on {machine[:60]}")
     _by_the_active(lambda client: client.remove_peer(pod), state)
 
 
@@ -50,15 +50,15 @@ def _by_the_active(do: Callable[[VaultClient], None], state: Path | None) -> str
                 if client.health().active:
                     do(client)
                     return pod
-    raise MeshlabError("no pod of Vault is active")
+    raise MeshlabError("no active Vault pod found")
 
 
 def stop_instance(machine: str, state: Path | None = None) -> str:
     """Stops the instance of a machine; gives its id."""
     instances = {one["name"]: str(one["instance"]) for one in status(state)["machines"] if one["instance"]}
     if machine not in instances:
-        hint = f"these have one: {', '.join(instances) or 'none'}"
-        raise InputError.single("emulate stop", f"{machine[:60]} has no instance", hint)
+        hint = f"EC2 machines: {', '.join(instances) or 'none'}"
+        raise InputError.single("emulate stop", f"{machine[:60]} is not an EC2 instance", hint)
     with closing(AwsSession.to(Target.embedded(state or select()))) as aws:
         compute.stop(aws, instances[machine])
     return instances[machine]

@@ -3,26 +3,24 @@
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal
 
 import typer
 
-Approve = Annotated[
-    str | None, typer.Option("--approve", help="the words that approve the plan, as `plan` prints them")
-]
-Yes = Annotated[bool, typer.Option("--yes", help="approve without typing; only on the embedded cluster")]
+
+def _operation(flag: str, text: str, metavar: str | None = None) -> Any:
+    return typer.Option(flag, help=text, metavar=metavar, rich_help_panel="Maintenance (instead of bring-up)")
+
+
+Approve = Annotated[str | None, typer.Option(metavar="PHRASE", help="confirmation phrase printed by `plan`")]
+Yes = Annotated[bool, typer.Option("--yes", help="skip the confirmation (emulated clusters only)")]
 Override = Annotated[
     str | None,
     typer.Option(
-        "--override", help="the words that overrule the guard's refusal of this plan, as it prints them"
+        metavar="PHRASE", help="phrase from `plan` that overrides failed safety checks; risks quorum loss"
     ),
 ]
-Until = Annotated[
-    str | None,
-    typer.Option(
-        "--until", metavar="STEP", help="run up to and including this step (an id from `plan`), then pause"
-    ),
-]
+Until = Annotated[str | None, typer.Option(metavar="STEP", help="pause after this step (an id from `plan`)")]
 OneStep = Annotated[bool, typer.Option("--step", help="run the next step, then pause")]
 PauseBeforeIrreversible = Annotated[
     bool,
@@ -31,103 +29,74 @@ PauseBeforeIrreversible = Annotated[
         help="pause before a step that cannot be undone; repeat the command to confirm that step",
     ),
 ]
-Reboot = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--reboot", help="instead of bring-up: reboot this machine; again for more, one after the other"
-    ),
-]
-Upgrade = Annotated[
-    Literal["talos", "kubernetes"] | None,
-    typer.Option(
-        "--upgrade",
-        help="instead of bring-up: upgrade this to the version that the spec names, one machine after the other",
-    ),
-]
+Machines = list[str] | None
+Software = Literal["talos", "kubernetes"] | None
+Store = Literal["etcd", "vault"] | None
+Reboot = Annotated[Machines, _operation("--reboot", "reboot machines one at a time (repeatable)", "MACHINE")]
+Upgrade = Annotated[Software, _operation("--upgrade", "rolling upgrade to the version in the spec")]
 Retire = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--retire", help="instead of bring-up: take this machine out of the cluster; again for more"
+    Machines,
+    _operation(
+        "--retire", "remove a machine and wipe or terminate it, destroying its data (repeatable)", "MACHINE"
     ),
 ]
 Recover = Annotated[
-    Literal["etcd", "vault"] | None,
-    typer.Option("--recover", help="instead of bring-up: bring this back, after it lost its quorum for good"),
+    Store,
+    _operation(
+        "--recover",
+        "rebuild after permanent quorum loss from surviving data or --snapshot FILE; later writes are lost."
+        " For etcd, this wipes EPHEMERAL on the control-plane nodes",
+    ),
 ]
 Lost = Annotated[
-    list[str] | None,
-    typer.Option(
-        "--lost", help="with --retire or --recover: a machine that is gone for good; again for more"
+    Machines,
+    _operation(
+        "--lost", "with --retire or --recover etcd: a permanently lost machine (repeatable)", "MACHINE"
     ),
 ]
 Snapshot = Annotated[
     Path | None,
-    typer.Option(
+    _operation(
         "--snapshot",
-        help="with --recover: a snapshot, in place of what is still there: a file, or a saved copy by its name",
+        "take an encrypted snapshot of etcd or vault. With --recover: the snapshot (file or stored name)"
+        " that replaces all current data",
+        "etcd|vault|FILE",
     ),
 ]
+Save = Annotated[Store, typer.Option("--save", hidden=True)]
 Rekey = Annotated[
     str | None,
-    typer.Option(
-        "--rekey",
-        help="instead of bring-up: new unseal shares for Vault; 3/5 for 5 of which any 3 are enough",
-    ),
+    _operation("--rekey", "replace Vault's unseal keys, invalidating the old; 3/5 means any 3 of 5", "K/N"),
 ]
-Reseal = Annotated[
-    bool,
-    typer.Option("--reseal", help="instead of bring-up: migrate Vault to the seal that the spec names"),
-]
+Reseal = Annotated[bool, _operation("--migrate-seal", "migrate Vault to the seal type in the spec")]
 RotateCa = Annotated[
-    Literal["talos", "kubernetes"] | None,
-    typer.Option(
-        "--rotate-ca",
-        help="instead of bring-up: a new certificate authority for this, and an end for the present one",
-    ),
+    Software, _operation("--rotate-ca", "rotate this CA; credentials issued by the old CA stop working")
 ]
 RotateJwt = Annotated[
-    bool,
-    typer.Option(
-        "--rotate-jwt", help="instead of bring-up: a new secret between the clients of each Ethereum node"
-    ),
+    bool, _operation("--rotate-jwt", "replace the Engine API secret and restart each Ethereum node")
 ]
-Save = Annotated[
-    Literal["etcd", "vault"] | None,
-    typer.Option("--save", help="instead of bring-up: keep a sealed copy of what this holds"),
-]
-Defragment = Annotated[
-    bool,
-    typer.Option(
-        "--defragment",
-        help="instead of bring-up: give back what etcd's databases do not use, and let a full etcd write again",
-    ),
-]
+Defragment = Annotated[bool, _operation("--defragment", "defragment etcd and clear its NOSPACE alarm")]
 MendMembers = Annotated[
     bool,
-    typer.Option(
-        "--mend-members",
-        help="instead of bring-up: take stale members out of etcd, and let masters without a vote join anew",
+    _operation(
+        "--repair-members",
+        "remove stale etcd members; rejoin non-voting control-plane nodes, wiping their EPHEMERAL and etcd data",
     ),
 ]
-MendClocks = Annotated[
-    bool,
-    typer.Option("--mend-clocks", help="instead of bring-up: set the clocks that are off, each by a reboot"),
-]
+MendClocks = Annotated[bool, _operation("--sync-clocks", "reboot each machine whose clock is skewed")]
 MakeRoom = Annotated[
     str | None,
-    typer.Option(
-        "--make-room", help="instead of bring-up: empty this machine's full system volume (images, logs)"
+    _operation(
+        "--wipe-ephemeral", "wipe EPHEMERAL (images, logs and the node's etcd data) and reboot", "MACHINE"
     ),
 ]
 By = Annotated[
     Literal["direct", "omni"] | None,
-    typer.Option(
-        "--mode",
-        help="who configures the machines: Omni, which they join, or meshlab directly (as it was begun, else as the "
-        "spec has it)",
-    ),
+    typer.Option(help="configure machines directly or through Omni (default: as before, or as in the spec)"),
 ]
 LeaveOut = Annotated[
-    list[str] | None,
-    typer.Option("--leave-out", help="a dead machine that the destroy does not wait for; again for more"),
+    Machines,
+    typer.Option(
+        metavar="MACHINE", help="when destroying, skip this dead machine; it is not wiped (repeatable)"
+    ),
 ]

@@ -3,43 +3,21 @@
 from __future__ import annotations
 
 import sys
+from dataclasses import fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.bringup import shown
+from meshlab.commands.bringup import options, shown
 from meshlab.commands.bringup.asked import Asked
-from meshlab.commands.bringup.options import (
-    Approve,
-    By,
-    Defragment,
-    LeaveOut,
-    Lost,
-    MakeRoom,
-    MendClocks,
-    MendMembers,
-    OneStep,
-    Override,
-    PauseBeforeIrreversible,
-    Reboot,
-    Recover,
-    Rekey,
-    Reseal,
-    Retire,
-    RotateCa,
-    RotateJwt,
-    Save,
-    Snapshot,
-    Until,
-    Upgrade,
-    Yes,
-)
 from meshlab.commands.output import (
     Json,
     Spec,
     TargetName,
+    Verbose,
     answer,
+    one_line,
     ready,
     say,
     table,
@@ -64,48 +42,42 @@ if TYPE_CHECKING:
 def plan(
     spec: Spec,
     target: TargetName = "embedded",
-    reboot: Reboot = None,
-    upgrade: Upgrade = None,
-    retire: Retire = None,
-    recover: Recover = None,
-    lost: Lost = None,
-    snapshot: Snapshot = None,
-    rekey: Rekey = None,
-    reseal: Reseal = False,
-    rotate_ca: RotateCa = None,
-    rotate_jwt: RotateJwt = False,
-    save: Save = None,
-    defragment: Defragment = False,
-    mend_members: MendMembers = False,
-    mend_clocks: MendClocks = False,
-    make_room: MakeRoom = None,
+    reboot: options.Reboot = None,
+    upgrade: options.Upgrade = None,
+    retire: options.Retire = None,
+    recover: options.Recover = None,
+    lost: options.Lost = None,
+    snapshot: options.Snapshot = None,
+    rekey: options.Rekey = None,
+    reseal: options.Reseal = False,
+    rotate_ca: options.RotateCa = None,
+    rotate_jwt: options.RotateJwt = False,
+    save: options.Save = None,
+    defragment: options.Defragment = False,
+    mend_members: options.MendMembers = False,
+    mend_clocks: options.MendClocks = False,
+    make_room: options.MakeRoom = None,
     destroy: Annotated[
-        bool, typer.Option("--destroy", help="instead of bring-up: what `meshlab destroy` would do")
+        bool, typer.Option("--destroy", help="preview `meshlab destroy`: delete the cluster and its data")
     ] = False,
-    leave_out: LeaveOut = None,
-    mode: By = None,
-    every: Annotated[
-        bool, typer.Option("--all", help="also the steps that find all as it should be")
-    ] = False,
-    why: Annotated[bool, typer.Option("--why", help="also why each step is there")] = False,
+    leave_out: options.LeaveOut = None,
+    mode: options.By = None,
+    every: Annotated[bool, typer.Option("--all", help="show unchanged steps and full diffs")] = False,
+    why: Annotated[bool, typer.Option("--why", help="show the reason for each step")] = False,
     output: Annotated[
-        Path | None, typer.Option("--output", "-o", help="file to save the plan to; with --policy a folder")
+        Path | None, typer.Option("--output", "-o", help="file for the plan; with --policy, a directory")
     ] = None,
     graph: Annotated[
-        Path | None,
-        typer.Option("--graph", help="also a picture (PNG) of which step waits for which"),
+        Path | None, typer.Option("--graph", help="write the step dependency graph as a PNG")
     ] = None,
     policy: Annotated[
-        bool,
-        typer.Option(
-            "--policy", help="only what running it must be allowed: IAM policy, RBAC and Vault policy"
-        ),
+        bool, typer.Option("--policy", help="show only the IAM, RBAC and Vault policies that the plan needs")
     ] = False,
     as_json: Json = False,
 ) -> None:
-    """Says what bring-up (`--upgrade`, `--reboot`, `--destroy`) would do, step by step; changes nothing.
+    """Preview a bring-up or maintenance operation without changing anything.
 
-    Example: `meshlab plan data/reference.yaml`, `meshlab plan data/reference.yaml --reboot master-2`
+    Example: `meshlab plan cluster.yaml`, `meshlab plan reference --reboot master-2`
     """
     from meshlab.provision.guard.observed import verdicts
     from meshlab.provision.plan.preview import rows, summary
@@ -114,35 +86,17 @@ def plan(
     from meshlab.provision.systems.operations import operation_for
     from meshlab.provision.systems.rights import told
 
-    asked = Asked(
-        reboot=tuple(reboot or ()),
-        upgrade=upgrade,
-        retire=tuple(retire or ()),
-        recover=recover,
-        lost=tuple(lost or ()),
-        snapshot=snapshot,
-        rekey=rekey or "",
-        reseal=reseal,
-        rotate_ca=rotate_ca,
-        rotate_jwt=rotate_jwt,
-        save=save,
-        defragment=defragment,
-        mend_members=mend_members,
-        mend_clocks=mend_clocks,
-        make_room=make_room or "",
-        destroy=destroy,
-        leave_out=tuple(leave_out or ()),
-    )
+    asked = _request(locals())
     topology = topology_of(spec)
     where = target_of(target, topology)
     ready(output, folder=policy)
     ready(graph)
     if graph and policy:
-        raise InputError.single("--graph", "--policy gives the policies alone", "leave one of the two out")
+        raise InputError.single("--graph", "cannot be combined with --policy", "use only one of them")
     if policy:
         _policies(asked.plan(topology, where, mode, looked=False), topology, where, output, as_json)
         return
-    with working(f"looking at {where.name}"):
+    with working(f"reading the state of {where.name}"):
         made = asked.plan(topology, where, mode)
         judged = verdicts(made, topology, where)
     now = standing(where, topology.name)
@@ -162,11 +116,11 @@ def plan(
     text = "\n".join(
         [
             *shown.standing(now),
+            summary(made),
             shown.steps(made, listed, every=every, why=why),
             *shown.diffs(made, listed, every=every),
             *shown.unseen(made),
             *shown.passed_over(made, topology),
-            summary(made),
             *cautions(made),
             *_refused(made, judged),
             *shown.left_out(made, asked.leave_out),
@@ -179,69 +133,54 @@ def plan(
 def apply(
     spec: Spec,
     target: TargetName = "embedded",
-    reboot: Reboot = None,
-    upgrade: Upgrade = None,
-    retire: Retire = None,
-    recover: Recover = None,
-    lost: Lost = None,
-    snapshot: Snapshot = None,
-    rekey: Rekey = None,
-    reseal: Reseal = False,
-    rotate_ca: RotateCa = None,
-    rotate_jwt: RotateJwt = False,
-    save: Save = None,
-    defragment: Defragment = False,
-    mend_members: MendMembers = False,
-    mend_clocks: MendClocks = False,
-    make_room: MakeRoom = None,
-    mode: By = None,
-    approve: Approve = None,
-    override: Override = None,
-    yes: Yes = False,
+    reboot: options.Reboot = None,
+    upgrade: options.Upgrade = None,
+    retire: options.Retire = None,
+    recover: options.Recover = None,
+    lost: options.Lost = None,
+    snapshot: options.Snapshot = None,
+    rekey: options.Rekey = None,
+    reseal: options.Reseal = False,
+    rotate_ca: options.RotateCa = None,
+    rotate_jwt: options.RotateJwt = False,
+    save: options.Save = None,
+    defragment: options.Defragment = False,
+    mend_members: options.MendMembers = False,
+    mend_clocks: options.MendClocks = False,
+    make_room: options.MakeRoom = None,
+    mode: options.By = None,
+    approve: options.Approve = None,
+    override: options.Override = None,
+    yes: options.Yes = False,
     as_json: Json = False,
-    until: Until = None,
-    step: OneStep = False,
-    pause_before_irreversible: PauseBeforeIrreversible = False,
+    until: options.Until = None,
+    step: options.OneStep = False,
+    pause_before_irreversible: options.PauseBeforeIrreversible = False,
+    verbose: Verbose = False,
 ) -> None:
-    """Brings the cluster up (or upgrades it, or reboots machines), or goes on with an interrupted run.
+    """Bring up the cluster, run a maintenance operation, or resume a run.
 
-    Shows the plan in short and asks; a script says --yes or --approve. Ctrl-C holds the run, the same command goes on.
+    Example: `meshlab apply cluster.yaml --yes`
 
-    With --until or --step it pauses there and exits with 0; without them it runs all remaining steps.
-
-    Example: `meshlab apply data/reference.yaml --yes`
+    Shows a summary of the plan and asks for confirmation; scripts use `--approve` or `--yes`. Ctrl-C pauses the run,
+    and the same command resumes it. With `--until` or `--step` it pauses there and exits with 0.
     """
     from meshlab.provision.run.drive import Pace
 
-    asked = Asked(
-        reboot=tuple(reboot or ()),
-        upgrade=upgrade,
-        retire=tuple(retire or ()),
-        recover=recover,
-        lost=tuple(lost or ()),
-        snapshot=snapshot,
-        rekey=rekey or "",
-        reseal=reseal,
-        rotate_ca=rotate_ca,
-        rotate_jwt=rotate_jwt,
-        save=save,
-        defragment=defragment,
-        mend_members=mend_members,
-        mend_clocks=mend_clocks,
-        make_room=make_room or "",
-    )
+    asked = _request(locals())
     topology = topology_of(spec)
     where = target_of(target, topology)
-    with working(f"looking at {where.name}"):
+    with working(f"reading the state of {where.name}"):
         made = asked.plan(topology, where, mode)
     for line in shown.passed_over(made, topology):
         say(line)
-    run = _run(made, topology, where, approve, yes, override, Pace(until, step, pause_before_irreversible))
+    pace = Pace(until, step, pause_before_irreversible)
+    run = _run(made, topology, where, approve, yes, override, pace, verbose)
     verified = ", verified" if run.plan.purpose == "bring-up" else ""
     left = (
-        f"; now take {', '.join(asked.retire)} out of the spec, or `apply` brings it back"
+        f"; now remove {', '.join(asked.retire)} from the spec, or the next `apply` adds it again"
         if asked.retire
-        else "; now `apply`, so that a master that is made later fits this seal"
+        else "; now run `meshlab apply`, so that future control-plane nodes use the new seal"
         if asked.reseal
         else ""
     )
@@ -251,37 +190,42 @@ def apply(
 def destroy(
     spec: Spec,
     target: TargetName = "embedded",
-    mode: By = None,
-    approve: Approve = None,
-    override: Override = None,
-    leave_out: LeaveOut = None,
-    yes: Yes = False,
+    mode: options.By = None,
+    approve: options.Approve = None,
+    override: options.Override = None,
+    leave_out: options.LeaveOut = None,
+    yes: options.Yes = False,
     as_json: Json = False,
-    until: Until = None,
-    step: OneStep = False,
-    pause_before_irreversible: PauseBeforeIrreversible = False,
+    until: options.Until = None,
+    step: options.OneStep = False,
+    pause_before_irreversible: options.PauseBeforeIrreversible = False,
+    verbose: Verbose = False,
 ) -> None:
-    """Takes everything of the cluster away and proves it. Shows what goes, and asks.
+    """Permanently delete the cluster and its data. Example: `meshlab destroy cluster.yaml --yes`
 
-    Example: `meshlab destroy data/reference.yaml --yes`
+    Deletes the cloud resources and wipes the bare-metal machines, including etcd, Vault and workload data, then
+    verifies the removal. Shows a summary and asks for confirmation first.
     """
     from meshlab.provision.run.drive import Pace
 
     asked = Asked(destroy=True, leave_out=tuple(leave_out or ()))
     topology = topology_of(spec)
     where = target_of(target, topology)
-    with working(f"looking at {where.name}"):
+    with working(f"reading the state of {where.name}"):
         made = asked.plan(topology, where, mode)
     for line in shown.left_out(made, asked.leave_out):
         say(line)
-    run = _run(made, topology, where, approve, yes, override, Pace(until, step, pause_before_irreversible))
-    _report(run, asked.command(str(spec), target), as_json, "done: nothing is left")
+    pace = Pace(until, step, pause_before_irreversible)
+    run = _run(made, topology, where, approve, yes, override, pace, verbose)
+    _report(run, asked.command(str(spec), target), as_json, "done: cluster destroyed")
 
 
-def drift(spec: Spec, target: TargetName = "embedded", mode: By = None, as_json: Json = False) -> None:
-    """Says where live systems and spec differ. Example: `meshlab drift data/reference.yaml`
+def drift(
+    spec: Spec, target: TargetName = "embedded", mode: options.By = None, as_json: Json = False
+) -> None:
+    """Compare the live systems with the spec. Example: `meshlab drift cluster.yaml`
 
-    Exit code 1 where something differs; 3 where nothing was seen to differ but something could not be looked at.
+    Exits with 1 if they differ, or with 3 if no difference was found but something could not be checked.
     """
     from meshlab.provision.bringup import drift as look
 
@@ -299,30 +243,37 @@ def drift(spec: Spec, target: TargetName = "embedded", mode: By = None, as_json:
         raise typer.Exit(CheckFailed.exit_code if found.differences else LiveError.exit_code)
 
 
+def _request(arguments: dict[str, Any]) -> Asked:
+    """Build the request from a command's arguments, which are named after its fields."""
+    given = {one.name: arguments[one.name] for one in fields(Asked) if arguments.get(one.name)}
+    given |= {name: tuple(value) for name, value in given.items() if isinstance(value, list)}
+    return Asked(**given)
+
+
 def _drift_told(found: Drift) -> str:
     """The differences one by one; what could not be looked at in one line each kind."""
     if not found:
         return "no drift"
     rows = [[d.step, d.title, d.text] for d in found.differences]
     count = len(rows)
-    lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no difference was seen"]
+    lines = [f"{count} difference{'' if count == 1 else 's'}" if rows else "no differences found"]
     if rows:
-        lines = [table(lines[0], ["step", "what", "difference"], rows)]
+        lines = [table(lines[0], ["step", "description", "difference"], rows)]
     if found.below:
         names = ", ".join(d.step for d in found.below[:4]) + (" …" if len(found.below) > 4 else "")
-        lines.append(f"{len(found.below)} steps below that could not be looked at before: {names}")
+        lines.append(f"{len(found.below)} dependent steps could not be checked: {names}")
     if found.unseen:
         rows = [[d.step, d.title, d.text] for d in found.unseen]
-        lines.append(table("nobody answered for", ["step", "what", "why"], rows))
+        lines.append(table("not checked (no response)", ["step", "description", "reason"], rows))
     return "\n".join(lines)
 
 
-def bring_up(spec: Path, target: Target) -> Attached:
+def bring_up(spec: Path, target: Target, verbose: bool = False) -> Attached:
     """Plans, approves and applies on an embedded cluster; what `emulate up --cluster` and the demo do."""
     from meshlab.provision.bringup import plan_bringup
 
     topology = topology_of(spec)
-    return _run(plan_bringup(topology, target), topology, target, None, yes=True)
+    return _run(plan_bringup(topology, target), topology, target, None, yes=True, verbose=verbose)
 
 
 def _document(made: Plan, rows: list[dict[str, Any]]) -> dict[str, Any]:
@@ -347,14 +298,18 @@ def _refused(made: Plan, judged: dict[str, Verdict]) -> list[str]:
     from meshlab.provision.cluster.approval import phrase
 
     refused = [f"{name}: {verdict.text}" for name, verdict in judged.items() if verdict.ruling == "refused"]
-    return [*refused, f'to overrule that as well: --override "{phrase(made, "override")}"'] if refused else []
+    return (
+        [*refused, f'to override the safety check, add: --override "{phrase(made, "override")}"']
+        if refused
+        else []
+    )
 
 
 def _how_to_approve(made: Plan, command: str, begun: bool) -> str:
     from meshlab.provision.cluster.approval import phrase
 
     if begun:
-        return f"to go on with it: {command}"
+        return f"to continue: {command}"
     return f'to run it: {command} --approve "{phrase(made)}"' if made.changes else "nothing to change"
 
 
@@ -366,6 +321,7 @@ def _run(
     yes: bool,
     override: str | None = None,
     pace: Pace | None = None,
+    verbose: bool = False,
 ) -> Attached:
     """Runs a plan, approved as the caller said."""
     from meshlab.provision.run.brief import brief
@@ -380,6 +336,7 @@ def _run(
         override=override,
         show=lambda verdicts: say(brief(made, verdicts)),
         pace=pace,
+        status=None if verbose else one_line,
     )
 
 
@@ -389,16 +346,18 @@ def _typed(made: Plan, target: Target, typed: str | None, yes: bool, wanted: str
     if yes:
         if target.real:
             raise InputError.single(
-                "--yes", "a real target is not changed without the words", f'--approve "{wanted}"'
+                "--yes", "a real cluster requires the confirmation phrase", f'--approve "{wanted}"'
             )
         return wanted
     command = wanted.split()[0]
     if not sys.stdin.isatty():
         raise InputError.single(
-            command, f"this changes {len(made.changes)} things", f'approve with --approve "{wanted}"'
+            command,
+            f"a plan with {len(made.changes)} changes needs approval",
+            f'approve with --approve "{wanted}"',
         )
     same = "--destroy" if command == "destroy" else "with the same options"
-    say(f"every step: `meshlab plan` {same}; to approve, type: {wanted}")
+    say(f"for details, run `meshlab plan` {same}; to approve, type: {wanted}")
     return input("> ")
 
 

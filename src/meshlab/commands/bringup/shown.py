@@ -29,8 +29,16 @@ def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool)
     idle = [row for row in rows if row["step"] not in changing and row["action"] != "check"]
     hidden = [] if every else [row for row in rows if row in done or row in idle]
     if not changing and not every:
-        return f"all {len(rows)} steps find everything as it should be: --all shows them"
-    columns = ["what", "will", "takes", "USD a month", "mind", *(["why"] if why else []), "step"]
+        return f"all {len(rows)} steps are up to date: --all shows them"
+    columns = [
+        "description",
+        "action",
+        "duration",
+        "USD per month",
+        "risk",
+        *(["why"] if why else []),
+        "step",
+    ]
     left = [row for row in rows if row not in hidden]
     cells = [
         [
@@ -46,7 +54,7 @@ def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool)
     ]
     lines = [table("plan", columns, cells)]
     if hidden:
-        lines.append(f"{len(hidden)} more are done, or find everything as it should be: --all shows them")
+        lines.append(f"{len(hidden)} more steps are done or up to date: --all shows them")
     return "\n".join([*lines, *_explained(left)])
 
 
@@ -73,8 +81,8 @@ def standing(now: Standing | None, plan: Plan | None = None) -> list[str]:
 
 def _will(made: Plan, row: dict[str, Any]) -> str:
     if row.get("stands") in SETTLED:
-        return "done already"
-    return "not looked at" if row["step"] in made.unlooked else str(row["action"])
+        return "already done"
+    return "not checked" if row["step"] in made.unlooked else str(row["action"])
 
 
 def _takes(value: float) -> str:
@@ -85,7 +93,7 @@ def _takes(value: float) -> str:
 
 def _dollars(row: dict[str, Any]) -> str:
     if row["usd_per_month"] is None:
-        return "not known"
+        return "unknown"
     sign = -1 if row["action"] == "delete" else 1
     return f"{sign * row['usd_per_month']:+,.2f}" if row["usd_per_month"] else ""
 
@@ -108,6 +116,10 @@ def _explained(rows: Sequence[dict[str, Any]]) -> list[str]:
     lines = [f"guard: {word} - it {GUARD_WORDS[word]}" for word in GUARD_WORDS if word in said]
     final = any(row["irreversible"] for row in rows)
     return [
-        *(["irreversible - done once in this cluster's life, never retried blindly"] if final else []),
+        *(
+            ["irreversible: cannot be undone, and is never retried without checking its result"]
+            if final
+            else []
+        ),
         *lines,
     ]

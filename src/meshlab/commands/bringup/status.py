@@ -43,12 +43,12 @@ def status(
     follow: Annotated[
         bool,
         typer.Option(
-            "--follow", help="first watch whoever is at work, from any computer, until the end; it only reads"
+            "--follow", help="first follow the active run, even one on another computer (read-only)"
         ),
     ] = False,
     as_json: Json = False,
 ) -> None:
-    """Says how the run stands, who holds it and what is up. Example: `meshlab status data/reference.yaml`"""
+    """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
     from meshlab.provision.cluster.workspace import ClientsRequired
     from meshlab.provision.run import others
     from meshlab.provision.run.standing import standing
@@ -59,13 +59,15 @@ def status(
         for line in others.following(topology, where):
             say(line)
     now = standing(where, topology.name)
-    with working(f"asking the machines of {topology.name}"):
+    with working(f"querying the machines of {topology.name}"):
         up, alarms = _up(topology, where)
         chains, other = _chains(topology, where), others.at_work(topology, where)
         troubles = _troubles(topology, where) if up else {}
     rooted = authorities(topology, where)
     certificate, ours = vault_certificate(topology, where), access(topology, where)
-    lines = [now.sentence() if now else f"no run of {topology.name} was begun on {where.name} from here"]
+    lines = [
+        now.sentence() if now else f"no run of {topology.name} on {where.name} is recorded on this computer"
+    ]
     if now and now.open:
         lines += now.pause_notes()
         if now.in_process:
@@ -76,24 +78,27 @@ def status(
         lines.append(other)
     if up is None:
         lines.append(
-            "what is up cannot be asked: there are no credentials of it here (it was not brought up)"
+            "cannot check the machines: no credentials are stored here; bring up or import the cluster first"
         )
     else:
         groups = [group.name for group in topology.raft_groups]
-        rows = [[name, *states.values()] for name, states in up.items()]
+        rows = [
+            [name, *(s.replace("no part", "not participating") for s in states.values())]
+            for name, states in up.items()
+        ]
         lines.append(table(f"{topology.name} on {where.name}", ["machine", "Talos API", *groups], rows))
-    lines += [f"{group} complains of {', '.join(named)}" for group, named in alarms.items()]
+    lines += [f"{group} alarms: {', '.join(named)}" for group, named in alarms.items()]
     if any("NOSPACE" in named for named in alarms.values()):
         words = Asked(defragment=True).command(str(spec), target)
-        lines.append(f"it is full, and nothing can be written to Kubernetes: `{words}` makes room")
+        lines.append(f"etcd is full, so Kubernetes rejects writes: run `{words}` to free space")
     lines += told(troubles, lambda asked: asked.command(str(spec), target))
     lines += [f"{pod}: {node.told()}" for pod, node in chains.items()]
     if certificate:
         ends, renewed = certificate["ends"], certificate["renewed_from"]
-        lines.append(f"Vault's certificate ends on {ends}; from {renewed} on `apply` renews it")
+        lines.append(f"Vault's certificate expires on {ends}; `apply` renews it from {renewed}")
     if ours and ours["renewed_from"] <= f"{datetime.now(UTC):%Y-%m-%d}":
         words = Asked().command(str(spec), target)
-        lines.append(f"the credentials for Talos and Kubernetes end on {ours['ends']}: `{words}` renews them")
+        lines.append(f"the Talos and Kubernetes credentials expire on {ours['ends']}: `{words}` renews them")
     lines += _how_to_rotate(rooted, spec, target)
     following = {pod: {"behind_s": node.behind, "left_s": node.left} for pod, node in chains.items()}
     run = now.to_dict() if now else None
@@ -134,9 +139,9 @@ def _how_to_go_on(begun: Plan, spec: Path, where: Target, target: str, stops: st
             topology = load(file)
             asked = Asked.of(begun, topology)
             if asked.plan(topology, where, mode, looked=False).run == begun.run:
-                return f"to go on with it: {asked.command(str(file), target)}{stops}"
+                return f"to continue: {asked.command(str(file), target)}{stops}"
     return (
-        "no command goes on with it, for it was begun from Python or by another version of meshlab:"
+        "this run was started from Python or by another meshlab version and cannot be resumed here:"
         f" `{asked.command(str(spec), target)}` makes a new plan"
     )
 
@@ -145,8 +150,8 @@ def _how_to_rotate(ends: dict[str, str], spec: Path, target: str) -> list[str]:
     """Names the command that replaces a certificate authority in its last year."""
     soon = f"{datetime.now(UTC) + LAST_YEAR:%Y-%m-%d}"
     return [
-        f"the certificate authority of {of.capitalize()} ends on {day}, and with it everybody's access:"
-        f" `{Asked(rotate_ca=of).command(str(spec), target)}` replaces it"  # type: ignore[arg-type]
+        f"the {of.capitalize()} CA expires on {day}, which locks out all clients: rotate it with"
+        f" `{Asked(rotate_ca=of).command(str(spec), target)}`"  # type: ignore[arg-type]
         for of, day in ends.items()
         if day <= soon
     ]
@@ -159,7 +164,7 @@ def _troubles(topology: Topology, where: Target) -> dict[str, Troubles]:
         try:
             return now.troubles
         except MeshlabError as error:
-            say(f"clocks and volumes were not looked at: {error}")
+            say(f"could not check clocks and volumes: {error}")
             return {}
 
 

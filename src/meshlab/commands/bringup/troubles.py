@@ -22,11 +22,11 @@ def told(found: Mapping[str, Troubles], command: Callable[[Asked], str]) -> Iter
             yield f"the clock of {name} is {one.clock}. {WAY_TO_THE_TIME}"
         elif one.clock_is_off:
             yield (
-                f"the clock of {name} is {one.clock}: leases and certificates go by it. Talos sets it within 34"
-                f" minutes, `{command(Asked(mend_clocks=True))}` now. Certificates that it takes for expired, or for"
-                " not valid yet, are good again then: do not issue them anew"
+                f"the clock of {name} is {one.clock}, which affects leases and certificates. Talos corrects it"
+                f" within 34 minutes; `{command(Asked(mend_clocks=True))}` does so now by rebooting. Do not"
+                " reissue certificates that it rejects as expired or not yet valid"
             )
         for place, share in sorted(one.used.items()):
             if share >= FULL:
-                own = f"images, logs and etcd are there. `{command(Asked(make_room=name))}` empties it"
+                own = f"`{command(Asked(make_room=name))}` wipes it (images, logs, any etcd data) and reboots"
                 yield f"{place} of {name} is {share:.0%} full: {own if place == OF_THE_SYSTEM else OF_A_WORKLOAD}"

@@ -11,7 +11,7 @@ import typer
 
 from meshlab.commands.capacity import sampling
 from meshlab.commands.capacity.crews import AskedCrews, told_crews, with_crews
-from meshlab.commands.output import Json, answer, ready, say, span, table, topology_of, working, write
+from meshlab.commands.output import Json, Seed, answer, ready, say, span, table, topology_of, working, write
 from meshlab.model.errors import InputError
 
 if TYPE_CHECKING:
@@ -23,67 +23,65 @@ _SAY_EVERY_S = 10.0
 
 def availability(
     spec: Annotated[
-        Path | None, typer.Argument(metavar="SPEC", help="a spec file, for example data/reference.yaml")
+        Path | None, typer.Argument(metavar="SPEC", help="a spec file, or `reference` for the example")
     ] = None,
     files: Annotated[
-        list[Path] | None,
-        typer.Argument(metavar="[F…]", help="more fault trees, after --open-psa F"),
+        list[Path] | None, typer.Argument(metavar="FILE", help="further files for --open-psa")
     ] = None,
-    service: Annotated[str | None, typer.Option("--service", help="one service instead of all")] = None,
+    service: Annotated[str | None, typer.Option("--service", help="analyse one service in detail")] = None,
     mission: Annotated[
-        str | None, typer.Option("--mission", help="also for a mission that begins with all well: 30d, 12h")
+        str | None,
+        typer.Option(
+            "--mission",
+            metavar="PERIOD",
+            help="also compute outage risk over this period (30d), starting healthy",
+        ),
     ] = None,
     export: Annotated[
         Path | None, typer.Option("--export-open-psa", help="write the service's fault tree to this file")
     ] = None,
     open_psa: Annotated[
-        list[Path] | None, typer.Option("--open-psa", help="fault trees to answer instead of a spec")
+        list[Path] | None, typer.Option("--open-psa", help="solve Open-PSA fault trees instead of a spec")
     ] = None,
     top: Annotated[
-        str | None,
-        typer.Option("--top", metavar="GATE", help="with --open-psa: this gate, not every top gate"),
+        str | None, typer.Option("--top", metavar="GATE", help="with --open-psa: solve only this gate")
     ] = None,
     no_cut_sets: Annotated[
         bool, typer.Option("--no-cut-sets", help="with --open-psa: do not count minimal cut sets")
     ] = False,
     timeout: Annotated[
-        float, typer.Option(min=0.1, help="with --open-psa: seconds to read, and for each top gate")
+        float, typer.Option(min=0.1, help="with --open-psa: seconds allowed for parsing and per top gate")
     ] = 60.0,
     samples: Annotated[
-        int | None, typer.Option(min=1, help="also sample: that many worlds, beside the exact answer")
+        int | None, typer.Option(min=1, help="cross-check with this many Monte Carlo samples")
     ] = None,
     half_width: Annotated[
-        str | None, typer.Option("--half-width", help="also sample, to this 95 % half-width: 1e-6, or 10%")
+        str | None,
+        typer.Option("--half-width", help="sample until the 95 % interval has this half-width: 1e-6, 10%"),
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="of the samples; same seed, same bits")] = 0,
-    workers: Annotated[int, typer.Option(min=1, help="threads; the answer is the same for any number")] = 1,
-    crews: Annotated[
-        int, typer.Option(min=0, help="also with that few repair crews; 0 is as many as needed")
-    ] = 0,
+    seed: Seed = 0,
+    workers: Annotated[int, typer.Option(min=1, help="number of threads; does not affect the result")] = 1,
+    crews: Annotated[int, typer.Option(min=0, help="also model this many repair crews (0: unlimited)")] = 0,
     repair_order: Annotated[
         str,
-        typer.Option(
-            help="with --crews: first (come, first mended), random, or what is urgent: site,zone,NAME"
-        ),
+        typer.Option(help="with --crews: first (FIFO), random, or a priority list such as site,zone,NAME"),
     ] = "first",
     inspection: Annotated[
-        str | None, typer.Option(help="with --crews: what a crew takes to look before each repair: 30m")
+        str | None, typer.Option(help="with --crews: inspection time before each repair, such as 30m")
     ] = None,
-    scheduler: Annotated[
-        str, typer.Option(help="sample on a Dask cluster: its scheduler's address, tcp://HOST:8786")
-    ] = "",
+    scheduler: Annotated[str, typer.Option(help="sample on this Dask scheduler: tcp://HOST:8786")] = "",
     as_json: Json = False,
 ) -> None:
-    """Computes exact availability and what limits it. Example: `meshlab availability data/reference.yaml`"""
+    """Compute each service's availability and what limits it. Example: `meshlab availability cluster.yaml`"""
     if open_psa:
         # Options that take several values stop at the first one: `--open-psa a.xml b.xml` puts b.xml into SPEC.
         more = [path for path in (spec, *(files or [])) if path]
         _fault_trees([*open_psa, *more], top, mission, not no_cut_sets, timeout, as_json)
         return
     if spec is None:
-        raise InputError.single("availability", "there is nothing to answer", "give a SPEC, or --open-psa F")
+        raise InputError.single("availability", "no input given", "specify SPEC or --open-psa FILE")
     if files:
-        raise InputError.single(str(files[0]), "one SPEC at a time", "several files go with --open-psa")
+        raise InputError.single(str(files[0]), "expected only one SPEC", "only --open-psa takes several")
     if export:
         _export(spec, service, export, as_json)
         return
@@ -110,9 +108,7 @@ def _services(
     for note in assumed(topology, "the failure rates", "fails"):
         say(note)
     if apart := [machine.name for machine in topology.machines if stranded(topology, machine)]:
-        say(
-            f"no way leads from {names(apart)} to a control plane, so no pod runs there: see `meshlab review`"
-        )
+        say(f"{names(apart)} cannot reach the control plane, so no pod runs there: see `meshlab review`")
     of_topology = crews.of(topology)
     seconds = span("--mission", mission, "for example 30d, 12h") if mission is not None else None
     start = time.perf_counter()
@@ -149,11 +145,14 @@ def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
         "service",
         "available",
         "nines",
-        "minutes down a year (90 %)",
+        "minutes down per year (90 %)",
         "outages/y",
         "cut sets",
         "limited by",
     ]
+    if known := [a for a in answers.values() if a.unavailability and not a.unknown]:
+        worst = max(known, key=lambda a: a.unavailability)
+        title += f": most downtime is {_figures(worst)[2]} minutes per year, for {worst.service}"
     lines = [table(title, columns, rows)] if rows else []
     lines += availability_notes(answers)
     single = [
@@ -164,13 +163,15 @@ def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
     if single:
         lines.append("\n" + table("", ["service", "single points of failure"], single))
     if len(answers) > 1:
-        lines.append("the minimal cut sets of one, and what matters most for it: --service NAME")
+        lines.append(
+            "use --service NAME for the failure combinations (cut sets) and most critical components"
+        )
     for name, a in answers.items():
         if a.mission and not a.unknown:
             low, high = a.mission.unreliability
             days = a.mission.seconds / 86400
             lines.append(
-                f"{name}: in {days:g} days from all well, an outage with probability {low:.2g} to {high:.2g}"
+                f"{name}: probability of an outage within {days:g} days, starting healthy: {low:.2g} to {high:.2g}"
             )
         if len(answers) == 1 and a.unavailability:
             lines.append(_details(a))
@@ -215,7 +216,7 @@ def _limit(a: ServiceAvailability) -> str:
     if not a.cut_sets or not a.unavailability:
         return "nothing that can fail"
     if not a.cut_sets[0].events:
-        return "the design: it never serves"
+        return "the design (never available)"
     share = min(1.0, a.cut_sets[0].probability / a.unavailability)
     return f"{' + '.join(a.cut_sets[0].events)} ({share:.0%})"
 
@@ -238,7 +239,7 @@ def _details(a: ServiceAvailability) -> str:
         [
             table(shown, ["down together", "probability"], cuts),
             table(
-                "what matters most (criticality is also the exact Fussell-Vesely)",
+                "component importance (criticality equals the exact Fussell-Vesely measure)",
                 ["component", "criticality", "birnbaum", "raw", "rrw", "shapley"],
                 matters,
             ),
@@ -258,8 +259,8 @@ def _export(spec: Path, service: str | None, file: Path, as_json: bool) -> None:
     if service is None:
         raise InputError.single(
             "--export-open-psa",
-            "a fault tree is of one service",
-            f"add --service; there are {', '.join(formulas)}",
+            "exports one service at a time",
+            f"add --service with one of: {', '.join(formulas)}",
         )
     if service not in formulas:
         raise UnknownComponent(service, formulas, "service")
@@ -280,7 +281,7 @@ def _fault_trees(
     hours = span("--mission", mission, "for example 30d, 12h") / 3600 if mission else HOURS_OF_A_YEAR
     trees = fault_trees(files, top, hours, timeout)
     if mission is None and any(tree.mission_hours for tree in trees):
-        say(f"system-mission-time is taken as a year ({hours:,.0f} hours); --mission says another")
+        say(f"system-mission-time defaults to one year ({hours:,.0f} hours); set it with --mission")
     answers = []
     for tree in trees:
         if not as_json and len(trees) > 1:
@@ -290,7 +291,7 @@ def _fault_trees(
     columns = ["file", "top", "probability", "minimal cut sets", "most critical", "seconds", "status"]
     text = table("fault trees", columns, [_row(one) for one in answers])
     if any(one.coherent is False and one.cut_set_count is not None for one in answers):
-        text += "\n* not coherent: the cut sets are those of the coherent hull, not prime implicants"
+        text += "\n* non-coherent tree: cut sets ignore negated events and are not prime implicants"
     text += "".join(f"\n{Path(one.file).name}: {one.note}" for one in answers if one.note)
     answer(document, as_json, text)
 

@@ -34,9 +34,7 @@ class AskedCrews:
         from meshlab.availability.crews import Crews, Order
 
         if not self.count and (self.order != "first" or self.inspection):
-            raise InputError.single(
-                "--crews", "as many crews as are needed never let anything wait", "add --crews 1"
-            )
+            raise InputError.single("--crews", "required by --repair-order and --inspection", "add --crews 1")
         inspection = span("--inspection", self.inspection, "for example 30m") if self.inspection else 0.0
         if self.order in ("first", "random"):
             order = Order.FIRST_COME if self.order == "first" else Order.RANDOM
@@ -47,7 +45,7 @@ class AskedCrews:
             if not named:
                 raise InputError.single(
                     "--repair-order",
-                    f"{word!r} is neither a component nor a kind of them",
+                    f"unknown component or kind {word!r}",
                     "give first, random, or names and kinds, the most urgent first: site,zone,machine",
                 )
             for name in named:
@@ -73,7 +71,7 @@ def with_crews(
     found = {}
     for name in services:
         told = progress(name)
-        with working(f"{name}: repairs that wait for a crew"):
+        with working(f"{name}: modelling repair crews"):
             found[name] = repaired(
                 failure(formulas[name]),
                 parts,
@@ -105,9 +103,9 @@ def told_crews(exact: dict[str, ServiceAvailability], found: dict[str, Repaired]
         )
     first = next(iter(found.values()))
     crews, mission = first.crews, first.mission
-    title = f"repair crews: {crews.count}, order: {crews.order.value}; each service's parts by themselves"
-    over = [f"down in {mission.seconds / 86400:g} days", "chance of an outage"] if mission else []
-    return table(title, ["service", "share of the time down", "with crews enough", *over, "answer"], rows)
+    title = f"repair crews: {crews.count}, order: {crews.order.value}; each service is modelled separately"
+    over = [f"unavailability over {mission.seconds / 86400:g} days", "chance of an outage"] if mission else []
+    return table(title, ["service", "unavailability", "with unlimited crews", *over, "method"], rows)
 
 
 def _between(low: float, mid: float, high: float) -> str:

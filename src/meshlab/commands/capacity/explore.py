@@ -19,7 +19,7 @@ from meshlab.commands.capacity.search import (
     asked,
     search,
 )
-from meshlab.commands.output import Json, Spec, answer, table, topology_of
+from meshlab.commands.output import Json, Seed, Spec, answer, table, topology_of
 
 if TYPE_CHECKING:
     from meshlab.planning.explore import Exploration
@@ -35,11 +35,14 @@ def explore(
     load: Load = 0,
     service: Service = "",
     on: On = "",
-    samples: Annotated[int, typer.Option(min=200, help="worlds of latency, growth and prices")] = 4_000,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
+    samples: Annotated[int, typer.Option(min=200, help="number of Monte Carlo samples per design")] = 4_000,
+    seed: Seed = 0,
     as_json: Json = False,
 ) -> None:
-    """Compares designs and recommends one. Example: `meshlab explore data/reference.yaml --vary masters=3,5`"""
+    """Compare design variants and recommend one. Example: `meshlab explore reference --vary masters=3,5`
+
+    Without `--vary`, a default set of the applicable dimensions is varied.
+    """
     import time
 
     topology = topology_of(spec)
@@ -68,11 +71,11 @@ def _told(title: str, found: Exploration) -> str:
     if len(few) < len(found.designs):
         front = sum(one.front for one in found.designs)
         lines.append(
-            f"{len(found.designs)} designs, {front} on the front, shown: today's, single changes of it, and those "
-            "around the recommended one; --json has all"
+            f"{len(found.designs)} designs, {front} on the Pareto front. Shown: the current design, single"
+            " changes to it, and those near the recommendation; --json lists all"
         )
     if found.load:
-        lines.append(f"p99 at {found.load:g} requests of each kind a second, one kind at a time")
+        lines.append(f"p99 at {found.load:g} requests per second, for each request type separately")
     lines += [*said_in_full(found), *rejections(found), *not_priced(found)]
-    lines.append(f"used up first today: {found.today.measures.first_exhausted}")
-    return "\n".join([*lines, *advice(found.recommendation)])
+    lines.append(f"first to run out in the current design: {found.today.measures.first_exhausted}")
+    return "\n".join([*advice(found.recommendation), "", *lines])

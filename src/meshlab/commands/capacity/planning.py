@@ -8,7 +8,19 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.commands.capacity.search import On, ahead
-from meshlab.commands.output import Json, Sources, Spec, answer, finite, say, table, topology_of, working
+from meshlab.commands.output import (
+    Json,
+    Samples,
+    Seed,
+    Sources,
+    Spec,
+    answer,
+    finite,
+    say,
+    table,
+    topology_of,
+    working,
+)
 
 if TYPE_CHECKING:
     from meshlab.model import Estimate, RaftGroup, Topology
@@ -20,25 +32,25 @@ if TYPE_CHECKING:
 
 def latency(
     spec: Spec,
-    request: Annotated[str, typer.Option("--request", help="one kind of request instead of all")] = "",
-    load: Annotated[
-        float, typer.Option("--load", min=0, help="requests of the kind a second; 0 is at rest")
-    ] = 0,
+    request: Annotated[str, typer.Option("--request", help="show only this request type")] = "",
+    load: Annotated[float, typer.Option("--load", min=0, help="requests per second (0: idle)")] = 0,
     without: Annotated[
-        str, typer.Option("--without", help="what is down, by name, separated by commas: us-east-1a")
+        str, typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down")
     ] = "",
     stretch: Annotated[
-        str, typer.Option("--stretch", help="masters this round trip from each other: 90ms")
+        str, typer.Option("--control-plane-rtt", help="round-trip time between control-plane nodes: 90ms")
     ] = "",
-    away: Annotated[str, typer.Option("--away", help="masters this round trip from the workers: 90ms")] = "",
+    away: Annotated[
+        str, typer.Option("--worker-rtt", help="round-trip time from workers to the control plane: 90ms")
+    ] = "",
     relay: Annotated[
-        bool, typer.Option("--relay", help="as if peers passed on what has no direct way; KubeSpan does not")
+        bool, typer.Option("--relay", help="assume that peers relay traffic (KubeSpan does not)")
     ] = False,
-    samples: Annotated[int, typer.Option(min=100, help="how many worlds")] = 20_000,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
+    samples: Samples = 20_000,
+    seed: Seed = 0,
     as_json: Json = False,
 ) -> None:
-    """Says how long requests take, hop by hop. Example: `meshlab latency data/reference.yaml --request api-write`"""
+    """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
     import time
 
     from meshlab.planning.assumed import assumed
@@ -47,13 +59,16 @@ def latency(
     spec_says, load = topology_of(spec), finite("--load", load)
     for note in assumed(spec_says, "the latency", "latency"):
         say(note)
-    far = {"masters": _round_trip("--stretch", stretch), "workers": _round_trip("--away", away)}
+    far = {
+        "masters": _round_trip("--control-plane-rtt", stretch),
+        "workers": _round_trip("--worker-rtt", away),
+    }
     topology = stretched(spec_says, **far)
     down = [name.strip() for name in without.split(",") if name.strip()]
     changed = bool(down) or any(far.values())
     start = time.perf_counter()
     options = {"load": load, "samples": samples, "seed": seed}
-    with working("following the requests"):
+    with working("estimating latency"):
         found = request_latencies(topology, request, without=down, relayed=relay, **options)
         before = request_latencies(spec_says, request, **options) if changed else ()
         tunnels = [tunnel_cost(topology, one.request, samples=samples, seed=seed) for one in found]
@@ -89,9 +104,9 @@ def _round_trip(option: str, text: str) -> float:
     try:
         seconds = parse(text, "duration")
     except UnitError as error:
-        raise InputError.single(option, str(error), f"write {option} 90ms") from None
+        raise InputError.single(option, str(error), "for example 90ms") from None
     if not 0 < seconds <= 2:
-        raise InputError.single(option, f"{text} is no round trip on earth", f"write {option} 90ms")
+        raise InputError.single(option, f"must be above 0 and at most 2s, got {text}", "for example 90ms")
     return seconds
 
 
@@ -112,12 +127,12 @@ def _timers_told(one: dict[str, Any]) -> str:
     now, better = one["now"], one["advised"]
     pair = f"{_time(now['heartbeat'])} / {_time(now['election'])}"
     text = (
-        f"timers of {one['group']}: {pair}, an election begins {_time(now['failover'])} after a leader's death (mean), "
-        f"at most {now['false_elections']:.2g} false alarms a day"
+        f"{one['group']} heartbeat / election timeout: {pair}; an election starts {_time(now['failover'])}"
+        f" after the leader fails (mean), at most {now['false_elections']:.2g} spurious elections per day"
     )
     if (now["heartbeat"], now["election"]) == (better["heartbeat"], better["election"]):
-        return text + "; as etcd's guide has it for these distances"
-    return text + f"; etcd's guide: {_time(better['heartbeat'])} / {_time(better['election'])}"
+        return text + "; matches etcd's tuning guide"
+    return text + f"; etcd's tuning guide suggests {_time(better['heartbeat'])} / {_time(better['election'])}"
 
 
 def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
@@ -128,19 +143,19 @@ def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
             _time(one.slowest),
             f"{one.split:.1%}",
             f"{one.false_elections:.2g}",
-            "to choose" if one.chosen else one.against,
+            "recommended" if one.chosen else one.against,
         ]
         for one in tried
     ]
     columns = [
         "heartbeat / election",
         "new leader after (90 %)",
-        "serving p99",
+        "failover p99",
         "split votes",
-        "false alarms a day",
+        "spurious elections per day",
         "",
     ]
-    return table(f"timers of {group}", columns, rows)
+    return table(f"{group} timeouts", columns, rows)
 
 
 def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunnels: list[TunnelCost]) -> str:
@@ -148,7 +163,7 @@ def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunne
     was = {one.request: one for one in before}
     for one, tunnel in zip(found, tunnels, strict=True):
         trouble = [f"saturated: {one.saturated}"] if one.saturated else []
-        trouble += [f"{one.failing:.0%} find no way"] if one.failing and not one.saturated else []
+        trouble += [f"{one.failing:.0%} have no route"] if one.failing and not one.saturated else []
         rows.append(
             [
                 one.request,
@@ -161,7 +176,9 @@ def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunne
             ]
         )
     columns = ["request", "p50", "p95", "p99", *(["p99 before"] if before else [])]
-    return table("", [*columns, "mostly", "WireGuard (mean)", "at most a second", "note"], rows)
+    slowest = max(found, key=lambda one: one.p99.value, default=None)
+    title = f"highest p99 latency: {_time(slowest.p99.value)} ({slowest.request})" if slowest else ""
+    return table(title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s", "note"], rows)
 
 
 def _time(seconds: float) -> str:
@@ -172,23 +189,25 @@ def _time(seconds: float) -> str:
 
 def capacity(
     spec: Spec,
-    horizon: Annotated[str, typer.Option("--horizon", help="how far ahead: 24mo, 3y")] = "24mo",
+    horizon: Annotated[str, typer.Option("--horizon", help="forecast period, such as 24mo or 3y")] = "24mo",
     on: On = "",
-    samples: Annotated[int, typer.Option(min=100, help="how many worlds")] = 20_000,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
+    samples: Samples = 20_000,
+    seed: Seed = 0,
     as_json: Json = False,
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="also list limits decades away")] = False,
 ) -> None:
-    """Says what fits and what runs out when. Example: `meshlab capacity data/reference.yaml --horizon 24mo`"""
+    """Check that workloads fit and when resources run out. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
     import time
 
     from meshlab.planning import fits, forecast, recoveries
     from meshlab.planning.capacity import nodes, room
     from meshlab.planning.day import day_of, today
+    from meshlab.planning.report.words import DAYS, MOST_YEARS
 
     topology, day = topology_of(spec), day_of("--on", on) or today()
     seconds = ahead(horizon)
     start = time.perf_counter()
-    with working("looking ahead"):
+    with working("forecasting"):
         found = fits(topology, day)
         resources = forecast(topology, horizon=seconds, samples=samples, seed=seed, day=day)
         back = recoveries(topology, samples=samples, seed=seed)
@@ -208,9 +227,8 @@ def capacity(
         "recoveries": [recovery.to_dict() for recovery in back],
         "elapsed_s": time.perf_counter() - start,
     }
-    answer(
-        document, as_json, "" if as_json else _capacity_told(said, needs, resources, back, horizon, f"{day}")
-    )
+    cutoff_days = float("inf") if verbose else max(MOST_YEARS * DAYS, seconds / 86_400)
+    answer(document, as_json, _capacity_told(said, needs, resources, back, horizon, f"{day}", cutoff_days))
 
 
 def _capacity_told(
@@ -220,12 +238,13 @@ def _capacity_told(
     back: tuple[Recovery, ...],
     horizon: str,
     day: str,
+    cutoff_days: float,
 ) -> str:
     from meshlab.model.units import duration
 
     lines = [f"does not fit: {problem}" for problem in said.short] or [said.verdict]
-    lines += [f"not known: {what}" for what in said.unknown]
-    lines += [f"to look at: {what}" for what in said.scarce]
+    lines += [f"unknown: {what}" for what in said.unknown]
+    lines += [f"below the recommendation: {what}" for what in said.scarce]
     rows = [
         [
             one.subject,
@@ -236,12 +255,23 @@ def _capacity_told(
             one.consequence,
         ]
         for one in sorted(resources, key=lambda one: (one.days_left.mid, one.subject, one.resource))
+        if one.days_left.low <= cutoff_days
     ]
-    lines.append(
-        table("", ["where", "what", "used up in (90 %)", f"within {horizon}", "growth", "then"], rows)
-    )
+    if rows:
+        columns = [
+            "component",
+            "resource",
+            "runs out in (90 %)",
+            f"within {horizon}",
+            "growth",
+            "consequence",
+        ]
+        where, what, when = rows[0][:3]
+        lines += [f"first to run out: {what} of {where}, {when}", "", table("", columns, rows)]
+    if hidden := len(resources) - len(rows):
+        lines.append(f"{hidden} limits are over {cutoff_days / 365.25:.0f} years away: --verbose shows them")
     if needs:
-        lines.append(_needs_told(needs, day))
+        lines += ["", _needs_told(needs, day)]
     rows = [
         [
             one.workload,
@@ -251,7 +281,8 @@ def _capacity_told(
         ]
         for one in back
     ]
-    lines.append(table("", ["workload", "after", "caught up in (90 %)", "by"], rows))
+    if rows:
+        lines += ["", table("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)]
     return "\n".join(lines)
 
 
@@ -263,15 +294,15 @@ def _needs_told(needs: tuple[Node, ...], day: str) -> str:
         [
             node.workload,
             node.runs,
-            f"{node.cores.least:g}" if node.cores.least else "not known",
-            size(node.memory.least) if node.memory.least else "not known",
-            size(node.storage.least) if node.storage.least else "not known",
+            f"{node.cores.least:g}" if node.cores.least else "unknown",
+            size(node.memory.least) if node.memory.least else "unknown",
+            size(node.storage.least) if node.storage.least else "unknown",
             "; ".join(_documents(node.sources)),
         ]
         for node in needs
     ]
-    columns = ["needs at the least", "runs", "cores", "memory", f"stored on {day}", "read in"]
-    return table("", columns, rows)
+    columns = ["workload", "client", "cores", "memory", f"storage on {day}", "source"]
+    return table("minimum requirements", columns, rows)
 
 
 def _documents(sources: tuple[str, ...]) -> list[str]:
@@ -282,7 +313,7 @@ def _documents(sources: tuple[str, ...]) -> list[str]:
     for source in sources:
         day = source.rpartition(", ")[2]
         titles = [piece.title for piece in pieces(source) if not isinstance(piece, str)]
-        found += [f"{title} ({day})" for title in titles[:1]] or ["an estimate"]
+        found += [f"{title} ({day})" for title in titles[:1]] or ["meshlab estimate"]
     return list(dict.fromkeys(found))
 
 
@@ -301,24 +332,25 @@ def _days(days: Estimate) -> str:
 def cost(
     spec: Spec,
     live: Annotated[
-        bool, typer.Option("--live-prices", help="ask the AWS Pricing API for instances and disks")
+        bool, typer.Option("--live-prices", help="fetch instance and disk prices from the AWS Pricing API")
     ] = False,
     profile: Annotated[str, typer.Option("--profile", help="AWS profile for --live-prices")] = "",
-    samples: Annotated[int, typer.Option(min=100, help="how many worlds")] = 20_000,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
+    samples: Samples = 20_000,
+    seed: Seed = 0,
     sources: Sources = False,
     as_json: Json = False,
 ) -> None:
-    """Says what the cluster costs in a month, item by item. Example: `meshlab cost data/reference.yaml`"""
+    """Estimate the monthly cost, item by item. Example: `meshlab cost cluster.yaml`"""
     from meshlab.planning import monthly_cost
     from meshlab.planning.cost import borrowed
+    from meshlab.planning.provenance import describe
 
     topology = topology_of(spec)
     found = _live_prices(topology, profile) if live else None
     notes = borrowed(topology, found or {})
     for note in notes:
         say(note)
-    with working("adding up"):
+    with working("estimating costs"):
         *items, total = monthly_cost(topology, samples=samples, seed=seed, live_prices=found)
     document = {
         "currency": "USD",
@@ -334,14 +366,15 @@ def cost(
         [
             item.item,
             f"{item.count:.4g} {item.unit}",
-            "not known" if item.missing else _dollars(item.monthly),
-            item.source if sources or item.missing else "",
+            "unknown" if item.missing else _dollars(item.monthly),
+            describe(item.source, urls=sources) if sources or item.missing else "",
         ]
         for item in items
     ]
     least = "at least " if total.missing else ""
-    rows.append(["total", "", least + _dollars(total.monthly), "the same worlds" if sources else ""])
-    text = table(topology.name, ["item", "how many", "USD a month (90 %)", "source"], rows)
+    rows.append(["total", "", least + _dollars(total.monthly), "sum per sample" if sources else ""])
+    title = f"{topology.name}: {least}{total.monthly.mid:,.0f} USD per month"
+    text = table(title, ["item", "quantity", "USD per month (90 %)", "source"], rows)
     answer(document, as_json, text)
 
 
@@ -355,7 +388,7 @@ def _live_prices(topology: Topology, profile: str) -> dict[str, Row]:
         site.name: site.region for site in topology.sites if site.place == "aws-region" and site.region
     }
     if not regions:
-        raise InputError.single("--live-prices", "no site of this design is an AWS region", "leave it out")
+        raise InputError.single("--live-prices", "the spec has no AWS region", "omit this option")
     session = AwsSession(PRICING_REGION, profile=profile or None)
     found: dict[str, Row] = {}
     try:

@@ -19,22 +19,31 @@ from meshlab.commands.capacity.search import (
     asked,
     search,
 )
-from meshlab.commands.output import Json, Spec, answer, finite, progress_bar, ready, topology_of
+from meshlab.commands.output import (
+    Json,
+    Samples,
+    Seed,
+    Spec,
+    answer,
+    finite,
+    progress_bar,
+    ready,
+    topology_of,
+)
 
 
 def report(
     spec: Spec,
     output: Annotated[
-        Path,
-        typer.Option("-o", "--output", help="plan.html (self-contained) or plan.md (pictures beside it)"),
+        Path, typer.Option("-o", "--output", help="plan.html (self-contained) or plan.md (with image files)")
     ],
-    horizon: Annotated[str, typer.Option("--horizon", help="how long it has to last: 24mo, 3y")] = "24mo",
+    horizon: Annotated[str, typer.Option("--horizon", help="planning period, such as 24mo or 3y")] = "24mo",
     growth: Annotated[
-        float, typer.Option("--growth", min=0, help="how many times as fast as the table everything grows")
+        float, typer.Option("--growth", min=0, help="multiplier for the bundled growth rates")
     ] = 1,
     load: Load = 0,
     against: Annotated[
-        list[Path] | None, typer.Option("--against", help="another spec to hold beside it; may be repeated")
+        list[Path] | None, typer.Option("--against", help="another spec to compare with (repeatable)")
     ] = None,
     vary: Vary = None,
     budget: Budget = None,
@@ -42,16 +51,14 @@ def report(
     most: Most = None,
     service: Service = "",
     on: On = "",
-    samples: Annotated[int, typer.Option(min=100, help="how many worlds")] = 20_000,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same bits")] = 0,
-    author: Annotated[
-        str, typer.Option("--author", help="who answers for the plan; stands in its head")
-    ] = "",
+    samples: Samples = 20_000,
+    seed: Seed = 0,
+    author: Annotated[str, typer.Option("--author", help="author shown in the report's header")] = "",
     as_json: Json = False,
 ) -> None:
-    """Writes the capacity plan, with its sources; with --vary it searches designs too, as explore does.
+    """Write a capacity plan with its sources. Example: `meshlab report cluster.yaml -o plan.html`
 
-    Example: `meshlab report data/reference.yaml -o plan.html`
+    With `--vary`, it also compares design variants, as `explore` does.
     """
     from datetime import date
 
@@ -64,8 +71,7 @@ def report(
     topology, seconds = topology_of(spec), ahead(horizon)
     growth, load = finite("--growth", growth), finite("--load", load)
     _need_a_search(
-        vary,
-        {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service},
+        vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
     )
     others = {path.stem: topology_of(path) for path in against or []}
     found = None
@@ -100,7 +106,7 @@ def report(
         "answer": written.answer,
     }
     told = [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
-    answer(document, as_json, "\n".join([*told, "", *(f"written: {path}" for path in written.files)]))
+    answer(document, as_json, "\n".join([*told, "", *(f"wrote {path}" for path in written.files)]))
 
 
 def _need_a_search(vary: list[str] | None, given: dict[str, object]) -> None:
@@ -110,6 +116,4 @@ def _need_a_search(vary: list[str] | None, given: dict[str, object]) -> None:
     alone = [option for option, value in given.items() if value not in (None, [], "")]
     if alone and not vary:
         hint = "add --vary all, or --vary masters=3,5"
-        raise InputError(
-            [Problem(name, 0, 0, "limits the designs of a search; none is asked for", hint) for name in alone]
-        )
+        raise InputError([Problem(name, 0, 0, "requires --vary", hint) for name in alone])

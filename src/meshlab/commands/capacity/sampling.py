@@ -47,11 +47,11 @@ class Asked:
         """Raises where the options do not fit together."""
         if self.samples is not None and self.half_width is not None:
             raise InputError.single(
-                "--half-width", "--samples says already when to stop", "give one of the two"
+                "--half-width", "cannot be combined with --samples", "use only one of them"
             )
         if not self and self.scheduler:
             raise InputError.single(
-                "--scheduler", "only sampling goes to a cluster", "add --samples N or --half-width X"
+                "--scheduler", "applies only to sampling", "add --samples N or --half-width X"
             )
 
 
@@ -65,7 +65,7 @@ def sampled(topology: Topology, services: list[str], asked: Asked) -> dict[str, 
     formulas, down = structure(topology), steady(rates(topology))
     found = {}
     for name in services:
-        with _progress(name, " worlds") as told:
+        with _progress(name, " samples") as told:
             found[name] = sample(Program.of(failure(formulas[name]), down), progress=told, **asked.how())
     return found
 
@@ -82,7 +82,7 @@ def missions(
     parts = {c.name: c.reliability for c in topology if c.reliability}
     found = {}
     for name in services:
-        with _progress(name, " histories") as told:
+        with _progress(name, " replicates") as told:
             found[name] = sample_mission(
                 failure(formulas[name]), parts, end=seconds, crews=crews, progress=told, **asked.how()
             )
@@ -120,8 +120,8 @@ def beside(exact: dict[str, ServiceAvailability], found: dict[str, Sampled]) -> 
                 one.method,
             ]
         )
-    title = "unavailability, exact beside sampled (of twenty 95 % intervals one is expected to miss)"
-    columns = ["service", "exact", "sampled", "95 % interval", "exact is", "worlds", "method"]
+    title = "exact and sampled unavailability (1 in 20 intervals is expected to miss the exact value)"
+    columns = ["service", "exact", "sampled", "95 % interval", "exact is", "samples", "method"]
     return table(title, columns, rows)
 
 
@@ -142,6 +142,6 @@ def in_time(found: dict[str, MissionSampled]) -> str:
         )
     one = next(iter(found.values()))
     crews = f"repair crews: {one.crews.count or 'as many as needed'}"
-    title = f"sampled: {one.end / 86400:g} days from all well, {crews} (95 % intervals)"
-    columns = ["service", "share of the time down", "chance of an outage", "outages", "histories"]
+    title = f"sampled over {one.end / 86400:g} days, starting healthy, {crews} (95 % intervals)"
+    columns = ["service", "unavailability", "chance of an outage", "outages", "replicates"]
     return table(title, columns, rows)

@@ -20,29 +20,26 @@ Vary = Annotated[
     list[str] | None,
     typer.Option(
         "--vary",
-        metavar="DIMENSION=VALUE,…",
-        help="what to vary, again for more; all: everything that applies",
+        metavar="NAME=VALUES",
+        help="`all`, or a dimension and its values (repeatable): masters=3,5; zones=1,3,regions; disk=gp3,io2;"
+        " vault=masters,workers; chain-replicas=1,2; worker-memory=1x,1.5x,2x; spare-workers=0,1,2;"
+        " uplink=1Gbps,10Gbps; tor=shared,own (top-of-rack switches)",
     ),
 ]
-Horizon = Annotated[str, typer.Option("--horizon", help="nothing may be used up before: 24mo, 3y")]
-Budget = Annotated[
-    float | None, typer.Option("--budget", min=0, help="at most this many USD a month (median)")
-]
+Horizon = Annotated[str, typer.Option("--horizon", help="period that all resources must last: 24mo, 3y")]
+Budget = Annotated[float | None, typer.Option("--budget", min=0, help="maximum median cost in USD per month")]
 Least = Annotated[
     list[str] | None,
-    typer.Option("--min-availability", metavar="SERVICE=0.999", help="at least, again for more"),
+    typer.Option("--min-availability", metavar="SERVICE=0.999", help="required availability (repeatable)"),
 ]
 Most = Annotated[
     list[str] | None,
-    typer.Option("--max-latency", metavar="KIND=50ms", help="p99 at most, again for more"),
+    typer.Option("--max-latency", metavar="KIND=50ms", help="maximum p99 latency (repeatable)"),
 ]
-On = Annotated[
-    str, typer.Option("--on", metavar="DAY", help="the day that is asked about (2027-06-30); today if none")
-]
+On = Annotated[str, typer.Option("--on", metavar="DAY", help="evaluate as of YYYY-MM-DD (default: today)")]
 Service = Annotated[str, typer.Option("--service", help="compare by this service's downtime alone")]
 Load = Annotated[
-    float,
-    typer.Option("--load", min=0, help="requests of each kind a second, one kind at a time; 0 is at rest"),
+    float, typer.Option("--load", min=0, help="requests per second, for each type separately (0: idle)")
 ]
 
 

@@ -25,38 +25,41 @@ def advise(
     spec: Spec,
     down: Annotated[
         str,
-        typer.Option("--down", help="what is down now, by name, separated by commas: master-2,us-east-1a"),
+        typer.Option(
+            "--down", metavar="NAMES", help="comma-separated components that are down: master-2,us-east-1a"
+        ),
     ] = "",
     state: Annotated[
         str,
         typer.Option(
             "--state",
-            help="what runs and is not well: master-2=sealed, =removed, =learner, =nospace, =diskless, =stalled (its"
-            " disks), =no-etcd, =idle-etcd (it runs, and takes no part), =no-vault or =no-kubelet;"
-            " etcd=dead-voter, or =dead-voter:2 for two",
+            help="running but unhealthy machines, as comma-separated NAME=STATE. States: sealed, removed, learner,"
+            " nospace, diskless, stalled (disks), no-etcd, idle-etcd (not participating), no-vault,"
+            " no-kubelet, zombie-voters (etcd lists removed members). Also vault=sealed (all pods) and"
+            " etcd=dead-voter:N (N voters without a machine)",
         ),
     ] = "",
     incident: Annotated[
         Path | None,
-        typer.Option("--incident", help="an incident's folder: what was down or not well when it ended"),
+        typer.Option("--incident", help="use the final state recorded in this incident directory"),
     ] = None,
     target: Annotated[
         str | None,
-        typer.Option("--target", help="asks the cluster how it stands now: embedded, live, or a target file"),
+        typer.Option("--target", help="probe the current state: `embedded`, `live` or a target file"),
     ] = None,
     seconds: Annotated[
         str,
         typer.Option(
-            "--for", help="how long to look at the target; three times that while a machine is silent"
+            "--for", metavar="DURATION", help="how long to probe; tripled if a machine is unresponsive"
         ),
     ] = "6s",
     as_json: Json = False,
 ) -> None:
-    """Says what not to do now, and the safest way out. Example: `meshlab advise data/reference.yaml --down master-2`"""
+    """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
     from meshlab.incident.condition import Condition, advised, to_wake
 
     if incident and target:
-        raise InputError.single("--target", "tells of now, and --incident of then", "give one of the two")
+        raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
     topology = topology_of(spec)
     told = Condition.of(filter(None, map(str.strip, down.split(","))), _states(state, topology))
     for name in (*told.down, *told.states):
@@ -107,9 +110,9 @@ def _states(text: str, topology: Topology) -> list[tuple[str, str]]:
         what, _, count = said.partition(":") if said.startswith(f"{DEAD}:") else (said, "", "1")
         if what not in STATES:
             hint = next(iter(near_names(what, STATES)), "|".join(STATES))
-            raise InputError.single("--state", f"{part!r} does not say how {name} stands", f"{name}={hint}")
+            raise InputError.single("--state", f"unknown or missing state in {part!r}", f"{name}={hint}")
         if what == DEAD and (name not in groups or count not in map(str, range(1, MOST_DEAD + 1))):
-            problem = f"{part!r} does not name a raft group and 1 to {MOST_DEAD} voters without a machine"
+            problem = f"expected a Raft group and a count from 1 to {MOST_DEAD}, got {part!r}"
             raise InputError.single("--state", problem, f"{next(iter(groups), 'etcd')}={DEAD}:2")
         names = groups.get(name, (name,)) if what == "sealed" else (name,) * int(count)
         found += [(one, what) for one in names]
@@ -121,22 +124,26 @@ def _read(told: Condition) -> str:
     states = (f"{name}={what}" + f":{n}" * (n > 1) for (name, what), n in Counter(told.every).items())
     options = {"--down": ",".join(told.down), "--state": ",".join(states)}
     said = " ".join(f"{option} {value}" for option, value in options.items() if value)
-    return f"goes by: {said or 'nothing was found down or unwell'}"
+    return f"based on: {said or 'no failed or unhealthy components'}"
 
 
 def _people(people: Sequence[Wake]) -> str:
-    return "\n".join(f"{'wake' if one.at_once else 'tell'} {one.who}: {one.why}" for one in people)
+    return "\n".join(f"{'page' if one.at_once else 'notify'} {one.who}: {one.why}" for one in people)
 
 
 def _told(advice: Advice) -> str:
+    from meshlab.planning.provenance import describe
+
     lines = [advice.verdict]
     if advice.now.breakers and advice.now.margin == 0:
-        lines.append("  ended by the loss of: " + ", ".join(b.component for b in advice.now.breakers))
+        lines.append(
+            "  quorum is lost if any of these fails: " + ", ".join(b.component for b in advice.now.breakers)
+        )
     lines += [f"  do not {p.what}\n      {p.why}" for p in advice.prohibitions]
     for number, action in enumerate(advice.actions, 1):
         lines.append(f"  {number}. {action.what}: {action.why}" + _risk(action, advice.now.serving))
         lines += [f"      - {step}" for step in action.steps]
-        lines.append(f"      source: {action.source}")
+        lines.append(f"      source: {describe(action.source)}")
     return "\n".join(lines)
 
 
@@ -144,16 +151,14 @@ def _risk(action: Action, serving: bool) -> str:
     from meshlab.model.units import duration
 
     if action.exposure is None:
-        return "\n      how long it takes is not known" + (
-            "" if action.keeps_data else "; committed data may be lost"
-        )
+        return "\n      duration unknown" + ("" if action.keeps_data else "; committed data may be lost")
     time = action.exposure.seconds
     text = f"\n      takes {duration(time.mid)} ({duration(time.low)} to {duration(time.high)})"
     if serving:
         risk = action.exposure.risk
         low, mid, high = (f"{value:.2g}" for value in (risk.low, risk.mid, risk.high))
         spread = "" if low == high else f" ({low} to {high})"
-        text += f"; the quorum is lost meanwhile with probability {mid}{spread}"
+        text += f"; probability of losing quorum meanwhile: {mid}{spread}"
     text += f"; then {_margin(action.after)}"
     return text if action.keeps_data else text + "; committed data may be lost"
 
@@ -161,4 +166,4 @@ def _risk(action: Action, serving: bool) -> str:
 def _margin(margin: int) -> str:
     if margin < 0:
         return "still no quorum"
-    return f"{margin} more may be lost" if margin else "the next loss takes the quorum"
+    return f"tolerates {margin} more failure(s)" if margin else "one more failure loses quorum"

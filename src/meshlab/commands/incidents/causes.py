@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.incidents.told import Counting, found
-from meshlab.commands.output import Json, answer, ready, say, topology_of, working, write
+from meshlab.commands.output import Json, Seed, answer, ready, say, topology_of, working, write
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
@@ -17,22 +17,22 @@ if TYPE_CHECKING:
 
 def explain(
     folder: Annotated[
-        Path, typer.Argument(metavar="FOLDER", help="an incident's folder, as `observe` writes it")
+        Path, typer.Argument(metavar="FOLDER", help="incident directory from `observe` or `ingest`")
     ],
     report: Annotated[
-        Path | None, typer.Option("--report", help="HTML file to write; Markdown beside it")
+        Path | None, typer.Option("--report", help="write an HTML report and a Markdown copy")
     ] = None,
-    seed: Annotated[int, typer.Option(min=0, help="same seed, same ranking")] = 0,
-    every: Annotated[bool, typer.Option("--all", help="every cause that was looked at")] = False,
+    seed: Seed = 0,
+    every: Annotated[bool, typer.Option("--all", help="list all candidate causes")] = False,
     spec: Annotated[
-        Path | None,
-        typer.Option("--spec", help="the design, where a watch left samples alone"),
+        Path | None, typer.Option("--spec", help="cluster spec, if the directory contains only probe samples")
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Finds the most likely cause and writes the report. Example: `meshlab incident incident --report report.html`
+    """Rank the likely causes of an incident. Example: `meshlab incident incident --report report.html`
 
-    For one that was read from files causes are ranked by what its lines say; the report simulates the first.
+    Recordings are compared with simulations. Imported logs are ranked by their messages, and the report simulates the
+    top cause.
     """
     from meshlab.incident.gathered import gathered_in, read_incident
     from meshlab.incident.post_mortem import post_mortem
@@ -44,7 +44,7 @@ def explain(
     incident = read_incident(folder)
     if not incident.samples:
         if spec:
-            say("--spec is taken when files are read: meshlab incident ingest PATH… --spec SPEC")
+            say("--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC")
         known = gathered_in(folder)
         assert known is not None
         _say_what_is_known(incident, known, report, seed, as_json)
@@ -55,7 +55,7 @@ def explain(
         from meshlab.incident.report.markdown import markdown
         from meshlab.views.plots.report_figures import report_figures, report_page
 
-        with working("drawing the report"):
+        with working("writing the report"):
             page = report_page(result.report, report_figures(result.report))
         _write(report, page, markdown(result.report, at=report.parent))
     answer(result.to_dict(), as_json, "" if as_json else found(result, every))

@@ -34,22 +34,25 @@ if TYPE_CHECKING:
 def collect(
     spec: Spec,
     since: Annotated[
-        str, typer.Option("--since", help="how far back: 2h, 90m, or a time: 2026-11-28T03:00:00Z")
+        str,
+        typer.Option(
+            "--since", metavar="TIME", help="how far back: 2h, 90m, or a time: 2026-11-28T03:00:00Z"
+        ),
     ] = "2h",
-    output: Annotated[Path, typer.Option("--output", "-o", help="folder to write")] = Path("bundle"),
+    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("bundle"),
     target: TargetName = "embedded",
     prometheus: Annotated[
-        str, typer.Option("--prometheus", metavar="URL", help="where metrics are kept")
+        str, typer.Option("--prometheus", metavar="URL", help="Prometheus server to query")
     ] = "",
     given: Annotated[
         list[Path] | None,
-        typer.Option("--add", metavar="FILE", help="what you have beside: Vault's audit log, flow logs"),
+        typer.Option("--add", metavar="FILE", help="also include this file, such as a Vault audit log"),
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Saves what the live systems still hold. Example: `meshlab incident collect data/reference.yaml --since 2h`
+    """Collect logs and state from the cluster. Example: `meshlab incident collect cluster.yaml --since 2h`
 
-    It changes nothing, and ends within a minute, whoever does not answer. Secrets are masked before they are written.
+    Read-only; finishes within a minute even if machines are unreachable. Secrets are masked before writing.
     """
     from meshlab.incident.evidence.collect import MANIFEST
     from meshlab.incident.evidence.collect import collect as gather
@@ -59,9 +62,9 @@ def collect(
     topology = topology_of(spec)
     where = target_of(target, topology)
     if output.is_dir() and any(output.iterdir()):
-        hint = "name a folder that is not there yet"
+        hint = "choose a new directory"
         raise InputError.single(
-            output, "holds files already, which would be taken for evidence of this", hint
+            output, "directory is not empty; its files would be mistaken for evidence", hint
         )
     require("boto3", "grpc")
     ready(output, folder=True)
@@ -71,7 +74,7 @@ def collect(
     ):
         collected = gather(sources, output)
     if not collected.files:
-        raise LiveError(f"nothing could be had; {output / MANIFEST} says of each piece why")
+        raise LiveError(f"nothing could be collected; see {output / MANIFEST} for the reasons")
     answer(json.loads((output / MANIFEST).read_text()), as_json, "" if as_json else _said(collected, spec))
 
 
@@ -92,7 +95,7 @@ def _said(collected: Collected, spec: Path) -> str:
     ]
     return "\n".join(
         [
-            table("collected", ["of", "outcome", "pieces", "size", "why"], rows),
+            table("collected", ["source", "outcome", "items", "size", "reason"], rows),
             f"the evidence is in {collected.folder}: "
             f"{shlex.join(['meshlab', 'incident', 'ingest', str(collected.folder), '--spec', str(spec)])}",
         ]

@@ -20,20 +20,28 @@ from meshlab.model.plain_text import plain
 if TYPE_CHECKING:
     from meshlab.incident.gathered import Gathered
 
-Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="an incident's folder")]
+Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")]
 Paths = Annotated[
     list[str],
-    typer.Argument(metavar="PATH…", help="files, folders, .zip and .tar archives; - is standard input"),
+    typer.Argument(metavar="PATH", help="files, folders, .zip and .tar archives; - is standard input"),
 ]
-Design = Annotated[Path | None, typer.Option("--spec", help="the design of the cluster")]
+Design = Annotated[Path | None, typer.Option("--spec", help="the cluster's spec file")]
 Given = Annotated[
     list[str] | None,
-    typer.Option("--map", metavar="NAME=MACHINE", help="who is meant: i-0a1b2c3d4e5f60718=master-2"),
+    typer.Option("--map", metavar="NAME=MACHINE", help="map a name in the logs to a machine (repeatable)"),
 ]
-Zone = Annotated[str, typer.Option("--zone", help="of stamps that have none: +02:00, Europe/Berlin")]
-Year = Annotated[int | None, typer.Option("--year", min=1970, max=9998, help="of stamps that have none")]
-Since = Annotated[str, typer.Option("--since", help="judge no older line: 2h, or 2026-11-28T03:00:00Z")]
-Until = Annotated[str, typer.Option("--until", help="judge no later line")]
+Zone = Annotated[
+    str, typer.Option("--zone", help="time zone for timestamps without one: +02:00, Europe/Berlin")
+]
+Year = Annotated[
+    int | None, typer.Option("--year", min=1970, max=9998, help="year for timestamps without one")
+]
+Since = Annotated[
+    str, typer.Option("--since", metavar="TIME", help="ignore earlier lines: 2h or 2026-11-28T03:00:00Z")
+]
+Until = Annotated[
+    str, typer.Option("--until", metavar="TIME", help="ignore later lines; same format as --since")
+]
 
 
 def triage(
@@ -46,9 +54,9 @@ def triage(
     until: Until = "",
     as_json: Json = False,
 ) -> None:
-    """Says at once what files tell of an incident, and leaves nothing behind. Example: `meshlab triage saved`
+    """Diagnose an incident from saved logs, keeping no files. Example: `meshlab triage saved`
 
-    Of an incident's folder it says what is known already.
+    For an incident directory, shows the stored findings.
     """
     from meshlab.commands.incidents.screen import document, screen
     from meshlab.incident.gathered import gathered_in
@@ -84,7 +92,7 @@ def _passing_folder() -> Iterator[Path]:
 
 def ingest(
     paths: Paths,
-    output: Annotated[Path, typer.Option("--output", "-o", help="folder of the incident")] = Path("incident"),
+    output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("incident"),
     spec: Design = None,
     given: Given = None,
     zone: Zone = "",
@@ -93,7 +101,7 @@ def ingest(
     until: Until = "",
     as_json: Json = False,
 ) -> None:
-    """Reads logs, tables, bundles and exports onto one timeline. Example: `meshlab incident ingest saved.zip`"""
+    """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`"""
     from meshlab.commands.incidents.screen import document, screen
 
     read = _reading(spec, given, zone, year, since, until)
@@ -105,11 +113,11 @@ def ingest(
 
 def events(
     folder: Folder,
-    as_json: Annotated[bool, typer.Option("--json", help="one JSON object a line on stdout")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="print one JSON object per line")] = False,
 ) -> None:
-    """Says everything that was said, in the order of time. Example: `meshlab incident events incident`
+    """List an incident's events in time order. Example: `meshlab incident events incident`
 
-    What has no time of its own stands after what was said before it in the same file.
+    A line without a timestamp follows the preceding line of its file.
     """
     import json
 
@@ -144,5 +152,5 @@ def _named(given: Sequence[str]) -> dict[str, str]:
     pairs = [one.partition("=") for one in given]
     for name, sign, machine in pairs:
         if not (name and sign and machine):
-            raise InputError.single("--map", f"{name + sign + machine!r} names no two things", "NAME=MACHINE")
+            raise InputError.single("--map", f"invalid mapping {name + sign + machine!r}", "NAME=MACHINE")
     return {name: machine for name, _, machine in pairs}

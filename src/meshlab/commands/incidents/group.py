@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import typer
-from typer.core import TyperGroup
 
+from meshlab.commands.helptext import Group
 from meshlab.commands.incidents import causes, collecting, evidence, keeping, serving, watching
 
 USUAL = "explain"
 
 
-class FolderOrCommand(TyperGroup):
+class FolderOrCommand(Group):
     """A group in which what is no command is the argument of the usual one."""
 
     def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
@@ -24,7 +24,8 @@ class FolderOrCommand(TyperGroup):
 app = typer.Typer(
     cls=FolderOrCommand,
     no_args_is_help=True,
-    help="What happened, and why: `meshlab incident FOLDER` finds the cause; other commands read and show evidence.",
+    help="Collect and analyse incident evidence.\n\n`meshlab incident FOLDER` is short for `incident"
+    " explain FOLDER`.",
 )
 app.command(USUAL)(causes.explain)
 app.command("watch")(watching.watch)

@@ -20,33 +20,34 @@ def keep(
     folder: Folder,
     causes: Annotated[
         list[str],
-        typer.Option("--cause", metavar="KIND=PART", help="what it was: machine-lost=master-1; or: nothing"),
+        typer.Option("--cause", metavar="KIND=PART", help="confirmed cause (repeatable), or `nothing`"),
     ],
     as_json: Json = False,
 ) -> None:
-    """Notes what its cause was. Example: `meshlab incident keep incident --cause machine-lost=master-1`"""
+    """Save an incident and its confirmed cause as a regression case.
+
+    Example: `meshlab incident keep incident --cause machine-lost=master-1`
+    """
     from meshlab.incident import cases
 
     judged, scenario = cases.keep(folder, [cases.truth_of(one) for one in causes])
-    played = f"; as a scenario: {scenario}" if scenario else "; no simulation of it is kept"
-    said = f"kept; its rank is {_rank(judged)}, and first is: {judged.first}{played}"
+    played = f"; as a scenario: {scenario}" if scenario else "; no scenario was saved"
+    said = f"saved; rank of the confirmed cause: {_rank(judged)}; top diagnosis: {judged.first}{played}"
     answer({**asdict(judged), "scenario": str(scenario) if scenario else None}, as_json, said)
 
 
 def recheck(
-    paths: Annotated[list[Path], typer.Argument(metavar="PATH…", help="kept incidents, or folders of them")],
-    accept: Annotated[bool, typer.Option("--accept", help="note the new ranks")] = False,
+    paths: Annotated[list[Path], typer.Argument(metavar="PATH", help="saved cases or their parent folders")],
+    accept: Annotated[bool, typer.Option("--accept", help="save the new ranks as the baseline")] = False,
     as_json: Json = False,
 ) -> None:
-    """Reads and judges kept incidents again: old rank → new rank. Example: `meshlab incident recheck incident`"""
+    """Diagnose saved cases again and compare the ranks. Example: `meshlab incident recheck incident`"""
     from meshlab.incident import cases
 
     folders = cases.cases_in(paths)
     if not folders:
         raise InputError.single(
-            paths[0],
-            "has no incident that was kept",
-            "name the folder that they are in, or keep one: meshlab incident keep FOLDER --cause …",
+            paths[0], "no saved cases found", "save one with: meshlab incident keep FOLDER --cause …"
         )
     found = []
     for number, folder in enumerate(folders, 1):
@@ -62,16 +63,20 @@ def recheck(
         for folder, truths, old, new in found
     ]
     first, three = (sum(0 < (new.rank or 0) <= most for *_, new in found) for most in (1, 3))
-    text = table("kept incidents", ["incident", "cause", "rank", "first instead"], rows)
+    text = table("saved cases", ["incident", "cause", "rank", "ranked first instead"], rows)
     told = [
         {"incident": str(folder), "causes": list(map(str, truths)), "old": asdict(old), "new": asdict(new)}
         for folder, truths, old, new in found
     ]
     answer(
-        {"incidents": told}, as_json, f"{text}\nof {len(found)}: {first} first, {three} among the first three"
+        {"incidents": told},
+        as_json,
+        f"{text}\nof {len(found)} confirmed causes: {first} ranked first, {three} in the top three",
     )
     if not accept and (worse := [str(folder) for folder, _, old, new in found if new.is_worse(old)]):
-        raise CheckFailed(f"the cause ranks lower than it did in: {', '.join(worse)}; --accept notes that")
+        raise CheckFailed(
+            f"the confirmed cause now ranks lower in: {', '.join(worse)}; --accept saves the new ranks"
+        )
 
 
 def _rank(judged: Judged) -> str:

@@ -20,9 +20,7 @@ if TYPE_CHECKING:
 
 Known = Mapping[str, Any]
 
-OWN_WAY = (
-    "all of the cluster is away, or only this machine's way there: look from another place before you act"
-)
+OWN_WAY = "the cluster is down or this host's connection is: check from another location before you act"
 HOME, REST_OF_LINE, REST = "\x1b[H", "\x1b[K", "\x1b[J"
 LEAST_HAPPENED, MOST_SILENT = 4, 6
 EVERY_S = 1.0
@@ -130,18 +128,18 @@ def cause(ranking: Known | None) -> Iterator[str]:
     from meshlab.incident.report.words import percent
 
     if ranking is None:
-        yield "not known: nobody has looked yet"
+        yield "unknown: not analysed yet"
         return
     if ranking["quiet"]:
-        yield "there is nothing to explain so far"
+        yield "no failure detected so far"
         return
     if ranking["settled"]:
         best = ranking["causes"][0]
         yield f"{best['name']} ({percent(best['probability'])})"
         if best["alike"]:
-            yield f"cannot be told from: {', '.join(best['alike'])}"
+            yield f"indistinguishable from: {', '.join(best['alike'])}"
         return
-    yield "not known yet: what is first may still change"
+    yield "not known yet: the ranking may still change"
     for one in ranking["causes"]:
         if one["probability"] >= WORTH:
             yield f"{percent(one['probability'])}  {one['name']}"
@@ -160,31 +158,27 @@ def screen(known: Known | None, now: float, silent: str, gone: Sequence[str] = (
     from meshlab.commands.incidents.screen import MOST, labelled
 
     room = shutil.get_terminal_size().lines - 1
-    head = [
-        f"{duration(round(now))} watched; Ctrl-C ends that and collects logs, a second one leaves them out"
-    ]
+    head = [f"{duration(round(now))} watched; Ctrl-C stops and collects logs, a second Ctrl-C skips the logs"]
     if silent:
-        head += labelled("silent now", [_silent(silent)])
-    head += labelled("ended", (f"what judged the {what}; the watch goes on" for what in gone))
+        head += labelled("no response", [_silent(silent)])
+    head += labelled("warning", (f"analysis of the {what} stopped; recording continues" for what in gone))
     if known is None:
-        return "\n".join([*head, "nothing is known yet"])
+        return "\n".join([*head, "no results yet"])
     behind = now - known["watched_s"]
-    since = f", judged {duration(round(behind))} ago" if behind >= 1 else ""
-    head.append(f"what was known at {known['at'][11:19]} UTC{since}:")
+    since = f", analysed {duration(round(behind))} ago" if behind >= 1 else ""
+    head.append(f"status at {known['at'][11:19]} UTC{since}:")
     if known["silent_since"]:
-        head += labelled("no machine", [f"answers since {known['silent_since'][11:19]}: {OWN_WAY}"])
-    head += labelled("but", known["notes"])
+        head += labelled("unreachable", [f"all machines since {known['silent_since'][11:19]}: {OWN_WAY}"])
+    head += labelled("note", known["notes"])
     rows = [[name, one["state"], one["since"][11:19], one["why"]] for name, one in known["not_well"].items()]
-    well = (
-        f"all {known['parts']} parts that were asked are well" if known["parts"] else "nothing is known yet"
-    )
+    well = f"all {known['parts']} probed components are healthy" if known["parts"] else "no results yet"
     decide = known["ranking"]["decide_by"] if known["ranking"] else ()
     body = [
         "",
-        *(table("not well", ["what", "state", "since", "why"], rows).split("\n") if rows else [well]),
+        *(table("unhealthy", ["component", "state", "since", "why"], rows).split("\n") if rows else [well]),
         "",
         *labelled("cause", cause(known["ranking"])),
-        *labelled("to decide", (one["command"] for one in decide)),
+        *labelled("to confirm", (one["command"] for one in decide)),
         *labelled("to do", (f"{one['do']} ({one['why']})" for one in known["do"])),
         *labelled("never", (one["never"].removeprefix("do not ") for one in known["never"])),
     ]

@@ -32,11 +32,11 @@ LONGEST = 400
 LABEL = 12
 FEW = 3
 """Rows of what is not explained, where there are facts above them."""
-COMPLAINTS, UNEXPLAINED = "what the files complain of", "what else the files complain of"
-NOTHING = f"{'found':{LABEL}}no fact that the rules know; that does not mean that nothing happened"
+COMPLAINTS, UNEXPLAINED = "errors in the logs", "other errors in the logs"
+NOTHING = f"{'found':{LABEL}}no known failure pattern; this does not rule out a failure"
 
 
-ELSEWHERE = "causes are ranked by `meshlab incident FOLDER`, which holds what was watched against simulations"
+ELSEWHERE = "causes are ranked by `meshlab incident FOLDER`, which compares the recording with simulations"
 
 
 def document(known: Known) -> dict[str, Any]:
@@ -66,7 +66,7 @@ def screen(known: Known) -> str:
     foot = [
         *labelled("members", map(group_line, known["members"])),
         *labelled("seals", (seal_line(one, times) for one in known["seals"])),
-        *labelled("no word of", [f"{silent} (in no line that has a time)"] if silent else []),
+        *labelled("no logs for", [f"{silent} (not in any timestamped line)"] if silent else []),
         *labelled("missing", missing(known)),
         *labelled("causes", [elsewhere.removeprefix("causes ")] if elsewhere else []),
     ]
@@ -85,7 +85,7 @@ def _causes(ranking: Known) -> list[str]:
     advice = ranking["advice"]
     return [
         *labelled("causes", cause_lines(ranking)),
-        *labelled("to decide", (one["command"] for one in ranking["decide_by"])),
+        *labelled("to confirm", (one["command"] for one in ranking["decide_by"])),
         *labelled("to do", (f"{one['do']} ({one['why']})" for one in advice)),
         *labelled("never", (one["never"].removeprefix("do not ") for one in advice if one["never"])),
     ]
@@ -113,13 +113,13 @@ def _more(of: Sequence[object]) -> list[str]:
 def _found(found: Sequence[Known], times: Times) -> str:
     rows = [[times.since(one) or "-", lasted(one), one["component"], _cited(one)] for one in found[:MOST]]
     return "\n".join(
-        [table("found", ["since", "for", "where", "what, and the line that says it"], rows), *_more(found)]
+        [table("found", ["since", "for", "where", "finding [source line]"], rows), *_more(found)]
     )
 
 
 def _changed(changed: Sequence[Known], times: Times) -> str:
     rows = [[times.since(one) or "-", _cited(one)] for one in changed[:MOST]]
-    return "\n".join([table(CHANGES, ["at", "what, and the line that says it"], rows), *_more(changed)])
+    return "\n".join([table(CHANGES, ["at", "finding [source line]"], rows), *_more(changed)])
 
 
 def _unexplained(left: Sequence[Known], times: Times, found: bool) -> str:
@@ -131,10 +131,7 @@ def _unexplained(left: Sequence[Known], times: Times, found: bool) -> str:
     ]
     more = [f"and {len(left) - most} more: --json has all"] if len(left) > most else []
     return "\n".join(
-        [
-            table(UNEXPLAINED if found else COMPLAINTS, ["first at", "times", "where", "what it says"], rows),
-            *more,
-        ]
+        [table(UNEXPLAINED if found else COMPLAINTS, ["first at", "times", "where", "message"], rows), *more]
     )
 
 

@@ -18,18 +18,18 @@ if TYPE_CHECKING:
 
 
 def serve(
-    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="an incident's folder")],
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")],
     output: Annotated[
-        Path, typer.Option("--output", "-o", help="the kubeconfig to write; it is gone afterwards")
+        Path, typer.Option("--output", "-o", help="kubeconfig to write; deleted on exit")
     ] = Path("incident-kubeconfig"),
-    port: Annotated[int, typer.Option(min=0, max=65535, help="0: any that is free")] = 0,
+    port: Annotated[int, typer.Option(min=0, max=65535, help="port to listen on (0: any free port)")] = 0,
 ) -> None:
-    """Answers kubectl, k9s and stern from what was saved, until Ctrl-C. Example: `meshlab incident serve incident`"""
+    """Serve a saved incident to kubectl, k9s and stern, read-only. Example: `meshlab incident serve incident`"""
     from meshlab.incident.evidence.kept.events import insist_unchanged
     from meshlab.incident.gathered import read_incident
 
     if output.exists() or output.is_symlink():
-        raise InputError.single(output, "is there already, and would be gone afterwards", "name a new file")
+        raise InputError.single(output, "already exists and would be deleted on exit", "name a new file")
     ready(output)
     incident = read_incident(folder)
     if (folder / "sources.json").exists():
@@ -51,7 +51,7 @@ async def _until_stopped(cluster: SavedCluster, output: Path, port: int) -> None
             stopped = asyncio.Event()
             for ending in (signal.SIGINT, signal.SIGTERM):
                 asyncio.get_running_loop().add_signal_handler(ending, stopped.set)
-            say(f"the incident is at {address}; Ctrl-C ends it")
+            say(f"serving the incident at {address}; press Ctrl-C to stop")
             say(f"kubectl --kubeconfig {output} get events -A")
             await stopped.wait()
         finally:

@@ -18,16 +18,16 @@ def moment(option: str, text: str) -> float:
     try:
         ago = parse(text, "duration")
         if ago <= 0:
-            raise InputError.single(option, f"{text} ago is not over", hint)
+            raise InputError.single(option, f"must be a positive duration, got {text}", hint)
         return now - ago
     except UnitError:
         stamp = rfc3339(text)
     if stamp is None:
-        raise InputError.single(option, f"{text!r} is no time", hint)
+        raise InputError.single(option, f"{text!r} is not a duration or timestamp", hint)
     if stamp.lacks:
-        raise InputError.single(option, f"{text!r} has no zone", hint)
+        raise InputError.single(option, f"{text!r} has no time zone", hint)
     if stamp.seconds > now:
-        raise InputError.single(option, f"{text} is still to come", hint)
+        raise InputError.single(option, f"{text} is in the future", hint)
     return stamp.seconds
 
 
@@ -38,5 +38,5 @@ def window(since: str, until: str) -> tuple[float, float]:
         moment("--until", until) if until else math.inf,
     )
     if end <= begin:
-        raise InputError.single("--until", f"{until} is not after {since}", "--since is the earlier one")
+        raise InputError.single("--until", f"{until} is not after {since}", "--since must be earlier")
     return begin, end

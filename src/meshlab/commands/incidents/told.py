@@ -47,7 +47,7 @@ class Watching(_Line):
 
     def __call__(self, now: float, end: float, silent: str) -> None:
         far = f"{now:.0f} s, until Ctrl-C" if isinf(end) else f"{now:.0f} of {end:.0f} s"
-        self.show(far + (f"  silent: {silent}" if silent else ""))
+        self.show(far + (f"  no response: {silent}" if silent else ""))
 
 
 class Counting(_Line):
@@ -95,13 +95,15 @@ def found(result: PostMortem, every: bool) -> str:
         "",
         table(
             "causes, most likely first",
-            ["cause", "probability", "log likelihood ratio", "looks the same"],
+            ["cause", "probability", "log likelihood ratio", "indistinguishable from"],
             rows,
         ),
     ]
     discarded = result.explanation.discarded
     if every and discarded:
-        lines += ["", table("thrown away", ["candidate", "why it was not"], [list(one) for one in discarded])]
+        lines += ["", table("ruled out", ["candidate", "reason"], [list(one) for one in discarded])]
     elif len(shown) < len(causes) or discarded:
-        lines.append(f"and {len(causes) - len(shown)} less likely, {len(discarded)} thrown away: --all")
+        lines.append(
+            f"{len(causes) - len(shown)} less likely causes, {len(discarded)} ruled out: --all shows them"
+        )
     return "\n".join([*lines, *about_the_observer(result.report.observed)])

@@ -30,10 +30,10 @@ if TYPE_CHECKING:
     from meshlab.model import Timeline
 
 Seconds = Annotated[
-    str | None, typer.Option("--for", help="how long to watch: 90s; until Ctrl-C where left out")
+    str | None, typer.Option("--for", metavar="DURATION", help="how long to record (default: until Ctrl-C)")
 ]
-Folder = Annotated[Path, typer.Option("--output", "-o", help="folder of the incident")]
-Interval = Annotated[str, typer.Option("--interval", help="between two questions of one probe")]
+Folder = Annotated[Path, typer.Option("--output", "-o", help="output directory")]
+Interval = Annotated[str, typer.Option("--interval", help="time between probes")]
 
 
 def observe(
@@ -44,9 +44,9 @@ def observe(
     target: TargetName = "embedded",
     as_json: Json = False,
 ) -> None:
-    """Watches the live cluster and writes it down. Example: `meshlab observe data/reference.yaml --for 90s`
+    """Record the health of a running cluster. Example: `meshlab observe cluster.yaml --for 90s`
 
-    Ctrl-C ends the watch; what was seen until then is written all the same.
+    Ctrl-C stops and saves the recording.
     """
     with Watching() as shown:
         timeline = _watched(spec, seconds, output, interval, target, shown)
@@ -59,11 +59,11 @@ def watch(
     output: Folder = Path("incident"),
     interval: Interval = "500ms",
     target: TargetName = "embedded",
-    as_json: Annotated[bool, typer.Option("--json", help="one JSON document a line for each change")] = False,
+    as_json: Annotated[bool, typer.Option("--json", help="print each change as one line of JSON")] = False,
 ) -> None:
-    """Says during an incident how it stands and what not to do. Example: `meshlab incident watch data/reference.yaml`
+    """Follow an incident live, with likely causes and advice. Example: `meshlab incident watch cluster.yaml`
 
-    It begins also where nothing answers, and goes on when everything falls silent. Ctrl-C ends it and keeps it.
+    Works even if the whole cluster is unreachable. Ctrl-C stops and saves the recording.
     """
     with Ongoing(output, as_json=as_json) as shown:
         timeline = _watched(spec, seconds, output, interval, target, shown, anyway=True)
@@ -120,6 +120,8 @@ def _seen(timeline: Timeline, output: Path) -> str:
         if i.state.value != "up"
     ]
     text = (
-        table("not up", ["component", "state", "from", "for", "cause"], rows) if rows else "everything was up"
+        table("unhealthy periods", ["component", "state", "from", "for", "cause"], rows)
+        if rows
+        else "everything was up"
     )
     return "\n".join([text, *about_the_observer(timeline), kept(output)])

@@ -21,8 +21,9 @@ def calibrate(
         list[str] | None,
         typer.Option(
             "--from",
-            help="an incident's or a run's folder, a timeline (JSON), a scrape of etcd's /metrics "
-            "(master-1.prom, or master-1=FILE; two of one machine: before and after); repeat it",
+            metavar="PATH",
+            help="an incident or run directory, a JSON timeline, or an etcd /metrics scrape named MACHINE.prom or"
+            " given as MACHINE=FILE (repeatable; two scrapes of a machine count as before and after)",
         ),
     ] = None,
     output: Annotated[
@@ -30,12 +31,12 @@ def calibrate(
         typer.Option(
             "--output",
             "-o",
-            help="FILE.json: the parameters; FILE.yaml: the calibrated spec, parameters beside it",
+            help="FILE.json for the parameters, or FILE.yaml to also write a calibrated spec",
         ),
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Fits parameters to what was measured. Example: `meshlab calibrate data/reference.yaml --from incident`"""
+    """Fit model parameters to measurements. Example: `meshlab calibrate cluster.yaml --from incident`"""
     from meshlab.commands.trust.evidence import gather
     from meshlab.model.spec import dump
     from meshlab.parameters import Parameters
@@ -44,7 +45,7 @@ def calibrate(
 
     topology = topology_of(spec)
     if output is not None and output.suffix not in (".json", ".yaml", ".yml"):
-        raise InputError.single(output, "a calibration is written as .json or .yaml", "name it measured.yaml")
+        raise InputError.single(output, "the output must be a .json or .yaml file", "name it measured.yaml")
     ready(output)
     evidence = gather(sources or (), topology)
     base = Parameters.embedded() if evidence.embedded else Parameters.defaults()
@@ -56,9 +57,7 @@ def calibrate(
         parameters=base,
     )
     if evidence.embedded:
-        say(
-            f"{evidence.embedded[0]} was measured on an embedded cluster: these numbers hold for that one only"
-        )
+        say(f"{evidence.embedded[0]} comes from an emulated cluster: the results do not apply to real ones")
     if output is not None:
         parameters = output if output.suffix == ".json" else output.with_suffix(".calibration.json")
         write(parameters, found.to_json() + "\n")
@@ -70,10 +69,10 @@ def calibrate(
         [f.name, f"{f.bounded} {f.interval} {f.unit}", _was(f.replaced), str(f.count), _where(f.evidence)]
         for f in found.fits
     ]
-    columns = ["parameter", "now (90 %)", "was", "n", "evidence"]
-    text = table(f"{topology.name}, calibrated", columns, rows) if rows else "nothing was learnt"
+    columns = ["parameter", "fitted (90 %)", "previous", "n", "evidence"]
+    text = table(f"{topology.name}, calibrated", columns, rows) if rows else "no parameters were fitted"
     for missing in found.not_learnt:
-        text += f"\nnot learnt: {missing.name}: {missing.reason}" + (
+        text += f"\nnot fitted: {missing.name}: {missing.reason}" + (
             f" [{missing.place}]" if missing.place else ""
         )
     profile = "embedded" if evidence.embedded else "live" if evidence.live else ""
@@ -81,7 +80,9 @@ def calibrate(
 
 
 def _was(row: Parameter | None) -> str:
-    return "-" if row is None else f"{row.value.quantile(0.5):.4g} {row.source[:3]}".strip()
+    from meshlab.planning.provenance import describe
+
+    return "-" if row is None else f"{row.value.quantile(0.5):.4g} {describe(row.source[:3])}".strip()
 
 
 def _where(evidence: tuple[Evidence, ...]) -> str:

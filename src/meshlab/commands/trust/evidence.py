@@ -63,13 +63,13 @@ def gather(given: Iterable[str], topology: Topology) -> Evidence:
         elif path.exists():
             _file(path, topology, found)
         else:
-            raise InputError.single(path, "there is no such file or folder", "check the path after --from")
+            raise InputError.single(path, "no such file or directory", "check the path after --from")
     found.scrapes = list(_differences(found.scrapes))
     if found.embedded and found.live:
         raise InputError.single(
             found.embedded[0],
-            f"measured on an embedded cluster, and {found.live[0]} on a real one: their times have nothing in common",
-            "calibrate one with the evidence of one",
+            f"comes from an emulated cluster and {found.live[0]} from a real one; their timings are not comparable",
+            "calibrate them separately",
         )
     return found
 
@@ -80,8 +80,8 @@ def _folder(folder: Path, topology: Topology, found: Evidence) -> None:
     if (folder / "incident.json").exists():
         about = _about(folder / "incident.json")
         if about.get("gathered"):
-            message = "was read from files: of a time without a line it is not known that nothing failed"
-            raise InputError.single(folder, message, "name incidents that were watched: meshlab observe")
+            message = "this incident was imported from logs, which cannot show when components were healthy"
+            raise InputError.single(folder, message, "use a recording from `meshlab observe`")
         found.histories.append(read_history(folder / "timeline.json"))
         _measured_on(str(about.get("profile", "")), str(folder), found)
         return
@@ -92,7 +92,7 @@ def _folder(folder: Path, topology: Topology, found: Evidence) -> None:
     if not inside:
         raise InputError.single(
             folder,
-            "nothing in this folder is evidence",
+            "no measurements found in this directory",
             "it needs an incident (incident.json), a run (plan.json), timelines (*.json) or scrapes (*.prom)",
         )
     for path in inside:
@@ -107,7 +107,9 @@ def _about(path: Path) -> dict[str, Any]:
     about = data.get("about", {}) if isinstance(data, dict) else None
     if not isinstance(about, dict):
         raise InputError.single(
-            path, "not an incident's record: `about` is a map", "watch again: meshlab observe"
+            path,
+            "invalid incident record: `about` must be a mapping",
+            "record it again with `meshlab observe`",
         )
     return about
 
@@ -135,7 +137,7 @@ def _scrape(path: Path, topology: Topology, found: Evidence, machine: str) -> No
     if not machine:
         raise InputError.single(
             path,
-            "which machine's metrics are these? its name begins with none of the topology's machines",
+            "cannot tell which machine these metrics are from: the file name does not start with a machine name",
             f"name it, for example --from {topology.machines[0].name}={path}",
         )
     found.scrapes.append(read_scrape(path, machine))
@@ -165,7 +167,7 @@ def _run(folder: Path, topology: Topology, found: Evidence) -> None:
     path = directory.workspace.journal
     if not path.exists():
         raise InputError.single(
-            path, "the journal of this run is gone", "give the folder of a run in its workspace"
+            path, "this run's journal is missing", "use the run directory in its original location"
         )
     with Journal(path, read_only=True) as journal:
         records = journal.records(plan.run)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from meshlab.commands import ctrl_c
-from meshlab.commands.output import Json, answer, ready, say, table, working, write
+from meshlab.commands.output import Json, Seed, answer, ready, say, table, working, write
 
 if TYPE_CHECKING:
     from meshlab.validation.setting import Setting
@@ -28,11 +28,11 @@ class System(StrEnum):
 
 def validate(
     system: Annotated[System, typer.Argument(help="etcd, vault, mesh or api")],
-    members: Annotated[int | None, typer.Option(help="voters of the group (3)")] = None,
-    link_delay: Annotated[str, typer.Option(help="one way, between any two members: 10ms")] = "0s",
-    jitter: Annotated[str, typer.Option(help="the delay varies by so much to either side")] = "0s",
-    heartbeat: Annotated[str, typer.Option(help="raft heartbeat interval")] = "",
-    election: Annotated[str, typer.Option(help="raft election time-out")] = "",
+    members: Annotated[int | None, typer.Option(help="number of Raft voters (default: 3)")] = None,
+    link_delay: Annotated[str, typer.Option(help="one-way delay between members, such as 10ms")] = "0s",
+    jitter: Annotated[str, typer.Option(help="maximum deviation from the link delay")] = "0s",
+    heartbeat: Annotated[str, typer.Option(help="Raft heartbeat interval")] = "",
+    election: Annotated[str, typer.Option(help="Raft election timeout")] = "",
     fault: Annotated[
         str,
         typer.Option(
@@ -42,31 +42,32 @@ def validate(
         ),
     ] = "",
     measure: Annotated[str, typer.Option(help="etcd: leadership, outage (what writers see) or commit")] = "",
-    clients: Annotated[int | None, typer.Option(help="closed-loop writers, for --measure commit (1)")] = None,
-    client_timeout: Annotated[
-        str, typer.Option(help="how long a client waits for one answer (1s; api: 10s)")
-    ] = "",
-    poll: Annotated[
-        str, typer.Option(help="how often each survivor is asked whether it leads; mesh: between two packets")
-    ] = "",
+    clients: Annotated[
+        int | None, typer.Option(help="concurrent writers for --measure commit (default: 1)")
+    ] = None,
+    client_timeout: Annotated[str, typer.Option(help="request timeout (default: 1s; api: 10s)")] = "",
+    poll: Annotated[str, typer.Option(help="interval between leadership checks; mesh: between packets")] = "",
     server: Annotated[
         str,
         typer.Option(
-            help="api: kube-apiserver or stand-in (the real one if it is installed); vault: vault for HashiCorp's"
+            help="api: `kube-apiserver` (default if installed) or `stand-in` (emulator); vault: `vault` to use"
+            " HashiCorp Vault instead of OpenBao"
         ),
     ] = "",
-    cut: Annotated[str, typer.Option(help="mesh: how long a pair is cut off (200s)")] = "",
-    repeats: Annotated[int, typer.Option(help="faults; for commit, puts; for mesh, pairs of peers")] = 20,
-    seed: Annotated[int, typer.Option(min=0, help="of everything random on our side")] = 1,
+    cut: Annotated[str, typer.Option(help="mesh: partition duration (default: 200s)")] = "",
+    repeats: Annotated[
+        int, typer.Option(help="number of real faults (commit: writes; mesh: peer pairs)")
+    ] = 20,
+    seed: Seed = 1,
     simulations: Annotated[
-        int, typer.Option(min=100, help="faults in the simulator; for commit, puts")
+        int, typer.Option(min=100, help="number of simulated faults (commit: writes)")
     ] = 4000,
     output: Annotated[
-        Path | None, typer.Option("--output", "-o", help="folder to keep the document in")
+        Path | None, typer.Option("--output", "-o", help="directory for the JSON results")
     ] = None,
     as_json: Json = False,
 ) -> None:
-    """Runs real processes and the simulator side by side. Example: `meshlab validate etcd --repeats 20`"""
+    """Compare the simulator with real local processes. Example: `meshlab validate etcd --repeats 20`"""
     from meshlab.validation.cell import real_side, with_simulation
     from meshlab.validation.requests import setting_of
     from meshlab.validation.tables import COLUMNS, remarks, rows
@@ -89,11 +90,11 @@ def validate(
         seed=seed,
     )
     ready(output, folder=True)
-    say(f"{setting.slug}: measuring this machine, then {setting.repeats} times on real processes")
+    say(f"{setting.slug}: benchmarking this host, then running {setting.repeats} trials on real processes")
     document = ctrl_c.run(real_side(setting, progress=sys.stderr.isatty()))
     if output is not None:  # what was measured is kept whatever becomes of the rest
         _keep(document, setting, output)
-    with working("the same in the simulator"):
+    with working("simulating the same trials"):
         document = with_simulation(document, simulations)
     if output is not None:
         _keep(document, setting, output)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 from meshlab.live.target import Target
@@ -13,11 +14,12 @@ from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.guard.observed import live_guard
 from meshlab.provision.guard.rule import Refused, Verdict
+from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached, attach, open_runs, start_or_attach
 from meshlab.provision.run.standing import SETTLED_WORDS, stands
 from meshlab.provision.run.stops import check_stop
-from meshlab.provision.run.telling import Telling
+from meshlab.provision.run.telling import PhaseTelling, Telling
 
 Say = Callable[[str], None]
 
@@ -41,6 +43,7 @@ def drive(
     override: str | None = None,
     show: Callable[[Mapping[str, Verdict]], None] | None = None,
     pace: Pace | None = None,
+    status: Say | None = None,
 ) -> Attached:
     """Runs a plan, or joins its run, until it is over or reaches a stop point.
 
@@ -57,6 +60,8 @@ def drive(
         Told each step's end and what it waits for.
     pace
         Where to pause. It replaces the stop points of a run that has already started.
+    status
+        Redraws a progress line. If given, `say` receives only phases, problems and slow steps.
 
     Raises
     ------
@@ -88,7 +93,7 @@ def drive(
         else:
             attached.resume()
 
-    watch(attached, say, advance, "run the same command to continue")
+    watch(attached, say, advance, "run the same command to continue", status=status)
     return attached
 
 
@@ -147,6 +152,7 @@ def watch(
     *,
     stop_on_hold: bool = False,
     timeout_s: float | None = None,
+    status: Say | None = None,
 ) -> None:
     """Call `advance`, then report progress until the run ends or pauses. Ctrl-C pauses the run.
 
@@ -158,12 +164,15 @@ def watch(
         It is still running after `timeout_s` seconds.
     """
     plan, records = attached.plan, attached.records()
-    telling = Telling(plan, [s for s, word in stands(plan, records).items() if word in SETTLED_WORDS], say)
+    settled = [s for s, word in stands(plan, records).items() if word in SETTLED_WORDS]
+    quiet = PhaseTelling(plan, settled, say, status, phases(plan, attached.topology)) if status else None
+    telling = quiet or Telling(plan, settled, say)
     try:
         advance()
         after = max((record.seq for record in records), default=0)
-        for event in attached.follow(after, stop_on_hold=stop_on_hold, timeout_s=timeout_s):
-            telling.tell(event)
+        with quiet.refreshing() if quiet else nullcontext():
+            for event in attached.follow(after, stop_on_hold=stop_on_hold, timeout_s=timeout_s):
+                telling.tell(event)
     except KeyboardInterrupt:
         if attached.started:
             attached.pause()
@@ -175,7 +184,7 @@ def watch(
     if now.outcome is Outcome.CHECK_FAILED:
         raise CheckFailed(now.text or "verification failed")
     if now.outcome is Outcome.REFUSED:
-        raise Refused(f"{now.text}\nto do it all the same, type: {phrase(plan, 'override')}")
+        raise Refused(f"{now.text}\nphrase to override the safety check: {phrase(plan, 'override')}")
     if now.state == "interrupted":
         log = Workspace.of(attached.target, plan.cluster).run(plan.run).log
         raise LiveError(f"the run was interrupted (see {log}); {how_to_continue}")

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+import threading
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from contextlib import contextmanager
 
 from meshlab.provision.cluster.records import Kind
 from meshlab.provision.plan.plan import Plan
@@ -17,7 +20,9 @@ from meshlab.provision.systems.verify import HOLDS
 
 _CHECK_AND_REPAIR = ("vault.certificate", "vault.audit")
 """Operations that act only if their check fails."""
-_LOUD = {Kind.FAILED: "failed", Kind.REFUSED: "refused", Kind.NEEDS_YOU: "needs you"}
+SLOW_S = (60.0, 300.0)
+"""A step is reported as slow after its p95 duration, clamped to this range."""
+_LOUD = {Kind.FAILED: "failed", Kind.REFUSED: "refused", Kind.NEEDS_YOU: "action required"}
 
 
 class Telling:
@@ -76,13 +81,11 @@ class Telling:
             return
         checks = sum(status_label(step, "adopted") == "passed" for step in found)
         others = len(found) - checks
-        there = "gone" if any(step.intent == "remove" for step in found) else "there"
+        there = "removed" if any(step.intent == "remove" for step in found) else "in place"
         if len(found) == 1:
-            parts = [f"{found[0].title}: " + ("passed" if checks else f"it is {there} already")]
+            parts = [f"{found[0].title}: " + ("passed" if checks else f"already {there}")]
         else:
-            parts = (
-                [f"{others} {'step was' if others == 1 else 'steps were'} {there} already"] if others else []
-            )
+            parts = [f"{others} step{'' if others == 1 else 's'} already {there}"] if others else []
             parts += [f"{checks} check{'' if checks == 1 else 's'} passed"] if checks else []
         self._say(f"{self.place}  {', '.join(parts)}")
 
@@ -97,6 +100,87 @@ class Telling:
         rest = left(self._plan, self._settled)
         said, self._said = self._said, f" (about {seconds(rest)} left)" if rest >= 1 else ""
         return self._said if self._said != said else ""
+
+
+class PhaseTelling(Telling):
+    """Report only finished phases, problems and slow steps; `status` redraws a single progress line."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        settled: Collection[str],
+        say: Callable[[str], None],
+        status: Callable[[str], None],
+        phases: Mapping[str, str],
+    ) -> None:
+        super().__init__(plan, settled, say)
+        self._status, self._phases = status, phases
+        self._due: dict[str, float] = {}
+        self._reasons: dict[str, str] = {}
+        self._lock = threading.Lock()
+
+    def tell(self, event: Progress) -> None:
+        """Take one event of the run."""
+        with self._lock:
+            if event.kind in _LOUD or self._needs_attention(event):
+                self._status("")
+                super().tell(event)
+            if event.step not in self._phases or event.step in self._settled:
+                return
+            if event.kind in (Kind.RESULT, Kind.ADOPTED):
+                self._settled.add(event.step)
+                self._due.pop(event.step, None)
+                phase = self._phases[event.step]
+                if all(step in self._settled for step, name in self._phases.items() if name == phase):
+                    self._line(f"{phase}: done")
+            elif event.kind in _LOUD:
+                self._due.pop(event.step, None)
+            else:
+                usual = self._plan[event.step].duration.quantile(0.95)
+                self._due.setdefault(event.step, time.monotonic() + min(max(usual, SLOW_S[0]), SLOW_S[1]))
+                self._reasons[event.step] = event.text if event.kind is Kind.PROGRESS else ""
+
+    def _needs_attention(self, event: Progress) -> bool:
+        if event.kind is not Kind.PROGRESS or event.step not in self._phases:
+            return False
+        step = self._plan[event.step]
+        manual_boot = step.operation == "omni.joined" and not step.settings["made_by"]
+        manual = manual_boot or step.operation == "kubernetes.pod-network"
+        return manual or event.text.startswith(("warning:", "FAILED"))
+
+    def _line(self, text: str) -> None:
+        self._status("")
+        self._say(f"{self.place} steps  {text}")
+
+    def refresh(self, now: float) -> None:
+        """Report the steps that are overdue at this monotonic time, and redraw the progress line."""
+        with self._lock:
+            for step in [step for step, due in self._due.items() if now >= due]:
+                self._due[step] = now + SLOW_S[1]
+                self._line(f"still waiting: {titled(self._plan[step].title, self._reasons[step])}")
+            if self._due:
+                rest = seconds(left(self._plan, self._settled))
+                self._status(
+                    f"{self.place} steps, about {rest} left: {self._plan[next(iter(self._due))].title}"
+                )
+
+    @contextmanager
+    def refreshing(self) -> Iterator[None]:
+        """Refresh every second, because a stuck step produces no events."""
+        over = threading.Event()
+
+        def repeat() -> None:
+            while not over.wait(1.0):
+                self.refresh(time.monotonic())
+
+        thread = threading.Thread(target=repeat, name="progress", daemon=True)
+        thread.start()
+        try:
+            yield
+        finally:
+            over.set()
+            thread.join()
+            self._status("")
 
 
 def titled(title: str, text: str) -> str:

@@ -1,0 +1,60 @@
+"""Command classes that keep Python types out of the help and accept former option names."""
+
+from __future__ import annotations
+
+from copy import copy
+from typing import Any
+
+from typer.core import TyperCommand, TyperGroup
+
+FORMER_OPTIONS = {
+    "--wipe-ephemeral": "--make-room",
+    "--repair-members": "--mend-members",
+    "--sync-clocks": "--mend-clocks",
+    "--migrate-seal": "--reseal",
+    "--control-plane-rtt": "--stretch",
+    "--worker-rtt": "--away",
+    "--api-faults": "--weather",
+    "--resume": "--release",
+    "--stop": "--end",
+}
+_PLACEHOLDERS = {"bool": "", "int": "N", "float": "NUMBER", "path": "PATH"}
+
+
+class Command(TyperCommand):
+    """A command whose example is its own paragraph, and so stays out of the list of commands."""
+
+    def __init__(self, **settings: Any) -> None:
+        super().__init__(**settings)
+        self.help = (self.help or "").replace(". Example: ", ".\n\nExample: ")
+        _hide_types(self.params)
+        for option in tuple(self.params):
+            if former := FORMER_OPTIONS.get(option.opts[0]):
+                alias: Any = copy(option)  # parses into the same destination
+                alias.opts, alias.hidden, alias.expose_value = [former], True, False
+                self.params.append(alias)
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        _hide_types(self.get_params(ctx))
+        super().format_help(ctx, formatter)
+
+
+class Group(TyperGroup):
+    """A group with the same help style as `Command`."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        _hide_types(self.get_params(ctx))
+        super().format_help(ctx, formatter)
+
+
+def _hide_types(parameters: list[Any]) -> None:
+    # Typer has no setting for this. Versions without `display_type` do not print Python types.
+    for one in (one for one in parameters if hasattr(one, "display_type")):
+        one._get_number_range_help_str = lambda: None
+        if one.param_type_name == "argument":
+            one.metavar = one.metavar or one.name.upper()
+            one.display_type_rich = lambda ctx: None
+        elif one.metavar is None:
+            kind = one.display_type(None).strip("<>]").removeprefix("list[").removesuffix(" range")
+            last_word = one.opts[0].rpartition("-")[2].upper()
+            one.metavar = kind if "|" in kind else _PLACEHOLDERS.get(kind.lower(), last_word)
