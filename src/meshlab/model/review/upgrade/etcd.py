@@ -17,7 +17,7 @@ _NOT_AT_ONCE = (
     " If you just upgraded from 3.5, wait until each member has saved a Raft snapshot (10,000 entries): 3.7.1 panics "
     "on log entries written by 3.5."
 )
-"""Seen with 3.5.36, 3.6.16 and 3.7.1: docs/reliability.md."""
+"""Seen with 3.5.36, 3.6.16 and 3.7.1: docs/operations.md."""
 
 
 def _before(least: Version) -> Callable[[Topology], Concern | None]:
