@@ -1,4 +1,4 @@
-"""Answers as tables for people: what a notebook shows of a review, of availability, room, cost and latency."""
+"""Text tables for notebooks. Programs written for earlier releases select by these column names: keep them."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def findings(found: Iterable[Finding]) -> Sheet:
     """Gives what a review found, worst first: severity, what is wrong, the way out."""
     order = {"error": 0, "warning": 1, "info": 2}
     rows = [
-        {"rule": f.rule, "severity": f.severity, "finding": f.message, "fix": f.fix}
+        {"rule": f.rule, "severity": f.severity, "what": f.message, "way out": f.fix}
         for f in sorted(found, key=lambda f: order[f.severity])
     ]
     return _frame(rows, "rule")
@@ -95,7 +95,7 @@ def room(found: Iterable[Fit]) -> Sheet:
             "machine": fit.machine,
             "resource": fit.resource,
             "needed": _amount(fit.resource, fit.used),
-            "available": _amount(fit.resource, fit.available),
+            "there is": _amount(fit.resource, fit.available),
             "fits": "● yes" if fit.fits else f"✖ no: {fit.reason}",
         }
         for fit in found
@@ -111,7 +111,7 @@ def requests(found: Iterable[Latency]) -> Sheet:
             "median": _milliseconds(one.p50.value),
             "p95": _milliseconds(one.p95.value),
             "p99": _milliseconds(one.p99.value),
-            "largest contributor": one.dominant,
+            "mostly": one.dominant,
             "saturates at": f"{one.most:,.0f} requests/s",
         }
         for one in found
@@ -131,14 +131,14 @@ def ways_out(advice: Advice) -> Sheet:
     """Gives the ways out for one raft group, the safest first."""
     rows = [
         {
-            "action": action.what,
-            "duration (90 % interval)": _between(action.exposure.seconds) if action.exposure else "unknown",
-            "risk of quorum loss": _meanwhile(action.exposure) if advice.now.serving else "already lost",
-            "preserves data": "● yes" if action.keeps_data else "▲ not all",
+            "do": action.what,
+            "takes (90 %)": _between(action.exposure.seconds) if action.exposure else "unknown",
+            "quorum lost meanwhile": _meanwhile(action.exposure) if advice.now.serving else "already lost",
+            "data kept": "● yes" if action.keeps_data else "▲ not all",
         }
         for action in advice.actions
     ]
-    return _frame(rows, "action")
+    return _frame(rows, "do")
 
 
 def outlooks(prediction: Prediction) -> Sheet:
@@ -146,8 +146,8 @@ def outlooks(prediction: Prediction) -> Sheet:
     rows = [
         {
             "service": name,
-            "downtime (median)": _short(one.p50),
-            "90 % interval": f"{_short(one.p05)} to {_short(one.p95)}",
+            "down (median)": _short(one.p50),
+            "90 % between": f"{_short(one.p05)} to {_short(one.p95)}",
         }
         for name, one in prediction.services.items()
     ]
@@ -193,10 +193,10 @@ def plan(made: Plan) -> Sheet:
     rows = [
         {
             "step": step.id,
-            "action": step.title,
-            "reason": step.why,
-            "duration": how_long(step),
-            "warning": "▲ irreversible" if step.irreversible else "",
+            "what": step.title,
+            "why": step.why,
+            "takes": how_long(step),
+            "once": "▲ irreversible" if step.irreversible else "",
         }
         for step in made
     ]
@@ -214,9 +214,9 @@ def plan_in_short(made: Plan) -> Sheet:
             {
                 "system": system,
                 "steps": len(mine),
-                "total duration": _short(sum(step.duration.quantile(0.5) for step in mine)),
-                "irreversible steps": "; ".join(s.title for s in mine if s.irreversible) or "-",
-                "USD per month": f"{least}{cost:,.0f}" if cost or least else "-",
+                "take together": _short(sum(step.duration.quantile(0.5) for step in mine)),
+                "done once, never retried blindly": "; ".join(s.title for s in mine if s.irreversible) or "-",
+                "USD a month": f"{least}{cost:,.0f}" if cost or least else "-",
             }
         )
     return _frame(rows, "system")
@@ -226,9 +226,9 @@ def claims(result: Mapping[str, object], *, measured: bool = False) -> Sheet:
     """Gives the claims of a verification and whether each holds; with what was measured if asked for."""
     rows = []
     for one in cast("list[dict[str, object]]", result["claims"]):
-        row = {"check": one["claim"], "passed": "● yes" if one["holds"] else "✖ no"}
+        row = {"claim": one["claim"], "holds": "● yes" if one["holds"] else "✖ no"}
         rows.append(row | {"measured": one["measured"]} if measured else row)
-    return _frame(rows, "check")
+    return _frame(rows, "claim")
 
 
 def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
@@ -237,7 +237,7 @@ def built(made: Plan, steps: Mapping[str, str]) -> Sheet:
     for system in dict.fromkeys(step.system for step in made):
         mine = [step for step in made if step.system == system]
         over = sum(steps[step.id] in ("done", "adopted") for step in mine)
-        rows.append({"system": system, "steps": len(mine), "done": over, "last step": mine[-1].title})
+        rows.append({"system": system, "steps": len(mine), "done": over, "the last of them": mine[-1].title})
     return _frame(rows, "system")
 
 
@@ -249,24 +249,24 @@ def causes(explanation: Explanation, most: int = 6) -> Sheet:
         {
             "cause": cause.name + (f", because {cause.behind.name}" if cause.behind else ""),
             "probability": percent(cause.probability),
-            "same symptoms": ", ".join(cause.alike),
-            "reason": str(cause.why),
+            "looks the same": ", ".join(cause.alike),
+            "why": str(cause.why),
         }
         for cause in explanation.causes[:most]
     ]
     named = [
-        {"cause": one.name, "probability": percent(one.probability), "same symptoms": "", "reason": one.text}
+        {"cause": one.name, "probability": percent(one.probability), "looks the same": "", "why": one.text}
         for one in explanation.named[:most]
     ]
     rows = [*named, *rows] if explanation.first_named else [*rows, *named]
     if none := unknown_share(explanation):
-        rows.append({"cause": UNKNOWN_CAUSE, "probability": none, "same symptoms": "", "reason": ""})
+        rows.append({"cause": UNKNOWN_CAUSE, "probability": none, "looks the same": "", "why": ""})
     return _frame(rows, "cause")
 
 
 def proposals(report: Report) -> Sheet:
     """Gives what a report proposes to do, most urgent first, each with its reason."""
-    rows = [{"kind": one.kind, "action": one.text, "reason": one.why} for one in report.actions]
+    rows = [{"kind": one.kind, "action": one.text, "because": one.why} for one in report.actions]
     return _frame(rows, "kind")
 
 
@@ -277,10 +277,10 @@ def targets(results: Iterable[tuple[str, list[tuple[str, float, bool]]]]) -> She
     rows = []
     for title, found in results:
         what, cells, reached, worst = target(title, found)
-        rows.append({"target": what, "experiments": int(cells), "met in": reached, "worst": worst})
+        rows.append({"target": what, "cells": int(cells), "reached in": reached, "worst": worst})
     return _frame(rows, "target")
 
 
 def held(checks: Iterable[tuple[str, bool]]) -> Sheet:
     """Gives checks and whether they hold, in words."""
-    return _frame(({"check": what, "passed": "yes" if well else "NO"} for what, well in checks), "check")
+    return _frame(({"check": what, "holds": "yes" if well else "NO"} for what, well in checks), "check")
