@@ -15,8 +15,7 @@ from typing import Any
 import networkx as nx
 import numpy as np
 from common import Document, Row, best, options, said
-
-from meshlab.simulate.kernels.mesh import Mesh
+from kernels.mesh import Mesh
 
 MACHINES, SITES = 10_000, 40
 SMALL_MACHINES, SMALL_SITES = 300, 16

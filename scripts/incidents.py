@@ -12,9 +12,10 @@ from collections.abc import Iterator, Sequence
 from math import inf
 from pathlib import Path
 
+from literature.incidents import Lasted, Published, predicted, published
+
 from meshlab.model.spec import reference
 from meshlab.model.units import duration
-from meshlab.validation.published.incidents import Lasted, Published, predicted, published
 
 PAGE = Path(__file__).parents[1] / "docs" / "published-incidents.md"
 HEAD = """# Published incidents

@@ -11,8 +11,9 @@ import random
 from collections.abc import Iterator
 from itertools import chain
 
-from meshlab.validation.published.elections import Study, elections
-from meshlab.validation.published.partitions import PARTITIONS, RULES, outcome
+from literature.elections import Study, elections
+from literature.partitions import PARTITIONS, RULES, outcome
+
 from meshlab.validation.statistics import share
 
 SEEDS = 10

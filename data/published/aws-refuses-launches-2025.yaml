@@ -1,4 +1,4 @@
-# A master is lost just as the provider begins to refuse launches: nothing replaces it for 8 h 11 min.
+# A control-plane node fails just as AWS starts rejecting launches, so it is not replaced for 8 h 11 min.
 name: aws-refuses-launches-2025
 horizon: 10h
 leaders: {etcd: master-1, vault: master-1}

@@ -1,4 +1,4 @@
-# A zone of us-east-1 is dark for 82 minutes, with the master that leads etcd in it.
+# The us-east-1 zone that hosts the etcd leader loses power for 82 minutes.
 name: aws-zone-without-power-2012
 horizon: 3h
 leaders: {etcd: master-1, vault: master-1}

@@ -1,4 +1,4 @@
-# A zone of us-east-1 is dark for 64 minutes.
+# A us-east-1 zone loses power for 64 minutes.
 name: aws-zone-without-power-2021
 horizon: 3h
 leaders: {etcd: master-1, vault: master-1}

@@ -1,4 +1,4 @@
-# One voter of etcd does not reach the leader any more; the third reaches both.
+# One etcd voter cannot reach the leader; the third reaches both.
 name: cloudflare-half-dead-switch-2020
 horizon: 30m
 leaders: {etcd: master-3}

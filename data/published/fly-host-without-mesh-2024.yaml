@@ -1,4 +1,4 @@
-# One machine is out of the mesh for 20 minutes, and keeps its power.
+# A running machine is disconnected from the mesh for 20 minutes.
 name: fly-host-without-mesh-2024
 horizon: 1h
 faults:

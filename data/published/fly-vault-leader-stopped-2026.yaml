@@ -1,4 +1,4 @@
-# The machine on which Vault's leader runs is stopped before the leader has handed over.
+# The Vault leader's machine is stopped without a leadership transfer.
 name: fly-vault-leader-stopped-2026
 horizon: 3h
 leaders: {vault: master-1}

@@ -1,4 +1,4 @@
-# The place of the leader is cut off from the others for 43 seconds.
+# The leader's location is partitioned from the others for 43 seconds.
 name: github-partition-2018
 horizon: 30m
 leaders: {etcd: master-1, vault: master-1}

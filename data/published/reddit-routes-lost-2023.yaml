@@ -1,4 +1,4 @@
-# No machine has a way to pods of another one for 314 minutes.
+# Pod traffic between nodes fails for 314 minutes.
 name: reddit-routes-lost-2023
 horizon: 7h
 faults:

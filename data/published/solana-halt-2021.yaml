@@ -1,4 +1,4 @@
-# Solana's network makes no blocks for 17 h 21 min.
+# Solana produces no blocks for 17 h 21 min.
 name: solana-halt-2021
 horizon: 24h
 faults:

@@ -1,4 +1,4 @@
-# Solana's network takes no transactions for 19 h 42 min.
+# Solana accepts no transactions for 19 h 42 min.
 name: solana-halt-2023
 horizon: 24h
 faults:

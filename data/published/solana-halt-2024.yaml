@@ -1,4 +1,4 @@
-# Solana's network makes no blocks for 4 h 46 min.
+# Solana produces no blocks for 4 h 46 min.
 name: solana-halt-2024
 horizon: 8h
 faults:

@@ -1,4 +1,4 @@
-# The API is out of reach for 95 minutes, for a certificate on the way to it has expired.
+# An expired certificate on the path to the API makes it unreachable for 95 minutes.
 name: syseleven-certificate-2024
 horizon: 3h
 faults:

@@ -1,4 +1,4 @@
-# The way between the sites is away for a minute.
+# The link between the sites is down for a minute.
 name: talos-tunnel-stays-down-2026
 horizon: 30m
 faults:

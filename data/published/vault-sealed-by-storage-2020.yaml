@@ -1,4 +1,4 @@
-# Vault seals itself, and stays sealed until people come.
+# Vault seals itself and stays sealed until an operator unseals it.
 name: vault-sealed-by-storage-2020
 horizon: 6h
 leaders: {vault: master-1}

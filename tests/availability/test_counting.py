@@ -207,7 +207,7 @@ def test_what_no_diagram_holds_is_counted_and_must_lie_within_the_bounds(
     assert answer.probability == pytest.approx(exact.probability, rel=1e-12)
     assert answer.to_dict()["importance"] == []
     monkeypatch.setattr(solve, "counted", lambda *_: 2.0)
-    with pytest.raises(MeshlabError, match="outside of the proven bounds"):
+    with pytest.raises(MeshlabError, match="outside the proven bounds"):
         solve.solve(tree, timeout=PATIENCE_S, most_nodes=10)
 
 

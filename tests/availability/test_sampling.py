@@ -221,7 +221,7 @@ def test_a_mesh_has_the_same_bits_for_any_number_of_workers() -> None:
 
 @pytest.mark.parametrize("text", ["", "0", "-1e-3", "2", "150%", "narrow", "nan"])
 def test_what_is_no_half_width_is_bad_input(text: str) -> None:
-    with pytest.raises(InputError, match="no width of an interval"):
+    with pytest.raises(InputError, match="interval width"):
         HalfWidth.parse(text)
 
 
@@ -232,7 +232,7 @@ def test_a_half_width_is_absolute_or_a_share() -> None:
 
 @pytest.mark.parametrize(
     ("how", "said"),
-    [({}, "when to stop"), ({"samples": 0}, "tell nothing"), ({"samples": 9, "workers": 0}, "do nothing")],
+    [({}, "stop rule"), ({"samples": 0}, "sample count 0"), ({"samples": 9, "workers": 0}, "worker count 0")],
 )
 def test_sampling_that_makes_no_sense_is_bad_input(how: dict[str, int], said: str) -> None:
     with pytest.raises(InputError, match=said):
@@ -242,10 +242,10 @@ def test_sampling_that_makes_no_sense_is_bad_input(how: dict[str, int], said: st
 @pytest.mark.parametrize(
     ("change", "said"),
     [
-        ({"down": {"a": 1.5, "b": 0.1, "l": 0.1}}, "no probability"),
-        ({"down": {"a": 0.1, "b": 0.1}}, "has no probability"),
-        ({"links": {("a", "z"): ("l",)}}, "no such machine"),
-        ({"links": {("a", "a"): ("l",)}}, "joins two machines"),
+        ({"down": {"a": 1.5, "b": 0.1, "l": 0.1}}, "1.5 is not a probability"),
+        ({"down": {"a": 0.1, "b": 0.1}}, "missing failure probability"),
+        ({"links": {("a", "z"): ("l",)}}, "unknown machine"),
+        ({"links": {("a", "a"): ("l",)}}, "two different machines"),
         ({"needs": (Need(3, ("a", "b")),)}, "1 <= k"),
         ({"needs": ()}, "1 <= k"),
     ],

@@ -118,9 +118,9 @@ def test_the_number_of_workers_changes_no_bit_of_a_mission() -> None:
 @pytest.mark.parametrize(
     ("how", "said"),
     [
-        ({"end": 0.0, "samples": 1}, "no mission"),
-        ({"end": 5.0, "begin": 9.0, "samples": 1}, "no mission"),
-        ({"end": 5.0}, "when to stop"),
+        ({"end": 0.0, "samples": 1}, "time range"),
+        ({"end": 5.0, "begin": 9.0, "samples": 1}, "time range"),
+        ({"end": 5.0}, "stop rule"),
     ],
 )
 def test_a_mission_that_cannot_be_is_bad_input(how: dict[str, float], said: str) -> None:
@@ -129,13 +129,13 @@ def test_a_mission_that_cannot_be_is_bad_input(how: dict[str, float], said: str)
 
 
 def test_crews_that_cannot_be_are_bad_input() -> None:
-    with pytest.raises(InputError, match="fewer than none"):
+    with pytest.raises(InputError, match="negative"):
         Crews(-1)
-    with pytest.raises(InputError, match="a search needs crews"):
+    with pytest.raises(InputError, match="'search' needs"):
         Crews(1, Order.SEARCH)
 
 
 def test_a_repair_time_of_a_kind_that_is_not_drawn_is_bad_input() -> None:
     parts = {"x0": Reliability(0.1, Distribution.gamma(1.0, 2.0))}
-    with pytest.raises(InputError, match="a gamma repair time is not drawn here"):
+    with pytest.raises(InputError, match="cannot sample a gamma"):
         sample_mission(lost(1), parts, end=1.0, samples=1)

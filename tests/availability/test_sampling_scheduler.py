@@ -77,7 +77,7 @@ def test_nobody_at_the_address_is_bad_input_that_says_how_to_start_one(
 ) -> None:
     patience(0.5)
     with pytest.raises(
-        InputError, match=r"no Dask scheduler answers at tcp://127\.0\.0\.1:1 .*dask scheduler"
+        InputError, match=r"cannot reach a Dask scheduler at tcp://127\.0\.0\.1:1 .*dask scheduler"
     ):
         sample(rare(), samples=1000, scheduler="tcp://127.0.0.1:1")
 
@@ -108,7 +108,7 @@ def test_workers_without_meshlab_are_bad_input(patience: Callable[[float], None]
         command = [sys.executable, "-c", code, cluster.scheduler_address, "--no-nanny", "--no-dashboard"]
         worker = subprocess.Popen(command, stderr=subprocess.DEVNULL)
         try:
-            with pytest.raises(InputError, match=r"cannot run meshlab .*install the same version"):
+            with pytest.raises(InputError, match=r"cannot run meshlab .*same meshlab version"):
                 sample(rare(), samples=1000, scheduler=cluster.scheduler_address)
         finally:
             worker.terminate()

@@ -126,7 +126,7 @@ def test_an_incident_is_served_in_place_of_no_file_and_no_server(
     with socket.create_server(("127.0.0.1", 0)) as other:
         port = other.getsockname()[1]
         taken = meshlab("incident", "serve", str(folder), "-o", str(tmp_path / "new"), "--port", str(port))
-    assert taken.returncode != 0 and f"127.0.0.1:{port} is not to be had" in taken.stderr
+    assert taken.returncode != 0 and f"cannot listen on 127.0.0.1:{port}" in taken.stderr
 
 
 def advised(meshlab: Callable[..., Done], *options: str) -> Any:

@@ -69,7 +69,7 @@ def test_an_etcd_before_3_5_3_on_path_is_passed_over(
     built = _etcd(etcd_build.place().parent, "3.6.16")
     chosen = binaries.etcd()
     assert (chosen.path, chosen.version) == (built, (3, 6, 16))
-    assert "built from its own Go module" in chosen.why
+    assert "built from source" in chosen.why
     assert version == "no version" or f"{version} at" in chosen.why  # said, not silent
 
 
@@ -88,7 +88,7 @@ def test_where_there_is_no_other_the_wheels_etcd_is_run_and_what_speaks_against_
     _path(monkeypatch, _program(sayings / "bin" / "etcd", b"#!/usr/bin/python3\n"))
     chosen = binaries.etcd()
     assert chosen.path.parent.name == "etcdbin"
-    assert (chosen.version < (3, 5, 3)) == ("may lose or mix up data" in chosen.concern)
+    assert (chosen.version < (3, 5, 3)) == ("corrupt data" in chosen.concern)
     assert (chosen.version < (3, 5, 3)) == ("meshlab emulate etcd --build" in str(chosen))
 
 

@@ -236,8 +236,8 @@ def test_a_killed_node_has_its_head_on_disk(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("argv", "message"),
     [
-        (["--listen", "nowhere"], "--listen wants HOST:PORT"),
-        (["--speed", "0"], "--speed is above 0"),
+        (["--listen", "nowhere"], "--listen must be HOST:PORT"),
+        (["--speed", "0"], "--speed must be above 0"),
     ],
 )
 def test_a_bad_option_is_explained(argv: list[str], message: str, tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ def test_a_node_is_reached_only_where_it_was_told_to_listen(args: list[str], por
 
 @pytest.mark.parametrize("args", [[], ["--datadir", "/database"]])
 def test_data_beside_the_volume_are_refused(args: list[str]) -> None:
-    with pytest.raises(ValueError, match="--datadir of geth names no volume"):
+    with pytest.raises(ValueError, match="--datadir of geth is not on a volume"):
         insist_on_a_volume(geth(*args))
 
 

@@ -391,7 +391,7 @@ def test_a_watch_over_a_cut_ends_when_it_has_been_silent_for_too_long(tmp_path: 
         await it.start("m1")
         tls = it.tls["m2"].client_context()
         async with EtcdClient(it.members["m1"].client_url, tls, it.members["m2"].host) as client:
-            with pytest.raises(EtcdUnavailable, match="silent"):
+            with pytest.raises(EtcdUnavailable, match="sent no data"):
                 async for _ in client.watch(b"/a", progress=True, idle_s=1.0):
                     it.fabric.set_link("m1", "m2", CUT)
 
@@ -427,7 +427,7 @@ def test_data_survives_a_stop_and_is_gone_after_a_wipe(tmp_path: Path) -> None:
         member = it.members["m1"]
         await it.start("m1")
         await (await it.client("m1")).put(b"/a", b"x")
-        with pytest.raises(RuntimeError, match="still runs"):
+        with pytest.raises(RuntimeError, match="still running"):
             member.wipe()
         await member.stop()
         await it.start("m1")

@@ -31,7 +31,7 @@ def test_a_file_is_copied_with_the_names_of_pods_as_addresses(tmp_path: Path) ->
 
 def test_a_file_that_is_missing_ends_the_pod_only_where_the_script_does_not_bear_it(tmp_path: Path) -> None:
     assert "No such file" in told(tmp_path, "cp /from/none /to/none || true")
-    with pytest.raises(ValueError, match="init container told ended with status 1"):
+    with pytest.raises(ValueError, match="init container told exited with status 1"):
         told(tmp_path, "cp /from/none /to/none")
 
 
@@ -45,5 +45,5 @@ def test_nothing_outside_of_the_volumes_is_read_or_written(tmp_path: Path) -> No
         "cp /etc/passwd /to/x || true",
     ):
         assert "No such file" in told(tmp_path, script)
-    assert "does not run rm -rf /to" in told(tmp_path, "rm -rf /to")
+    assert "not support the command rm -rf /to" in told(tmp_path, "rm -rf /to")
     assert list((tmp_path / "to").iterdir()) == []

@@ -268,6 +268,6 @@ def test_a_folder_of_another_user_is_not_taken_for_ours(tmp_path: Path) -> None:
     trap.mkdir()
     (trap / lifecycle.MADE_HERE).write_text("")
     os.chown(trap, NOBODY, NOBODY)
-    with pytest.raises(MeshlabError, match="was not made by"):
+    with pytest.raises(MeshlabError, match="not created by"):
         lifecycle.down(trap)
     assert (trap / lifecycle.MADE_HERE).exists()

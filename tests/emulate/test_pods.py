@@ -492,7 +492,7 @@ def test_a_file_of_a_configmap_stays_in_its_volume(tmp_path: Path, file: str) ->
         pod, config = hostile("node", "files", {file: b"x"})
         await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, config)
         state = it.pods.state("chains/geth-0")
-        assert (state.phase, "no path below" in state.message) == ("Pending", True)
+        assert (state.phase, "must stay inside" in state.message) == ("Pending", True)
 
     run(tmp_path, scenario)
     assert not list(tmp_path.rglob("*escaped*")) and not Path("/tmp/meshlab-escaped").exists()
@@ -511,7 +511,7 @@ def test_a_file_in_a_folder_of_its_volume_is_written_there(tmp_path: Path) -> No
 @pytest.mark.parametrize("inside", ["..", "../x", "/etc", "a/../../b"])
 def test_a_sub_path_stays_in_its_volume(inside: str) -> None:
     container = {"volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": inside}]}
-    with pytest.raises(ValueError, match="no path below"):
+    with pytest.raises(ValueError, match="must stay inside"):
         mounts(container, {"v": Path("/h/v")}, {})
 
 

@@ -45,7 +45,7 @@ def test_a_process_that_fails_ends_whenever_it_is_started_until_it_is_healed(tmp
 
         first = await start()
         said = await faults.inject({"fault": "fail", "component": "etcd", "machine": "master-1"})
-        assert said.startswith("etcd on master-1 ended")
+        assert said.startswith("etcd on master-1 was killed")
         assert not first.running
         second = await start()
         await until(lambda: not second.running, "it ends again")
@@ -68,7 +68,7 @@ def test_a_process_that_hangs_stands_still_until_it_is_healed(tmp_path: Path) ->
         process = psutil.Process(child.pid)
         await faults.inject(hangs)
         await until(lambda: process.status() == psutil.STATUS_STOPPED, "it stands")
-        with pytest.raises(MeshlabError, match="etcd on master-1 hangs; `meshlab emulate heal`"):
+        with pytest.raises(MeshlabError, match="etcd on master-1 hangs; run `meshlab emulate heal`"):
             await faults.inject(hangs | {"fault": "fail"})
         await faults.inject({"fault": "heal"})
         await until(lambda: process.status() != psutil.STATUS_STOPPED, "it goes on")
@@ -89,7 +89,7 @@ def test_a_program_that_fails_without_a_machine_ends_wherever_it_runs(tmp_path: 
 
         members = [await start("master-1"), await start("master-3")]
         said = await faults.inject({"fault": "fail", "component": "etcd"})
-        assert said.startswith("etcd ended on master-1, master-3")
+        assert said.startswith("etcd was killed on master-1, master-3")
         assert not any(one.running for one in members)
         again = await start("master-3")
         await until(lambda: not again.running, "it ends again")
@@ -145,9 +145,9 @@ def test_a_kubelet_is_ended_by_the_name_of_its_machine_and_started_when_healed(t
     ("component", "machine", "why"),
     [
         ("etcd", "worker-1", "etcd does not run on worker-1"),
-        ("omni", "master-1", "no single process is known"),
+        ("omni", "master-1", "no process to target"),
         ("etcd", "master-1", "no process of etcd runs on master-1"),
-        ("kubernetes-api", "master-1", "it is a stand-in within the supervisor"),
+        ("kubernetes-api", "master-1", "inside the supervisor"),
     ],
 )
 def test_what_is_no_process_is_refused_with_the_reason(

@@ -96,7 +96,7 @@ def test_one_name_runs_once(tmp_path: Path) -> None:
     async def scenario() -> None:
         table = ProcessTable(tmp_path)
         await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
-        with pytest.raises(RuntimeError, match="sleeper already runs"):
+        with pytest.raises(RuntimeError, match="sleeper is already running"):
             await table.spawn("sleeper", SLEEPER, log=tmp_path / "log")
         await table.close()
 

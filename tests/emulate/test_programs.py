@@ -114,10 +114,10 @@ def test_an_image_that_nobody_listed_is_not_judged() -> None:
     ("command", "image", "said"),
     [
         (["curl", "http://127.0.0.1:5052/"], "sigp/lighthouse:v8", 'exec: "curl": executable file not found'),
-        (["sh", "-c", "curl -sf http://127.0.0.1:8090/x; true"], "java-tron", "does not understand ;"),
-        (["sh", "-c", "jq -e '.a | length'"], "java-tron", "does not understand jq's"),
+        (["sh", "-c", "curl -sf http://127.0.0.1:8090/x; true"], "java-tron", "not support ;"),
+        (["sh", "-c", "jq -e '.a | length'"], "java-tron", "not support the jq filter"),
         (["sh", "-c", "grep -q x |"], "java-tron", "syntax error"),
-        (["python3", "-c", "pass"], "besu", "does not understand python3"),
+        (["python3", "-c", "pass"], "besu", "not support python3"),
     ],
 )
 def test_a_probe_whose_command_could_not_run_fails_with_the_reason(

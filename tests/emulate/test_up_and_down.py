@@ -108,7 +108,7 @@ def test_without_a_vpn_an_instance_without_a_public_address_is_reached_by_nobody
 
 
 def test_a_second_up_says_that_one_is_up(spec: Path, world: Path) -> None:
-    with pytest.raises(MeshlabError, match="up already"):
+    with pytest.raises(MeshlabError, match="already running"):
         lifecycle.up(spec, state=world)
 
 
@@ -173,8 +173,8 @@ def test_faults_change_what_status_says_and_heal_takes_them_back(world: Path, co
     ("body", "says"),
     [
         ({"fault": "fail", "component": "rack-9"}, "did you mean"),
-        ({"fault": "explode", "component": "rack-1"}, "known: fail"),
-        ({"fault": "partition", "a": "rack-1", "b": "rack-1"}, "no two different machines"),
+        ({"fault": "explode", "component": "rack-1"}, "available: fail"),
+        ({"fault": "partition", "a": "rack-1", "b": "rack-1"}, "two different machines"),
     ],
 )
 def test_a_fault_that_makes_no_sense_is_refused(control: Control, body: dict[str, str], says: str) -> None:
@@ -183,17 +183,17 @@ def test_a_fault_that_makes_no_sense_is_refused(control: Control, body: dict[str
 
 
 BAD_LINKS: list[tuple[dict[str, Any], str]] = [
-    ({"loss": 2.0}, "loss of 200%"),
-    ({"loss": 1.0}, "loss of 100%"),
-    ({"loss": -0.1}, "loss of -10%"),
-    ({"loss": "2%"}, "the loss of a fault is a number"),
-    ({"loss": None}, "the loss of a fault is a number"),
-    ({"latency": -0.005}, "latency of -5 ms"),
+    ({"loss": 2.0}, "loss .* got 200%"),
+    ({"loss": 1.0}, "loss .* got 100%"),
+    ({"loss": -0.1}, "loss .* got -10%"),
+    ({"loss": "2%"}, "loss must be a number"),
+    ({"loss": None}, "loss must be a number"),
+    ({"latency": -0.005}, "latency .* got -5 ms"),
     ({"latency": 1e300}, "from 0 to 1 h"),
-    ({"latency": True}, "the latency of a fault is a number"),
-    ({"direction": "sideways"}, "not a direction"),
-    ({"a": 5}, "needs a name as its a"),
-    ({"b": None}, "needs a name as its b"),
+    ({"latency": True}, "latency must be a number"),
+    ({"direction": "sideways"}, "direction .* 'sideways'"),
+    ({"a": 5}, "name in 'a'"),
+    ({"b": None}, "name in 'b'"),
 ]
 
 
@@ -228,8 +228,8 @@ def test_a_second_up_meanwhile_says_that_one_is_at_work(spec: Path, tmp_path: Pa
             done = subprocess.run(
                 command, env=environment, capture_output=True, text=True, timeout=120, check=False
             )
-        assert (done.returncode, "is at work" in done.stderr) == (2, True), done.stderr
-        with pytest.raises(MeshlabError, match="is at work"):
+        assert (done.returncode, "up` is running" in done.stderr) == (2, True), done.stderr
+        with pytest.raises(MeshlabError, match="up` is running"):
             lifecycle.up(spec, state=state)
     assert not state.exists()
 
@@ -249,7 +249,7 @@ def test_a_folder_that_up_did_not_make_is_left_as_it_is(spec: Path, tmp_path: Pa
     ]
     environment = {**os.environ, "MESHLAB_STATE": str(tmp_path)}
     done = subprocess.run(argv, env=environment, capture_output=True, text=True, timeout=120, check=False)
-    assert (done.returncode, "was not made by" in done.stderr) == (2, True), done.stderr
+    assert (done.returncode, "not created by" in done.stderr) == (2, True), done.stderr
     assert own.read_text() == "int main() {}"
 
 
@@ -258,7 +258,7 @@ def test_state_without_a_marker_is_removed_only_if_it_holds_nothing_else(tmp_pat
     (state / "processes").mkdir(parents=True)
     for name in ("supervisor.json", "supervisor.log", "moto.log", "notes.txt"):
         (state / name).touch()
-    with pytest.raises(MeshlabError, match="was not made by"):
+    with pytest.raises(MeshlabError, match="not created by"):
         lifecycle.down(running.select(str(state)))
     (state / "notes.txt").unlink()
     assert lifecycle.down(running.select(str(state))) and not state.exists()
@@ -268,7 +268,7 @@ def test_a_link_in_place_of_the_folder_is_not_followed(tmp_path: Path) -> None:
     (tmp_path / "mine").mkdir()
     (tmp_path / "mine" / lifecycle.MADE_HERE).write_text("")
     (tmp_path / "state").symlink_to(tmp_path / "mine")
-    with pytest.raises(MeshlabError, match="was not made by"):
+    with pytest.raises(MeshlabError, match="not created by"):
         lifecycle.down(tmp_path / "state")
     assert (tmp_path / "mine" / lifecycle.MADE_HERE).exists()
 

@@ -240,19 +240,19 @@ def test_another_cell_and_another_quantity_are_drawn_when_they_are_chosen(
         panel = shown.locator(".meshlab-validation-panel")
         assert unnamed(shown, ".meshlab-validation-panel") == []
         status = panel.get_by_role("status").last
-        assert "until there is a new leader" in status.inner_text()
+        assert "time to a new leader" in status.inner_text()
         before = panel.locator("img").get_attribute("src")
 
-        panel.get_by_label("metric").select_option("until a pod answers as active")
-        panel.get_by_text("kill, 3 members: until a pod answers as active").wait_for()
+        panel.get_by_label("metric").select_option("time to an active Vault pod")
+        panel.get_by_text("kill, 3 members: time to an active Vault pod").wait_for()
         other = panel.locator("img").get_attribute("src")
         assert other != before
         look(shown, ".meshlab-validation-panel", tmp_path / "vault.png")
 
         panel.get_by_label("experiment").select_option("WireGuard: partition for 200 to 210 s")
-        panel.get_by_text("partition for 200 to 210 s: from the heal until packets come through").wait_for()
+        panel.get_by_text("partition for 200 to 210 s: time from link repair to two-way traffic").wait_for()
         assert panel.locator("img").get_attribute("src") not in (before, other)
-        assert "from the fault until packets come through" in panel.locator("table").inner_text()
+        assert "from the fault to two-way traffic" in panel.locator("table").inner_text()
         look(shown, ".meshlab-validation-panel", tmp_path / "mesh.png")
         table = shown.locator("table", has_text="every kill was followed by a new leader").first
         assert table.inner_text().count("True") == 5

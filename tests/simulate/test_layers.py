@@ -188,7 +188,7 @@ def test_a_single_lost_worker_is_told_to_go_but_its_pod_waits_for_it() -> None:
         reference(), Scenario("x", 3600.0, (Fault.fail("worker-3", 100.0, 1200.0),)), replicates=5
     )
     for timeline in found.timelines:
-        told = [e.time - 100 for e in timeline.events if "are told to go" in e.text]
+        told = [e.time - 100 for e in timeline.events if "are evicted" in e.text]
         assert len(told) == 1 and 340 <= told[0] <= 356
         assert timeline.state_at("tron", 1299.0) is State.DOWN
         assert timeline.of("tron")[2].state is State.SYNCING
@@ -224,7 +224,7 @@ def test_a_zone_in_partial_disruption_is_not_evicted_from_the_third_lost_node_on
     """More than two nodes and at least 55 % but not all: 3 of 5. The first two were tainted before."""
     told, texts = given_up({f"w{n}": (100.0 + 60.0 * n, 3000.0) for n in range(3)}, 5)
     assert len(told) == 2
-    assert any("no eviction from w2: 3 of 5 nodes of its zone are lost" in text for text in texts)
+    assert any("from w2 are suspended: 3 of 5 nodes" in text for text in texts)
     told, _ = given_up({f"w{n}": (100.0 + 60.0 * n, 3000.0) for n in range(2)}, 3)
     assert len(told) == 2  # two of three are 67 %, but no more than two
 
@@ -335,9 +335,7 @@ def test_only_the_network_of_a_chain_can_halt() -> None:
 
     check_scenario(Scenario("x", 100.0, (Fault.halt("tron", 10.0, 20.0),)), reference())
     for name in ("vault", "worker-1"):
-        with pytest.raises(
-            InputError, match=r"only the network of a chain can halt.*the chains here: solana"
-        ):
+        with pytest.raises(InputError, match=r"only a blockchain can halt.*blockchains: solana"):
             check_scenario(Scenario("x", 100.0, (Fault.halt(name, 10.0),)), reference())
 
 

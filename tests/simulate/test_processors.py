@@ -88,5 +88,5 @@ def test_a_loop_takes_pieces_of_one_key_as_one() -> None:
 
 @pytest.mark.parametrize(("count", "turn"), [(0, 1.0), (1, 0.0)])
 def test_a_machine_without_processors_or_turns_is_refused(count: int, turn: float) -> None:
-    with pytest.raises(ValueError, match="at least one processor"):
+    with pytest.raises(ValueError, match="at least one CPU"):
         processors(Agenda(), count, turn)

@@ -11,7 +11,7 @@ from surroundings import calm, kill
 
 from meshlab.model.distribution import Distribution
 from meshlab.simulate.groups.hashicorp import HashicorpGroup
-from meshlab.simulate.raft.timed.timers import TimerGroup
+from timer_group import TimerGroup
 
 CLAIMS: list[Callable[[], None]] = [
     value for name, value in sorted(vars(claims).items()) if name.startswith("test_")

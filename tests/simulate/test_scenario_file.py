@@ -61,12 +61,17 @@ HEAD = "name: x\nhorizon: 30m\nfaults:\n"
 BROKEN = {
     "unknown key": (HEAD + "  - {at: 5m, fail: master-1, fro: 10m}", 4, "unknown key 'fro'", "'for'"),
     "unknown top key": ("name: x\nhorizont: 30m", 2, "unknown key 'horizont'", "'horizon'"),
-    "unknown component": (HEAD + "  - {at: 5m, fail: mastr-1}", 4, "no component 'mastr-1'", "'master-1'"),
+    "unknown component": (
+        HEAD + "  - {at: 5m, fail: mastr-1}",
+        4,
+        "unknown component 'mastr-1'",
+        "'master-1'",
+    ),
     "after the horizon": (
         HEAD + "  - {at: 40m, fail: master-1}",
         4,
-        "not before the horizon",
-        "horizon longer",
+        "must start before",
+        "increase the horizon",
     ),
     "negative duration": (HEAD + "  - {at: 5m, fail: master-1, for: -10m}", 4, "for is negative", "10 min"),
     "negative latency": (
@@ -78,36 +83,36 @@ BROKEN = {
     "failed twice at once": (
         HEAD + "  - {at: 5m, fail: master-1, for: 10m}\n  - {at: 6m, fail: master-1}",
         5,
-        "contradicts another fault",
-        "let one end",
+        "conflicting faults",
+        "end one fault",
     ),
     "restart of a dead machine": (
         HEAD + "  - {at: 5m, fail: master-1, for: 10m}\n  - {at: 6m, restart: master-1}",
         5,
-        "contradicts another fault",
-        "let one end",
+        "conflicting faults",
+        "end one fault",
     ),
     "no kind": (HEAD + "  - {at: 5m}", 4, "exactly one kind", "one of: fail"),
     "two kinds": (HEAD + "  - {at: 5m, fail: master-1, restart: master-2}", 4, "fail and restart", "one of"),
-    "disk of a zone": (HEAD + "  - {at: 5m, lose-disk: us-east-1a}", 4, "only a machine", "name a machine"),
+    "disk of a zone": (HEAD + "  - {at: 5m, lose-disk: us-east-1a}", 4, "only to a machine", "per machine"),
     "wrong unit": (HEAD + "  - {at: 5Gbps, fail: master-1}", 4, "is a rate", ""),
     "no unit": (HEAD + "  - {at: 5, fail: master-1}", 4, "has no unit", ""),
     "both sides": (
         HEAD + "  - {at: 5m, partition: [[us-east-1], [master-1, dc-1]]}",
         4,
-        "both sides of the partition hold master-1",
+        "both sides of the partition contain master-1",
         "one side",
     ),
     "loss above one": (
         HEAD + "  - {at: 5m, degrade: [us-east-1, dc-1], loss: 120%}",
         4,
-        "share between 0 and 1",
+        "between 0 and 1",
         "2%",
     ),
     "cut of a service": (
         HEAD + "  - {at: 5m, partition: [[etcd], [dc-1]]}",
         4,
-        "no place on the network",
+        "not a network location",
         "",
     ),
     "a firewall fails": (HEAD + "  - {at: 5m, fail: control-plane-firewall}", 4, "cannot fail", ""),
@@ -120,47 +125,62 @@ BROKEN = {
     "process on no machine": (
         HEAD + "  - {at: 5m, fail: etcd, machine: us-east-1a}",
         4,
-        "is a zone, and no machine",
+        "is a zone, not a machine",
         "",
     ),
     "process on an unknown machine": (
         HEAD + "  - {at: 5m, fail: etcd, machine: mastr-1}",
         4,
-        "no component 'mastr-1'",
+        "unknown component 'mastr-1'",
         "'master-1'",
     ),
     "process on two machines": (
         HEAD + "  - {at: 5m, fail: etcd, machine: [master-1, master-2]}",
         4,
-        "names the one machine",
-        "one fault for each",
+        "single machine",
+        "one fault per machine",
     ),
     "process of a link": (
         HEAD + "  - {at: 5m, fail: omni, machine: master-1}",
         4,
-        "no single process is known",
+        "no process to target",
         "etcd, the API server",
     ),
-    "pause of a whole group": (HEAD + "  - {at: 5m, pause: etcd}", 4, "only a machine", "machine: MACHINE"),
-    "stalled disk of etcd": (HEAD + "  - {at: 5m, stall-disk: etcd}", 4, "only a machine", "name a machine"),
-    "a kubelet of no machine": (HEAD + "  - {at: 5m, pause: kubelet}", 4, "no component", "machine: MACHINE"),
-    "quota of Vault": (HEAD + "  - {at: 5m, fill: vault}", 4, "only a database of etcd", "here: etcd"),
+    "pause of a whole group": (
+        HEAD + "  - {at: 5m, pause: etcd}",
+        4,
+        "only to a machine",
+        "machine: MACHINE",
+    ),
+    "stalled disk of etcd": (HEAD + "  - {at: 5m, stall-disk: etcd}", 4, "only to a machine", "per machine"),
+    "a kubelet of no machine": (
+        HEAD + "  - {at: 5m, pause: kubelet}",
+        4,
+        "unknown component",
+        "machine: MACHINE",
+    ),
+    "quota of Vault": (HEAD + "  - {at: 5m, fill: vault}", 4, "only to etcd", "available: etcd"),
     "disk of a process": (HEAD + "  - {at: 5m, lose-disk: etcd, machine: master-1}", 4, "'machine'", ""),
     "process ended twice at once": (
         HEAD + "  - {at: 5m, fail: etcd, machine: master-1}\n  - {at: 6m, restart: etcd, machine: master-1}",
         5,
-        "contradicts another fault",
-        "let one end",
+        "conflicting faults",
+        "end one fault",
     ),
     "leader of nothing": (
         "name: x\nhorizon: 1m\nleaders: {etdc: master-1}",
         3,
-        "no raft group 'etdc'",
+        "unknown Raft group 'etdc'",
         "'etcd'",
     ),
-    "leader no voter": ("name: x\nhorizon: 1m\nleaders: {etcd: worker-1}", 3, "no voter of etcd", "master-1"),
+    "leader no voter": (
+        "name: x\nhorizon: 1m\nleaders: {etcd: worker-1}",
+        3,
+        "not a voter of etcd",
+        "master-1",
+    ),
     "no horizon": ("name: x", 1, "'horizon' is missing", "horizon: 30m"),
-    "not a map": ("- a", 1, "a scenario is a map", ""),
+    "not a map": ("- a", 1, "scenario must be a mapping", ""),
     "not yaml": ("name: [", 1, "not YAML", ""),
 }
 
@@ -192,7 +212,7 @@ def test_a_missing_file_names_the_one_that_is_near(cluster: Topology, tmp_path: 
 def test_a_scenario_made_in_code_is_checked_before_it_runs(cluster: Topology) -> None:
     with pytest.raises(InputError, match="did you mean 'master-1'"):
         simulate(cluster, Scenario("x", 60.0, (Fault.fail("mster-1", 5.0),)))
-    with pytest.raises(InputError, match="not before the horizon"):
+    with pytest.raises(InputError, match="must start before"):
         simulate(cluster, Scenario("x", 60.0, (Fault.fail("master-1", 60.0),)))
 
 

@@ -111,12 +111,12 @@ def test_a_cut_off_data_centre_keeps_its_chains_while_it_is_cut_off_and_loses_it
         for chain in CHAINS:
             assert states(timeline, chain)[:3] == ["up", "down", "syncing"]
             assert 900.0 <= timeline.of(chain)[0].end < 946.0
-            assert "told to go" in timeline.of(chain)[1].cause
+            assert "evicted" in timeline.of(chain)[1].cause
         assert timeline.state_at("mesh", 400.0) is State.DOWN
         assert 600.0 <= timeline.downtime("mesh") < 646.0
         assert states(timeline, "worker-1") == ["up", "unreachable", "up"]
         assert states(timeline, "us-east-1--dc-1") == ["up", "down", "up"]
-        told = sorted(e.time - 300.0 for e in timeline.events if "are told to go" in e.text)
+        told = sorted(e.time - 300.0 for e in timeline.events if "are evicted" in e.text)
         assert len(told) == 3 and 340.0 <= told[0] <= 355.0 and told[1] >= told[0] + 10.0
         assert told[2] >= told[1] + 10.0 and told[2] <= 376.0
         unknown = [e.time - 300.0 for e in timeline.events if "is Unknown" in e.text]
@@ -209,8 +209,8 @@ def test_a_halt_of_solanas_network_is_no_downtime_of_ours_and_restarts_nothing()
         assert timeline.of("solana")[-1].start == 8 * 3600.0
         down = [i for i in timeline.of("solana") if not i.state.serving]
         assert down[0].start == 7200.0 and "worker-1 was restarted" in down[0].cause
-        assert all(i.cause == down[0].cause or "starts again" in i.cause for i in down)
+        assert all(i.cause == down[0].cause or "restarts" in i.cause for i in down)
         syncing = next(i for i in down if i.state is State.SYNCING)
-        assert "from a snapshot" not in syncing.cause and syncing.length < 6000.0  # the warm start alone
+        assert "snapshot" not in syncing.cause and syncing.length < 6000.0  # the warm start alone
         for service in ("etcd", "vault", "kubernetes-api", "ethereum", "tron"):
             assert timeline.downtime(service) == 0

@@ -91,7 +91,7 @@ def test_progress_counts_up_to_the_total() -> None:
 
 
 def test_counts_below_one_are_refused() -> None:
-    with pytest.raises(InputError, match="start at 1"):
+    with pytest.raises(InputError, match="must be >= 1"):
         simulate(cluster(), lose_master(), replicates=0)
 
 

@@ -9,7 +9,10 @@ from pathlib import Path
 import pytest
 
 from meshlab.model.spec import data_file, reference
-from meshlab.validation.published.incidents import HISTORY, Lasted, Published, predicted, published
+
+with pytest.MonkeyPatch.context() as patch:
+    patch.syspath_prepend(Path(__file__).parents[2] / "scripts")
+    from literature.incidents import HISTORY, Lasted, Published, predicted, published
 
 ROOT = Path(__file__).parents[2]
 ALL = published()

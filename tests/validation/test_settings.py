@@ -22,18 +22,18 @@ from meshlab.validation.setting import CannotValidate, Setting
     ("told", "message"),
     [
         ({"members": 2}, "does not survive the loss of its leader"),
-        ({"members": 0}, "1 to 9 members"),
-        ({"link_delay": -0.01}, "not negative"),
+        ({"members": 0}, "--members 0: must be 1 to 9"),
+        ({"link_delay": -0.01}, "not be negative"),
         ({"link_delay": 0.001, "jitter": 0.01}, "cannot arrive before it was sent"),
         ({"heartbeat": 1.0, "election": 0.5}, "below --election"),
-        ({"heartbeat": 0.1, "election": 0.3}, "etcd refuses that"),
+        ({"heartbeat": 0.1, "election": 0.3}, "less than 5 heartbeats"),
         ({"fault": "meteor"}, "for etcd choose one of kill, "),
         ({"measure": "mood"}, "for etcd choose one of leadership, outage, commit"),
-        ({"cut": 5.0}, "--cut is the length of a fault of the mesh"),
-        ({"server": "stand-in"}, "--server chooses the API server"),
+        ({"cut": 5.0}, "applies only to mesh"),
+        ({"server": "stand-in"}, "--server applies only"),
         (
             {"system": "mesh", "measure": "traffic", "fault": "partition", "members": 2},
-            "--cut 0 s: 1 s to 1 h",
+            "--cut 0 s: must be 1 s to 1 h",
         ),
         (
             {"system": "mesh", "measure": "traffic", "fault": "kill", "cut": 9.0},
@@ -60,10 +60,10 @@ def test_a_setting_that_cannot_be_says_why(told: dict[str, Any], message: str) -
 @pytest.mark.parametrize(
     ("system", "told", "message"),
     [
-        ("mesh", {"members": 3}, "--members means nothing for mesh"),
-        ("mesh", {"heartbeat": "50ms"}, "--heartbeat means nothing for mesh"),
-        ("vault", {"client_timeout": "2s"}, "--client-timeout means nothing for vault"),
-        ("etcd", {"clients": 4}, "--clients is for --measure commit"),
+        ("mesh", {"members": 3}, "--members does not apply to mesh"),
+        ("mesh", {"heartbeat": "50ms"}, "--heartbeat does not apply to mesh"),
+        ("vault", {"client_timeout": "2s"}, "--client-timeout does not apply to vault"),
+        ("etcd", {"clients": 4}, "--clients applies only to --measure commit"),
     ],
 )
 def test_an_option_that_would_change_nothing_is_refused(

@@ -39,7 +39,7 @@ class Control:
             data = json.loads((state / CONTROL).read_text())
             return cls(data["url"], data["token"])
         except (OSError, ValueError, KeyError):
-            raise NotUp("no embedded cluster is up; start one with `meshlab emulate up`") from None
+            raise NotUp("no embedded cluster is running; start one with `meshlab emulate up`") from None
 
     def save(self, state: Path) -> None:
         private_file.write(state / CONTROL, json.dumps({"url": self.url, "token": self.token}))
@@ -66,9 +66,9 @@ class Control:
             text = error.read().decode(errors="replace")
             if error.code == 400:
                 raise MeshlabError(text) from None
-            raise LiveError(f"the embedded cluster could not do that: {text}") from None
+            raise LiveError(f"the request to the emulator failed: {text}") from None
         except (urllib.error.URLError, ConnectionError, TimeoutError) as error:
             reason = getattr(error, "reason", error)
             raise NotUp(
-                f"the embedded cluster does not answer ({reason}); `meshlab emulate down` cleans up"
+                f"the embedded cluster is not responding ({reason}); `meshlab emulate down` deletes it and its state"
             ) from None

@@ -113,7 +113,7 @@ def up(
 def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *how: str) -> Target:
     if supervisor_pid(folder) is not None:
         found = Emulator.at(folder) or Emulator(folder, None)
-        raise EmulatorConflict(f"{found} is up already; stop it with `{found.stop_command}`")
+        raise EmulatorConflict(f"{found} is already running; delete it with `{found.stop_command}`")
     clean(folder)
     own_loopback.insist(own_loopback.needed(topology))
     log, spec = folder / "supervisor.log", folder / running.SPEC
@@ -144,7 +144,7 @@ def _up(folder: Path, topology: Topology, progress: Progress, deadline: float, *
         clean(folder)
         if sys.exc_info()[0] is KeyboardInterrupt:
             raise
-        raise LiveError(f"the embedded cluster did not come up:\n{text.strip()}") from None
+        raise LiveError(f"the embedded cluster failed to start:\n{text.strip()}") from None
     return Target.embedded(folder)
 
 
@@ -166,7 +166,7 @@ def _starting(folder: Path) -> Iterator[None]:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
         except BlockingIOError:
             raise MeshlabError(
-                f"another `meshlab emulate up` is at work in {folder}: wait until it is done, or end it"
+                f"another `meshlab emulate up` is running in {folder}: wait for it to finish, or stop it"
             ) from None
         yield
 
@@ -187,8 +187,8 @@ def _insist_it_is_ours(folder: Path) -> None:
     ours = not folder.is_symlink() and folder.is_dir() and folder.stat().st_uid == os.geteuid()
     if not ours or (any(folder.iterdir()) and not _is_ours(folder)):
         raise MeshlabError(
-            f"{folder} was not made by `meshlab emulate up`, so it is left as it is: choose another place by "
-            "MESHLAB_STATE, or remove it yourself if nothing in it is yours"
+            f"{folder} was not created by `meshlab emulate up` and was left untouched: set MESHLAB_STATE to another "
+            "directory, or delete this one if you do not need its contents"
         )
 
 
@@ -216,9 +216,9 @@ def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progr
     shown = 0
     while not (folder / "target.json").exists():
         if process.poll() is not None:
-            raise LiveError(f"the supervisor ended with status {process.returncode}")
+            raise LiveError(f"the emulator process exited with status {process.returncode}")
         if time.monotonic() > deadline:
-            raise LiveError("the supervisor took too long")
+            raise LiveError("timed out waiting for the emulator to start")
         with contextlib.suppress(OSError):
             for line in (folder / "progress").read_text().split("\n")[shown:-1]:
                 progress(line)

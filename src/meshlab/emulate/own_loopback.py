@@ -60,9 +60,9 @@ def insist(addresses: Iterable[str], system: str = sys.platform) -> None:
     absent = missing(addresses)
     if absent:
         raise MeshlabError(
-            f"this machine does not have {len(absent)} of the loopback addresses that the embedded cluster needs: "
-            f"{', '.join(absent)}. Nothing was started. This makes them available until the next reboot:\n"
-            f"  for address in {' '.join(absent)}; do {_command(system)}; done"
+            f"this machine lacks {len(absent)} of the loopback addresses that the embedded cluster needs: "
+            f"{', '.join(absent)}. Nothing was started. To add them until the next reboot, run:\n  for address in "
+            f"{' '.join(absent)}; do {_command(system)}; done"
         )
 
 

@@ -36,7 +36,7 @@ HOST = "127.0.0.1"
 LONGEST_WATCH_S = 300.0
 MAY_I = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 """A question, though it is posted: k9s shows nothing of which it is not told that it may."""
-_UNCHANGING = "this is what was saved of an incident: it cannot be changed"
+_UNCHANGING = "this cluster is a read-only snapshot of an incident"
 
 
 class SavedCluster:
@@ -69,7 +69,7 @@ class SavedCluster:
                 await web.TCPSite(runner, HOST, port, ssl_context=self._tls()).start()
             except OSError as error:
                 why = os.strerror(error.errno) if error.errno else error
-                raise MeshlabError(f"{HOST}:{port} is not to be had: {why}") from None
+                raise MeshlabError(f"cannot listen on {HOST}:{port}: {why}") from None
             yield f"https://{HOST}:{runner.addresses[0][1]}"
         finally:
             await runner.cleanup()
@@ -174,7 +174,7 @@ class SavedCluster:
             raise status.not_found("pods", "", info.name)
         if wished(request.query, "previous"):
             raise status.bad_request(
-                f'all that was saved of pod "{info.name}" is in its one log; none is previous'
+                f'no previous log for pod "{info.name}": all saved lines are in its current log'
             )
         asked = Asked.of(request.query)
         body = await asyncio.to_thread(lambda: asked.cut(said(self._incident, whose)))
@@ -188,7 +188,7 @@ def _reviewed(body: bytes) -> Object:
         wanted = spec.get("resourceAttributes") or spec["nonResourceAttributes"]
         reads = wanted.get("verb") in ("get", "list", "watch")
     except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        raise status.bad_request("this is no SelfSubjectAccessReview that says what is to be done") from None
+        raise status.bad_request("invalid SelfSubjectAccessReview: attributes are missing") from None
     verdict = {"allowed": True} if reads else {"allowed": False, "denied": True, "reason": _UNCHANGING}
     return {
         "kind": "SelfSubjectAccessReview",

@@ -62,7 +62,7 @@ class Asked:
             try:
                 since = datetime.fromisoformat(text).timestamp()
             except (ValueError, OverflowError):
-                raise status.bad_request(f"sinceTime is a time as of RFC 3339, not {text!r}") from None
+                raise status.bad_request(f"sinceTime must be an RFC 3339 timestamp, got {text!r}") from None
         counts = [count(query, name) for name in ("sinceSeconds", "tailLines", "limitBytes")]
         return cls(wished(query, "timestamps"), since, *counts)
 
@@ -94,5 +94,5 @@ def count(query: Mapping[str, str], name: str) -> int | None:
     """
     text = query.get(name, "")
     if text and not (text.isascii() and text.isdigit() and len(text) < 20):
-        raise status.bad_request(f"{name} is a whole number from 0 on, not {text!r}")
+        raise status.bad_request(f"{name} must be a non-negative integer, got {text!r}")
     return int(text) if text else None

@@ -80,7 +80,7 @@ def _pods(spoke: Programs, machines: list[str]) -> Iterator[Object]:
         # stern reads the log only of a container that has a state and an id.
         ended = {
             "reason": "Saved",
-            "message": "this stands for a log that was saved; whether its program ended is not known",
+            "message": "placeholder for a saved log; the container's real state is unknown",
             "containerID": f"saved://{_uid('Pod', namespace, name)}",
         }
         yield {

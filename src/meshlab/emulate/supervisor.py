@@ -99,7 +99,7 @@ class Supervisor:
         ) -> web.StreamResponse:
             given = request.headers.get("Authorization", "")
             if not secrets.compare_digest(given, f"Bearer {self._token}"):
-                raise web.HTTPForbidden(text="the token in control.json is needed")
+                raise web.HTTPForbidden(text="the token from control.json is required")
             try:
                 return await handler(request)
             except MeshlabError as error:
@@ -120,9 +120,9 @@ class Supervisor:
         try:
             asked = await request.json()
         except ValueError:
-            raise MeshlabError("a fault is asked for by a JSON document") from None
+            raise MeshlabError("the fault request must be valid JSON") from None
         if not isinstance(asked, dict):
-            raise MeshlabError("a fault is asked for by a JSON object")
+            raise MeshlabError("the fault request must be a JSON object")
         text = await self.faults.inject(asked)
         return web.json_response({"text": text, "faults": self.faults.status()})
 

@@ -143,13 +143,13 @@ class World:
         self._lay_links()
         if not users_are_told():
             progress(
-                "careful: this system does not say whose a connection is, so that other users of this machine reach "
+                "warning: this OS does not report who owns a connection, so other users of this machine can reach "
                 "the embedded cluster"
             )
         with contextlib.suppress(binaries.MissingBinary):
             etcd = await asyncio.to_thread(binaries.etcd)
             if etcd.concern:
-                progress(f"careful: {etcd}")
+                progress(f"warning: {etcd}")
         if self._cni:
             progress(
                 f"note: the spec has `cni: {self.topology.versions.cni}`, so the emulator installs a placeholder CNI; "

@@ -1,4 +1,4 @@
-"""From a Topology and a Scenario to predicted Timelines, layer upon layer.
+"""Simulate a `Scenario` on a cluster and predict its timelines. Each layer of the model feeds the next:
 
 faults → underlay → overlay → quorums → control plane → workloads → objectives
 """

@@ -1,1 +1,1 @@
-"""Holding the simulator against the real thing: the same fault, on real processes and in the model, side by side."""
+"""Validate the simulator: inject the same fault into real processes and the model, and compare the results."""

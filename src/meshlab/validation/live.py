@@ -32,8 +32,11 @@ def checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
     earliest = election - 2 * heartbeat
     return [
         ("every kill was followed by a new leader", len(times) == real["n"]),
-        ("none came before the protocol allows", all(t > earliest for t in times)),
-        ("none took as long as a group that is lost", all(t < LATE * election for t in times)),
-        ("the term rose with each", all(terms >= 1 for terms in real["terms"])),
-        ("the simulator keeps to the same bounds", all(earliest < t < LATE * election for t in simulated)),
+        ("no election was faster than Raft's timers allow", all(t > earliest for t in times)),
+        ("every election finished within the time limit", all(t < LATE * election for t in times)),
+        ("the Raft term increased with each election", all(terms >= 1 for terms in real["terms"])),
+        (
+            "simulated elections are within the same bounds",
+            all(earliest < t < LATE * election for t in simulated),
+        ),
     ]

@@ -59,9 +59,9 @@ def _refuse_idle(system: str, told: dict[str, Any]) -> None:
     """Raises where an option was told that would change nothing."""
     for name in _MEANS_NOTHING.get(system, ()):
         if told.get(name) not in (None, ""):
-            raise CannotValidate(f"--{name.replace('_', '-')} means nothing for {system}; leave it out")
+            raise CannotValidate(f"--{name.replace('_', '-')} does not apply to {system}; omit it")
     if told.get("clients") is not None and told.get("measure") != "commit":
-        raise CannotValidate("--clients is for --measure commit; leave it out elsewhere")
+        raise CannotValidate("--clients applies only to --measure commit")
 
 
 def _server(asked: str) -> str:

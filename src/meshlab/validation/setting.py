@@ -77,14 +77,14 @@ class Setting:
     def _problems(self) -> list[str]:
         found = []
         if self.members < 1 or self.members > 9:
-            found.append(f"--members {self.members}: a group has 1 to 9 members")
+            found.append(f"--members {self.members}: must be 1 to 9")
         elif self.members < 3 and self.measure not in ("commit", "traffic"):
             found.append(
                 f"--members {self.members}: a group of {self.members} does not survive the loss of its leader, "
                 "so there is no failover to measure; use 3 or 5"
             )
         if self.link_delay < 0 or self.jitter < 0:
-            found.append("--link-delay and --jitter are not negative")
+            found.append("--link-delay and --jitter must not be negative")
         if self.jitter > self.link_delay:
             found.append(
                 f"--jitter {self.jitter:g} s is more than --link-delay {self.link_delay:g} s: a message cannot "
@@ -93,10 +93,11 @@ class Setting:
         if self.system not in KNOWN_FAULTS:
             return [f"{self.system}: choose one of {', '.join(KNOWN_FAULTS)}"]
         if not 0 < self.heartbeat < self.election and self.system != "vault":
-            found.append("--heartbeat is above 0 and below --election")
+            found.append("--heartbeat must be above 0 and below --election")
         elif self.system in ("etcd", "api") and self.election < 5 * self.heartbeat:
             found.append(
-                f"--election {self.election:g} s is less than 5 heartbeats of {self.heartbeat:g} s: etcd refuses that"
+                f"--election {self.election:g} s is less than 5 heartbeats of {self.heartbeat:g} s, the minimum that "
+                "etcd accepts"
             )
         known = KNOWN_FAULTS[self.system]
         if self.fault not in known:
@@ -107,21 +108,21 @@ class Setting:
         if self.system == "vault":
             found += self._vault_problems()
         if self.system == "mesh" and not 1.0 <= self.cut <= 3600.0:
-            found.append(f"--cut {self.cut:g} s: 1 s to 1 h")
+            found.append(f"--cut {self.cut:g} s: must be 1 s to 1 h")
         if self.system != "mesh" and self.cut:
-            found.append("--cut is the length of a fault of the mesh")
+            found.append("--cut (fault duration) applies only to mesh validation")
         if self.system == "api":
             found += self._api_problems()
         elif self.system == "vault" and self.server not in ("", "vault"):
-            found.append(f"--server {self.server}: say vault for HashiCorp's, or nothing for OpenBao")
+            found.append(f"--server {self.server}: use vault for HashiCorp Vault, or omit for OpenBao")
         elif self.server and self.system != "vault":
-            found.append("--server chooses the API server or the Vault; leave it out elsewhere")
+            found.append("--server applies only to api and vault validation")
         if self.repeats < 1:
-            found.append(f"--repeats {self.repeats}: at least 1")
+            found.append(f"--repeats {self.repeats}: must be at least 1")
         if self.clients < 1:
-            found.append(f"--clients {self.clients}: at least 1")
+            found.append(f"--clients {self.clients}: must be at least 1")
         if self.poll <= 0 or self.client_timeout <= 0:
-            found.append("--poll and --client-timeout are above 0")
+            found.append("--poll and --client-timeout must be above 0")
         return found
 
     def _api_problems(self) -> list[str]:
@@ -129,23 +130,21 @@ class Setting:
         if self.server not in SERVERS:
             found.append(f"--server {self.server or '(none)'}: choose one of {', '.join(SERVERS)}")
         if self.link_delay:
-            found.append(
-                "--link-delay: the API servers' etcd members have no links with a delay; leave it out"
-            )
+            found.append("--link-delay is not supported for api validation; omit it")
         return found
 
     def _vault_problems(self) -> list[str]:
         found = []
         if self.link_delay:
-            found.append("--link-delay: the pods' links carry no delay yet; leave it out for vault")
+            found.append("--link-delay is not supported for vault validation; omit it")
         if (
             self.heartbeat != self.election
             or self.heartbeat != round(self.heartbeat)
             or not 1 <= self.heartbeat <= 10
         ):
             found.append(
-                "--heartbeat and --election of vault are both performance_multiplier times 1 s: the same whole number "
-                "of seconds from 1 to 10"
+                "for vault, --heartbeat and --election must be the same whole number of seconds from 1 to 10 (both "
+                "are performance_multiplier times 1 s)"
             )
         return found
 

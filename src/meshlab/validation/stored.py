@@ -37,12 +37,12 @@ def cell_name(s: Document) -> str:
     again = f", run {s['seed']}" if s["seed"] != 1 else ""
     delay = f", {_ms(s['link_delay'])}" + (f" ± {_ms(s['jitter'])}" if s["jitter"] else "") + " one way"
     if s["system"] == "mesh":
-        away = "away for" if s["fault"] == "restart" else "for"
+        away = "down for" if s["fault"] == "restart" else "for"
         return f"{s['fault']} {away} {s['cut']:g} to {s['cut'] + 10:g} s{delay if s['link_delay'] else ''}{again}"
     timers = f", {s['heartbeat'] * 1000:g}/{s['election'] * 1000:g}" if s["system"] != "vault" else ""
     if s["measure"] == "commit":
         return f"{s['members']} members{timers}{delay}, {s['clients']} client{'s' * (s['clients'] > 1)}"
-    patience = f", time-out {s['client_timeout']:g} s" if s["measure"] == "outage" else ""
+    patience = f", timeout {s['client_timeout']:g} s" if s["measure"] == "outage" else ""
     server = f", {s['server']}" if s.get("server") else ""
     delay = delay if s["link_delay"] else ""
     return f"{s['fault']}, {s['members']} members{timers}{delay}{patience}{server}{again}"
@@ -59,11 +59,11 @@ def goals(found: dict[str, Document]) -> Iterable[tuple[str, list[Result]]]:
     ]
     large = [d for d in kills if d["real"]["n"] >= 200]
     yield (
-        "leader kill, 3 and 5 voters, both timers, at least 200 real kills: KS at most 0.12",
+        "etcd leader kill, 3 and 5 voters, both timer settings, at least 200 real kills: KS distance at most 0.12",
         _ks(large, 0.12),
     )
     yield (
-        "... split-vote share inside its 95 % interval",
+        "etcd leader kill: split-vote rate inside the measured 95 % interval",
         [
             (cell_name(d["setting"]), d["comparison"]["split_vote"]["simulated"], _inside(d, "split_vote"))
             for d in large
@@ -74,19 +74,19 @@ def goals(found: dict[str, Document]) -> Iterable[tuple[str, list[Result]]]:
         for d in found.values()
         if _is(d, system="etcd", measure="leadership", fault="kill") and d not in kills
     ]
-    yield "leader kill over delayed links: KS at most 0.12 (not asked for)", _ks(delayed, 0.12)
+    yield "etcd leader kill over delayed links: KS distance at most 0.12 (extra check)", _ks(delayed, 0.12)
     others = [
         d
         for d in found.values()
         if _is(d, system="etcd", measure="leadership") and d["setting"]["fault"] != "kill"
     ]
     yield (
-        "other faults of etcd: new leader p50 within 10 % (not asked for)",
+        "other etcd faults: time to a new leader, p50 within 10 % (extra check)",
         _errors(others, "leader_after_ms", "p50", 10),
     )
     vault = [d for d in found.values() if _is(d, system="vault", fault="kill")]
-    yield "Vault, at least 40 kills: KS at most 0.25, raft leader", _ks(vault, 0.25)
-    yield "... a pod that answers as active", _ks(vault, 0.25, "serving_after_ms")
+    yield "Vault, at least 40 kills, time to a new leader: KS distance at most 0.25", _ks(vault, 0.25)
+    yield "Vault, time to an active pod: KS distance at most 0.25", _ks(vault, 0.25, "serving_after_ms")
     commits = [d for d in found.values() if _is(d, measure="commit")]
     for clients, called in ((1, "1 client"), (16, "16 clients"), (64, "64 clients")):
         some = [d for d in commits if d["setting"]["clients"] == clients]
@@ -98,8 +98,8 @@ def goals(found: dict[str, Document]) -> Iterable[tuple[str, list[Result]]]:
     yield "Kubernetes API, writes: outage p50 within 15 %", _errors(api, "outage_ms", "p50", 15)
     yield "Kubernetes API, reads: outage p50 within 15 %", _errors(api, "read_outage_ms", "p50", 15)
     mesh = [d for d in found.values() if _is(d, system="mesh")]
-    yield "WireGuard peers, black hole: KS at most 0.25", _ks(mesh, 0.25, "black_hole_ms")
-    yield "WireGuard peers, from the heal: KS at most 0.25", _ks(mesh, 0.25, "back_ms")
+    yield "WireGuard outage duration: KS distance at most 0.25", _ks(mesh, 0.25, "black_hole_ms")
+    yield "WireGuard recovery after link repair: KS distance at most 0.25", _ks(mesh, 0.25, "back_ms")
 
 
 def _is(document: Document, **wanted: Any) -> bool:

@@ -6,26 +6,26 @@ from typing import Any
 
 from meshlab.validation.statistics import name
 
-COLUMNS = ("quantity, ms", "side", "n", "p50 [95 %]", "p90 [95 %]", "p99 [95 %]")
+COLUMNS = ("metric (ms)", "side", "n", "p50 [95 %]", "p90 [95 %]", "p99 [95 %]")
 TITLES = {
-    "leader_after_ms": "until there is a new leader",
-    "serving_after_ms": "until a pod answers as active",
-    "stepped_down_ms": "until the old leader steps down",
-    "outage_ms": "until a writer gets through again",
-    "latency_ms": "latency of a put",
-    "read_outage_ms": "until a reader gets through again",
-    "back_ms": "from the heal until packets come through both ways",
-    "black_hole_ms": "from the fault until packets come through both ways",
-    "carried_on_ms": "how long the open direction carried on",
-    "marked_down_ms": "until Talos calls the peer down",
+    "leader_after_ms": "time to a new leader",
+    "serving_after_ms": "time to an active Vault pod",
+    "stepped_down_ms": "time until the old leader steps down",
+    "outage_ms": "time until writes succeed again",
+    "latency_ms": "put latency",
+    "read_outage_ms": "time until reads succeed again",
+    "back_ms": "time from link repair to two-way traffic",
+    "black_hole_ms": "time from the fault to two-way traffic",
+    "carried_on_ms": "time the unblocked direction kept working",
+    "marked_down_ms": "time until Talos marks the peer down",
 }
 """What each compared quantity is called."""
 SHARES = {
     "split_vote": "elections that took more than one term",
-    "no_leader": "no leader at all",
+    "no_leader": "no leader elected",
     "leader_changed": "the leader or the term changed",
-    "not_back": "no packets both ways 15 s after the heal",
-    "marked_down": "Talos had called the peer down when it healed",
+    "not_back": "no two-way traffic 15 s after link repair",
+    "marked_down": "Talos marked the peer down before link repair",
 }
 
 
@@ -56,7 +56,7 @@ def remarks(document: dict[str, Any]) -> list[str]:
                 f"simulated {found['simulated']:.3f}"
             )
     setting, machine = document["setting"], document["machine"]
-    how = f"polled every {setting['poll'] * 1000:g} ms; clients wait {setting['client_timeout']:g} s"
+    how = f"polled every {setting['poll'] * 1000:g} ms; client timeout {setting['client_timeout']:g} s"
     if setting["system"] == "mesh":
         how = f"a packet each way every {setting['poll'] * 1000:g} ms"
     lines.append(

@@ -117,7 +117,7 @@ def test_what_is_urgent_is_mended_first() -> None:
 def test_a_chain_that_is_too_large_is_sampled_and_the_answer_says_so() -> None:
     parts = {name: Reliability(0.3 + i / 100, Distribution.exponential(1.0)) for i, name in enumerate(SIX)}
     found = repaired(lost(3), parts, Crews(1), end=20.0, most_states=100, samples=256)
-    assert (found.method, found.why) == ("sampled", "the chain has more than 100 states")
+    assert found.method == "sampled" and "more than 100 states" in found.why
     assert found.mission is not None and found.mission.unavailability.confidence == 0.95
     steady = repaired(lost(3), parts, Crews(1), most_states=100, samples=256).unavailability
     assert steady is not None

@@ -59,9 +59,9 @@ def test_each_model_shares_out_a_members_probability(
             group("MGL", {3: 0.1}),
             "group 'pumps': MGL of 3 members needs a factor of each level from 2, to 3 at most",
         ),
-        (group("phi-factor", {1: 0.5, 2: 0.2}), "group 'pumps': its factors add up to 1"),
-        (group("gamma", {1: 0.5}), "the model 'gamma' is not read"),
-        (group("MGL", {2: 1.5}), "1.5 is not a probability; it is between 0 and 1"),
+        (group("phi-factor", {1: 0.5, 2: 0.2}), "group 'pumps': the factors must add up to 1"),
+        (group("gamma", {1: 0.5}), "unsupported common-cause model 'gamma'"),
+        (group("MGL", {2: 1.5}), "1.5 is not a probability between 0 and 1"),
         (group("MGL", {2: 0.1}).replace("distribution", "label"), "group 'pumps' has no distribution"),
     ],
 )
@@ -74,4 +74,4 @@ def test_a_group_that_stands_for_too_many_causes_is_refused(tmp_path: Path) -> N
     many = "".join(f'<basic-event name="m{i}"/>' for i in range(60))
     said = group("MGL", dict.fromkeys(range(2, 31), 0.1)).replace(MEMBERS, many)
     file = written(tmp_path, document(tree("t", gate("top", f"<and>{many}</and>")), said))
-    assert "sets of members; at most 100000 are read" in refusal(file)[1]
+    assert "combinations; the limit is 100000" in refusal(file)[1]

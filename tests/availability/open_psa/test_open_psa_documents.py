@@ -47,8 +47,8 @@ def test_an_include_stands_for_what_it_includes(include: str, tmp_path: Path) ->
     [
         ("<opsa-mef>\n<oops></opsa-mef>", 2, "not XML: mismatched tag"),
         ("<scram/>", 1, "<scram> is not an Open-PSA document"),
-        (document("<define-event-tree name='e'/>"), 2, "<define-event-tree> is not read"),
-        (document(EVENTS), 0, "there is no gate in it"),
+        (document("<define-event-tree name='e'/>"), 2, "<define-event-tree> is not supported"),
+        (document(EVENTS), 0, "the fault tree has no gate"),
     ],
 )
 def test_what_is_no_fault_tree_is_refused(text: str, line: int, message: str, tmp_path: Path) -> None:
@@ -58,17 +58,17 @@ def test_what_is_no_fault_tree_is_refused(text: str, line: int, message: str, tm
 def test_a_problem_in_an_included_file_is_told_in_that_file(tmp_path: Path) -> None:
     written(tmp_path, document("<nonsense/>"), "data.xml")
     file = written(tmp_path, document('<include file="data.xml"/>'))
-    assert refusal(file) == (2, "<nonsense> is not read")
+    assert refusal(file) == (2, "<nonsense> is not supported")
 
 
 @pytest.mark.parametrize(
     ("name", "message"),
     [
         ("tree.xml", "a file includes itself: tree.xml → tree.xml"),
-        ("../secret.xml", "'../secret.xml' lies outside of the folder of the first file"),
-        ("/etc/passwd", "'/etc/passwd' lies outside of the folder of the first file"),
-        ("https://example.com/a.xml", "the include of 'https://example.com/a.xml' is not read"),
-        ("gone.xml", "it includes 'gone.xml', which is not there"),
+        ("../secret.xml", "included file '../secret.xml' is outside the main file's folder"),
+        ("/etc/passwd", "included file '/etc/passwd' is outside the main file's folder"),
+        ("https://example.com/a.xml", "unsupported include 'https://example.com/a.xml'"),
+        ("gone.xml", "included file 'gone.xml' does not exist"),
     ],
 )
 def test_an_include_reaches_no_further_than_the_folder(name: str, message: str, tmp_path: Path) -> None:
@@ -84,7 +84,7 @@ def test_includes_that_double_at_every_level_are_beyond_the_limits(
     for i in range(30):
         written(tmp_path, document(*[f'<include file="{i + 1}.xml"/>'] * 2), f"{i}.xml")
     written(tmp_path, document(EVENTS), "30.xml")
-    assert refusal(tmp_path / "0.xml")[1] == "holds more than 500 elements with what it includes"
+    assert refusal(tmp_path / "0.xml")[1] == "has more than 500 elements, counting included files"
 
 
 def test_reading_is_within_the_time_that_is_given(tmp_path: Path) -> None:

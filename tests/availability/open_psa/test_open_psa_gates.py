@@ -40,19 +40,19 @@ def test_a_formula_is_read_as_the_format_means_it(formula: str, probability: flo
 @pytest.mark.parametrize(
     ("formula", "message"),
     [
-        (f'<and>{A}<basic-event name="zz"/></and>', "basic-event 'zz' is used and not defined"),
-        (f'<and>{A}<gate name="b"/></and>', "gate 'b' is used and defined as a basic-event"),
+        (f'<and>{A}<basic-event name="zz"/></and>', "basic-event 'zz' is used but not defined"),
+        (f'<and>{A}<gate name="b"/></and>', "gate 'b' is used but defined as a basic-event"),
         (f'<and>{A}<gate name="top"/></and>', "gate 'top' depends on itself: top → top"),
-        (f"<xor>{A}{B}{C}</xor>", "<xor> has 3 arguments and takes 2"),
-        (f"<atleast>{A}{B}</atleast>", "<atleast> needs min= a whole number, not ''"),
-        (f'<atleast min="²">{A}{B}</atleast>', "<atleast> needs min= a whole number, not '²'"),
+        (f"<xor>{A}{B}{C}</xor>", "<xor> has 3 arguments, expected 2"),
+        (f"<atleast>{A}{B}</atleast>", "<atleast> min= must be an integer, got ''"),
+        (f'<atleast min="²">{A}{B}</atleast>', "<atleast> min= must be an integer, got '²'"),
         (f'<atleast min="3">{A}{B}</atleast>', "<atleast min=3> has only 2 arguments"),
         (
             f'<cardinality min="3" max="1">{A}{B}{C}</cardinality>',
             "<cardinality min=3 max=1> has 3 arguments",
         ),
-        (f"<sum>{A}{B}</sum>", "<sum> is not a connective"),
-        (f'<or>{A}<constant value="yes"/></or>', "<constant> is true or false, not 'yes'"),
+        (f"<sum>{A}{B}</sum>", "<sum> is not a logical operator"),
+        (f'<or>{A}<constant value="yes"/></or>', "<constant> must be true or false, got 'yes'"),
         (f"{A}{B}", "gate 'top' has 2 formulas"),
     ],
 )

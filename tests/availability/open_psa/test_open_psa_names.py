@@ -55,8 +55,8 @@ def test_a_component_sees_what_the_one_around_it_has(tmp_path: Path) -> None:
         (("<define-parameter name='q'><float value='0.1'/></define-parameter>",) * 2, "'q' is defined twice"),
         ((machine("x", 0.1, 0.1, "public"), machine("y", 0.1, 0.1, "public")), "'disk' is defined twice"),
         ((machine("x", 0.1, 0.1), machine("x", 0.1, 0.1)), "'t.x' is defined twice"),
-        ((gate("g", '<basic-event name="nowhere.a"/>'),), "basic-event 'nowhere.a' is used and not defined"),
-        ((machine("x", 0, 0, "secret"),), "role='secret' is none"),
+        ((gate("g", '<basic-event name="nowhere.a"/>'),), "basic-event 'nowhere.a' is used but not defined"),
+        ((machine("x", 0, 0, "secret"),), "invalid role='secret'"),
         ((gate("", A),), "<define-gate> has no name"),
     ],
 )
@@ -74,4 +74,4 @@ def test_each_top_gate_of_each_tree_is_answered_or_the_one_that_is_named(tmp_pat
     assert answers(file) == found
     assert answers(file, top="vault") == {"vault": pytest.approx(0.02)}
     assert answers(file, top="below.vault") == {"vault": pytest.approx(0.02)}
-    assert refusal(file, top="valt") == (0, "there is no gate 'valt'")
+    assert refusal(file, top="valt") == (0, "unknown gate 'valt'")

@@ -72,5 +72,5 @@ def test_a_denial_wins_and_a_key_that_is_not_given_meets_no_condition() -> None:
     assert allows([allowed], request)
     assert not allows([allowed, {**allowed, "Effect": "Deny"}], request)
     assert not allows([allowed | tagged], request)
-    with pytest.raises(ValueError, match="does not know NotAction"):
+    with pytest.raises(ValueError, match="not support NotAction"):
         allows([allowed | {"NotAction": "ec2:DeleteVpc"}], request)

@@ -169,7 +169,7 @@ def test_what_is_said_again_and_again_is_read_as_that_fault_after_seventy_second
     [
         ("too-slow", "tron, which does not run on worker-1"),
         ("slow-answers", "etcd"),
-        ("rain", "known: addresses"),
+        ("rain", "available: addresses"),
     ],
 )
 def test_what_nobody_on_a_machine_says_is_refused(tmp_path: Path, word: str, why: str) -> None:

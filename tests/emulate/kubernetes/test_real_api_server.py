@@ -110,7 +110,7 @@ def test_a_masters_control_plane_is_a_real_apiserver_that_serves_logs_and_comes_
             await master.until_kubectl("apply", "-f", "-", stdin=json.dumps(POD))
             await master.until_kubectl("wait", "--for=condition=Ready", "pod/seen", "--timeout=300s")
             said = await master.until_kubectl("logs", "seen")
-            assert said.endswith("] example/one: a stand-in that runs nothing\n")
+            assert said.endswith("] example/one: emulator placeholder; runs nothing\n")
 
             held = await master.until_kubectl(*LEASE)
             async with asyncio.timeout(PATIENCE_S):  # renewed each 10 s

@@ -82,7 +82,7 @@ def test_events_nodes_and_logs_are_what_was_saved(kubectl: Ask) -> None:
 
 def test_nobody_changes_it_and_nobody_reads_it_without_its_token(kubectl: Ask) -> None:
     refused = kubectl("delete", "node", "master-1")
-    assert refused.returncode == 1 and "cannot be changed" in refused.stderr
+    assert refused.returncode == 1 and "read-only" in refused.stderr
     assert [kubectl("auth", "can-i", verb, "pods").stdout[:2] for verb in ("watch", "delete")] == ["ye", "no"]
     stranger = kubectl("get", "nodes", "--token", "another")
     assert stranger.returncode == 1 and "master-1" not in stranger.stdout
@@ -95,7 +95,7 @@ def test_a_log_of_nothing_of_note_is_there_too_and_is_cut_as_it_is_asked_for(kub
     assert said() == ["first", "second"]
     assert said("--since=5m") == said("--since-time=2026-05-02T03:05:00Z") == ["second"]
     wrong = kubectl("get", "--raw", "/api/v1/namespaces/vault/pods/vault-7/log?tailLines=-1")
-    assert "BadRequest" in wrong.stderr and "tailLines is a whole number" in wrong.stderr
+    assert "BadRequest" in wrong.stderr and "tailLines must be" in wrong.stderr
 
 
 def test_each_line_has_a_stamp_to_be_taken_off_and_nothing_that_a_terminal_would_obey() -> None:

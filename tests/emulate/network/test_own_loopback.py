@@ -44,7 +44,7 @@ def test_addresses_that_are_not_there_are_named_with_the_command_that_makes_them
 ) -> None:
     with pytest.raises(MeshlabError) as told:
         own_loopback.insist(["127.0.0.1", *OF_NOBODY], system)
-    assert "does not have 2 of the loopback addresses" in str(told.value)
+    assert "lacks 2 of the loopback addresses" in str(told.value)
     assert command in str(told.value)
     assert told.value.exit_code == 2
 

@@ -250,7 +250,7 @@ def test_a_machine_has_its_own_patch_before_it_is_in_a_cluster(tmp_path: Path) -
                 )
 
             any_disk = {"diskSelector": {"match": 'disk.transport == "nvme"'}}
-            with pytest.raises(OmniError, match="before it is installed"):
+            with pytest.raises(OmniError, match="before installation"):
                 await give(kind="UserVolumeConfig", name="data", provisioning=any_disk)
             await give(kind="HostnameConfig", hostname="early")
             await until(lambda: here.worker.hostname == "early", "it has its name")

@@ -31,5 +31,5 @@ def test_the_way_to_one_worker_spares_the_others() -> None:
 
 
 def test_between_voters_it_is_refused_for_nothing_is_known_of_it() -> None:
-    with pytest.raises(InputError, match="between master-1 and master-2 do is not known"):
+    with pytest.raises(InputError, match="MTU black hole between master-1 and master-2"):
         histories("narrow: [master-1, master-2]")

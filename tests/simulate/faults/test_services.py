@@ -41,7 +41,7 @@ def test_beside_a_voter_that_never_runs_all_three_members_are_needed_until_it_is
     ):
         seen = [timeline.state_at("etcd", 60.0 * minute) for minute in (0.5, 4, 6, 15, 25, 35)]
         assert seen == [UP, DEGRADED, State.NO_QUORUM, DEGRADED, UP, DEGRADED]
-        assert any("dead voter 1: it was added at" in one.cause for one in timeline.of("etcd"))
+        assert any("dead voter 1: added as a voter at" in one.cause for one in timeline.of("etcd"))
 
 
 def test_the_last_member_serves_alone_where_the_others_were_removed_and_not_where_they_ended() -> None:
@@ -128,15 +128,15 @@ def test_a_node_that_goes_back_by_days_replays_them() -> None:
 @pytest.mark.parametrize(
     ("fault", "said"),
     [
-        ("seal: etcd", "'seal' is no fault that 'etcd' can have"),
-        ("seal: kubelet, machine: master-1", "'seal' is no fault that 'kubelet' can have"),
-        ("block-audit: solana, machine: worker-1", "here: vault"),
-        ("remove: etcd", "one by one"),
+        ("seal: etcd", "'seal' does not apply to 'etcd'"),
+        ("seal: kubelet, machine: master-1", "'seal' does not apply to 'kubelet'"),
+        ("block-audit: solana, machine: worker-1", "available: vault"),
+        ("remove: etcd", "needs the member"),
         ("remove: etcd, machine: worker-1", "etcd does not run on worker-1"),
         ("rewind: ethereum", "by: 4d"),
-        ("rewind: vault, by: 1h", "only the node of a chain"),
-        ("refuse-pods: etcd", "here: kubernetes-api"),
-        ("delete-node: dc-1", "only a machine"),
+        ("rewind: vault, by: 1h", "only to a blockchain node"),
+        ("refuse-pods: etcd", "available: kubernetes-api"),
+        ("delete-node: dc-1", "only to a machine"),
     ],
 )
 def test_what_cannot_have_a_fault_is_told_so_with_its_line(fault: str, said: str) -> None:

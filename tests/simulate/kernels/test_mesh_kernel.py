@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 import resource
+from pathlib import Path
 
 import networkx as nx
 import numpy as np
@@ -11,7 +12,9 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.simulate.kernels.mesh import Mesh
+with pytest.MonkeyPatch.context() as patch:
+    patch.syspath_prepend(Path(__file__).parents[3] / "benchmarks")
+    from kernels.mesh import Mesh
 
 
 def graph(mesh: Mesh) -> nx.DiGraph:

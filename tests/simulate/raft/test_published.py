@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+from pathlib import Path
+
 import pytest
 
-from meshlab.validation.published.elections import Study, elections
-from meshlab.validation.published.partitions import PARTITIONS, RULES, outcome
+with pytest.MonkeyPatch.context() as patch:
+    patch.syspath_prepend(Path(__file__).parents[3] / "scripts")
+    from literature.elections import Study, elections
+    from literature.partitions import PARTITIONS, RULES, outcome
 from meshlab.validation.statistics import share
 
 

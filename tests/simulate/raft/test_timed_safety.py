@@ -12,9 +12,9 @@ from hypothesis import strategies as st
 
 from meshlab.simulate.raft.settings import Settings
 from meshlab.simulate.raft.timed.timed import TimedGroup
-from meshlab.simulate.raft.timed.timers import TimerGroup
 from meshlab.simulate.raft.timed.world import World
 from meshlab.simulate.tracks import Track
+from timer_group import TimerGroup
 
 TROUBLE, HORIZON = 120.0, 400.0
 

@@ -94,7 +94,7 @@ def solved(
     first = _FIRST_DEPTH if math.isfinite(way_back(kinds.kinds, crews, every)) else every
     for depth in _depths(first, every):
         if progress:
-            progress(f"up to {depth} parts down at once")
+            progress(f"up to {depth} components down at once")
         try:
             chain = explored(kinds.kinds, crews, depth, most_states)
         except TooManyStates:
@@ -176,7 +176,7 @@ class _Served:
 
         def told(done: float) -> None:
             if progress:
-                progress(f"the mission: {done:.0%}")
+                progress(f"mission analysis: {done:.0%}")
 
         chain, up = self.chain, ~self.down
         values = np.stack([self.down.astype(float), self.breaks, chain.leaving], axis=1)

@@ -120,7 +120,7 @@ def _settled(circuit: Circuit, parts: Mapping[str, Reliability], crews: Crews) -
 def _exact(crews: Crews, found: Solved, end: float | None) -> Repaired:
     why = f"{found.states:,} states"
     if not found.whole:
-        why += f", up to {found.depth} parts down at once"
+        why += f", up to {found.depth} components down at once"
     mission = None
     if end is not None and found.mission is not None:
         down, outages, chance = found.mission

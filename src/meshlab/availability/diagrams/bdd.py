@@ -123,9 +123,9 @@ class Store:
         from meshlab.availability.diagrams.bdd_kernels import FULL, GROW, STOPPED
 
         if code == STOPPED:
-            raise Stopped("stopped before the diagram was complete")
+            raise Stopped("stopped before the decision diagram was complete")
         if code == FULL:
-            raise TooManyNodes(f"the diagram needs more than {int(self.control[1])} nodes")
+            raise TooManyNodes(f"the decision diagram needs more than {int(self.control[1])} nodes")
         if code == GROW:
             self._grow(first)
 

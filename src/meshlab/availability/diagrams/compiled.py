@@ -74,7 +74,7 @@ class Limits:
     def check(self) -> None:
         """Raises `Stopped` when it is time."""
         if time.monotonic() > self.deadline or (self.stop is not None and self.stop.is_set()):
-            raise Stopped("the time for this model is over")
+            raise Stopped("timed out solving the fault tree")
 
 
 def compiled(circuit: Circuit, limits: Limits | None = None) -> Compiled:
@@ -241,7 +241,9 @@ def module_diagram(core: Circuit, limits: Limits) -> tuple[Diagram, tuple[int, .
                 pass
         keep = len(came) if i == 0 else (len(came) + 1) // 2
         candidates = [order for _, order in came[:keep]]
-    raise TooManyNodes(f"no order of the {len(core.events)} variables fits {limits.most_nodes:,} nodes")
+    raise TooManyNodes(
+        f"the decision diagram of {len(core.events)} events exceeds {limits.most_nodes:,} nodes"
+    )
 
 
 def _budgets(most: int) -> Iterator[int]:
@@ -274,11 +276,11 @@ def _built(core: Circuit, order: tuple[int, ...], budget: int, limits: Limits) -
             except TooManyNodes:
                 edges = dict(zip(edges, store.collect(edges.values()), strict=True))
                 if 2 * store.nodes > budget:
-                    raise TooManyNodes(f"the diagram needs more than {budget:,} nodes", i) from None
+                    raise TooManyNodes(f"the decision diagram needs more than {budget:,} nodes", i) from None
                 try:
                     edges[node] = gate_edge(store, gate.op, gate.k, [of(arg) for arg in args])
                 except TooManyNodes:
-                    raise TooManyNodes(f"the diagram needs more than {budget:,} nodes", i) from None
+                    raise TooManyNodes(f"the decision diagram needs more than {budget:,} nodes", i) from None
             for arg in gate.args:
                 uses[abs(arg)] -= 1
                 if not uses[abs(arg)] and core.is_gate(abs(arg)):

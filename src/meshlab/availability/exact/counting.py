@@ -34,7 +34,7 @@ _LOOK_EVERY_S = 0.1
 _WIDE = 20
 """Arguments of a gate in one clause: a row of 500 pairs takes Ganak 16 s with this, more than a minute without."""
 WORKER = "meshlab.availability.exact.counter_process"
-INSTALL = "the meshlab[counting] extra adds a model counter, which may answer exactly, given time"
+INSTALL = "install meshlab[counting] for a slower solver that may find the exact probability"
 
 
 class CounterFailed(MeshlabError):
@@ -114,7 +114,7 @@ class Formula:
                 if step is not None:
                     reached[j] = step if now is None else self.either([now, step])
         held = reached[k]
-        assert held is not None, "k is at most the number of arguments"
+        assert held is not None, "k must not exceed the number of arguments"
         return held
 
 
@@ -160,10 +160,10 @@ def _counted(core: Circuit, q: list[float], limits: Limits) -> float:
                         break
                     except subprocess.TimeoutExpired:
                         if limits.progress:
-                            limits.progress(f"counting worlds for {time.monotonic() - start:.0f} s", 0)
+                            limits.progress(f"exact solver running for {time.monotonic() - start:.0f} s", 0)
             finally:
                 process.kill()
     if process.returncode != 0:
         why = told.strip().splitlines()[-1:] or [f"exit code {process.returncode}"]
-        raise CounterFailed(f"the model counter ended without an answer: {why[0]}")
+        raise CounterFailed(f"the exact solver (model counter) exited without a result: {why[0]}")
     return float(out.strip().splitlines()[-1])

@@ -60,7 +60,7 @@ class ServiceAvailability:
 
     @property
     def nines(self) -> float:
-        """How many nines: 3 is 99.9 %; infinite where it never fails."""
+        """Availability in nines: 3 is 99.9 %. Infinite if the service never fails."""
         return abs(math.log10(self.unavailability)) if self.unavailability else math.inf
 
     def to_dict(self) -> dict[str, Any]:
@@ -89,24 +89,23 @@ def availability(
     samples: int = SAMPLES,
     seed: int = SEED,
 ) -> dict[str, ServiceAvailability]:
-    """Gives the exact availability of every service (or of one), computed from the components' rates.
+    """Compute the exact availability of every service, or of one, from failure rates and repair times.
 
-    Components fail and are repaired independently of each other; what they share (zone, site, link, group,
-    software) is a component of its own. Times that systems need to recover (elections, restarts) are not in it:
-    that is what the simulator adds. The interval is the 5 % and 95 % point of the answer when every uncertain
-    rate is drawn from its own interval; see `rates.sampled`.
+    Components fail and are repaired independently; a shared dependency (zone, site, link, group, software) is a
+    component of its own. Recovery times such as elections and restarts are excluded: use the simulator for those.
+    The interval spans the 5th to 95th percentile when each uncertain rate is sampled from its own interval.
 
     Parameters
     ----------
     top
         How many minimal cut sets to list, the most probable first; they are all counted.
     mission_seconds
-        Also answer for a mission of this length that begins with all well.
+        Also analyse a period of this many seconds that starts with every component healthy.
 
     Raises
     ------
     UnknownComponent
-        There is no such service.
+        The service is unknown.
     """
     formulas = structure(topology)
     if service is not None and service not in formulas:

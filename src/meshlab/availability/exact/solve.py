@@ -131,15 +131,15 @@ def _too_large(circuit: Circuit, down: Mapping[str, float], limits: Limits) -> M
             found = bounds(circuit, down, replace(limits, progress=None, stop=enough))
             probability = exact.result()
         except Stopped:
-            return _bounded(found, "more time may give the exact probability")
+            return _bounded(found, "a longer timeout may give the exact probability")
         except CounterFailed as error:
             return _bounded(found, str(error))
         finally:
             over.set()
     if not found.low * (1 - _ROUNDING) <= probability <= found.high * (1 + _ROUNDING):
         raise MeshlabError(
-            f"the counted probability {probability!r} is outside of the proven bounds {found.low!r} to {found.high!r}: "
-            "one of the two is wrong; please report it with the fault tree"
+            f"internal error: the computed probability {probability!r} is outside the proven bounds {found.low!r} to "
+            f"{found.high!r}; please report this with the fault tree"
         )
     return ModelAnswer(
         "", "", probability, (probability, probability), None, (), 0.0, "exact, probability only"

@@ -75,8 +75,8 @@ class HalfWidth:
         if not 0 < value < 1:
             raise InputError.single(
                 "--half-width",
-                f"{text!r} is no width of an interval",
-                "give an unavailability, 1e-6, or a share of the answer, 10%",
+                f"invalid confidence interval width {text!r}",
+                "use an absolute unavailability such as 1e-6, or a relative width such as 10%",
             )
         return cls(value, relative)
 

@@ -59,21 +59,19 @@ class MeshModel:
     def __post_init__(self) -> None:
         for cause, p in self.down.items():
             if not 0.0 <= p <= 1.0:
-                raise InputError.single(cause, f"{p} is no probability", "give one between 0 and 1")
+                raise InputError.single(cause, f"{p} is not a probability", "use a value from 0 to 1")
         named = {cause for causes in (*self.machines.values(), *self.links.values()) for cause in causes}
         if missing := sorted(named - set(self.down)):
-            raise InputError.single(missing[0], "this cause has no probability", "name it in `down`")
+            raise InputError.single(missing[0], "missing failure probability", "add it to `down`")
         ends = {end for link in self.links for end in link}
         groups = {member for need in self.needs for member in need.members}
         if unknown := sorted((ends | groups) - set(self.machines)):
-            raise InputError.single(
-                unknown[0], "there is no such machine in the mesh", "name it in `machines`"
-            )
+            raise InputError.single(unknown[0], "unknown machine in the mesh", "add it to `machines`")
         if loops := sorted(a for a, b in self.links if a == b):
-            raise InputError.single(loops[0], "a link joins two machines, not one with itself")
+            raise InputError.single(loops[0], "a link must join two different machines")
         if not self.needs or any(not 1 <= need.k <= len(set(need.members)) for need in self.needs):
             raise InputError.single(
-                "needs", "a mesh serves when groups of machines are in one piece", "give 1 <= k <= members"
+                "needs", "specify the groups of machines that must stay connected", "give 1 <= k <= members"
             )
 
     @classmethod

@@ -153,7 +153,7 @@ def sample_mission(
     checked(samples, half_width)
     if not 0 <= begin < end:
         raise InputError.single(
-            "mission", f"from {begin:g} s to {end:g} s is no mission", "give 0 <= begin < end"
+            "mission", f"invalid time range: {begin:g} s to {end:g} s", "give 0 <= begin < end"
         )
     task = _task(circuit, parts, crews, begin, end, seed)
     slowest = max((parts[name].repair.mean for name in compress(task.program.events, task.fails)), default=0)
@@ -196,6 +196,6 @@ def _task(
 def _repair(name: str, repair: Distribution) -> tuple[int, tuple[float, float]]:
     if repair.kind not in _KINDS:
         raise InputError.single(
-            name, f"a {repair.kind} repair time is not drawn here", f"give one of {', '.join(_KINDS)}"
+            name, f"cannot sample a {repair.kind} repair time", f"use one of {', '.join(_KINDS)}"
         )
     return _KINDS[repair.kind], (repair.a, repair.b)

@@ -105,9 +105,11 @@ def sample(
 def checked(samples: int | None, half_width: HalfWidth | None) -> None:
     """Raises where it is not clear when to stop."""
     if (samples is None) == (half_width is None):
-        raise InputError.single("sampling", "when to stop is not clear", "give samples or a half-width")
+        raise InputError.single(
+            "sampling", "sampling needs exactly one stop rule", "set samples or a half-width"
+        )
     if samples is not None and samples < 1:
-        raise InputError.single("--samples", f"{samples} samples tell nothing", "give 1 or more")
+        raise InputError.single("--samples", f"invalid sample count {samples}", "use 1 or more")
 
 
 def _out_of_reach(first: Sampled, wanted: HalfWidth) -> bool:
@@ -133,7 +135,7 @@ def counted(
                 how.progress(worlds, failed / worlds, interval)
             if worlds >= last or (wanted and wanted.met(failed / worlds, interval)):
                 break
-    return Sampled(failed / worlds, interval, worlds, failed, "plain, Wilson interval")
+    return Sampled(failed / worlds, interval, worlds, failed, "Monte Carlo, Wilson interval")
 
 
 def _weighted(program: Program, how: Campaign, samples: int | None, wanted: HalfWidth | None) -> Sampled:

@@ -221,7 +221,7 @@ class AwsCloud:
         except AwsFault as fault:
             reply = wire.write_error(call, fault)
         except Exception:
-            _LOG.exception("the layer failed on %s", call.operation if call else request.path)
+            _LOG.exception("the AWS emulator failed on %s", call.operation if call else request.path)
             reply = wire.write_error(
                 call, AwsFault("InternalError", "The emulated cloud failed; see its log", 500)
             )
@@ -230,12 +230,10 @@ class AwsCloud:
     def _from_a_page(self, request: web.Request) -> str:
         """Says why a request is no program's: a web page's, or for a name that leads here; empty if it is one's."""
         if request.host not in self._hosts:
-            return f"this is no endpoint of {request.host}"
+            return f"the AWS emulator does not serve host {request.host}"
         if "Origin" in request.headers or "Sec-Fetch-Mode" in request.headers:
             return "web pages may not call this endpoint"
-        return (
-            "" if request.path == "/" or request.path.startswith(_ZONES) else "there is nothing at this path"
-        )
+        return "" if request.path == "/" or request.path.startswith(_ZONES) else "unknown path"
 
     async def _answer(self, call: Call) -> Reply:
         committed = False

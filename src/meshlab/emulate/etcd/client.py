@@ -178,7 +178,7 @@ class EtcdClient:
                         raise refusal(code, str(error.get("message", error)))
                     yield message["result"]
         except TimeoutError as error:
-            raise EtcdUnavailable(f"{self.base_url}: {path} has been silent for {idle_s} s") from error
+            raise EtcdUnavailable(f"{self.base_url}: {path} sent no data for {idle_s} s") from error
         except (aiohttp.ClientError, OSError) as error:
             raise EtcdUnavailable(f"{self.base_url}: {error}") from error
 

@@ -155,7 +155,7 @@ class EtcdMember:
             etcd is not installed.
         """
         if initial_cluster.get(self.name) != self.peer_url:
-            raise ValueError(f"initial cluster of etcd {self.name} must hold {self.name}={self.peer_url}")
+            raise ValueError(f"initial cluster of etcd {self.name} must include {self.name}={self.peer_url}")
         client, peer, self._metrics = self._listeners()
         self.data_dir.mkdir(parents=True, exist_ok=True, mode=0o700)
         argv = self._argv(initial_cluster, state, token, client, peer)
@@ -270,5 +270,5 @@ class EtcdMember:
             The process still runs.
         """
         if self.running:
-            raise RuntimeError(f"etcd {self.name} still runs: stop it before its data is wiped")
+            raise RuntimeError(f"etcd {self.name} is still running: stop it before wiping its data")
         shutil.rmtree(self.data_dir, ignore_errors=True)

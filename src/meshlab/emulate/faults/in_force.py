@@ -118,13 +118,13 @@ class Faults:
                 return await self._heal(body.get("component"))
             case other:
                 known = ", ".join(("fail", "pause", "throttle", *OTHERS, *OF_WAYS, "heal"))
-                raise MeshlabError(f"there is no fault {other!r}; known: {known}")
+                raise MeshlabError(f"unknown fault {other!r}; available: {known}")
 
     async def _strike(self, strike: Strike, body: Asked) -> str:
         fault, on = body["fault"], tuple(str(body[key]) for key in ("component", "machine") if body.get(key))
         for entry in self.in_force if fault not in AGAIN else ():
             if entry.components == on and (entry.fault == fault or entry.machine):
-                raise MeshlabError(f"{entry.text}; `meshlab emulate heal` stops that")
+                raise MeshlabError(f"fault already active: {entry.text}; run `meshlab emulate heal`")
         await end(self._undoing.pop((fault, on), None))
         done = await strike(self.world, body)
         entry = InForce(fault, done.components, done.text, time.time(), machine=body.get("machine") or "")
@@ -145,7 +145,7 @@ class Faults:
         within = [m.name for m in self.world.topology.machines_in(name)]
         if not within:
             raise MeshlabError(
-                f"{name} is a {component.kind}; take down a machine, zone, site, program, omni or discovery"
+                f"cannot fail {name}, a {component.kind}; name a machine, zone, site, process, omni or discovery"
             )
         said = self._enter(
             name, f"{name} lost power" + (f": {', '.join(within)}" if within != [name] else "")
@@ -158,14 +158,14 @@ class Faults:
         a, b = named(body, "a"), named(body, "b")
         direction = str(body.get("direction", "both"))
         if direction not in ("both", "forward"):
-            raise MeshlabError(f"{direction!r} is not a direction; say both or forward")
+            raise MeshlabError(f"direction must be both or forward, got {direction!r}")
         if not self._pairs(a, b, direction):
-            raise MeshlabError(f"no two different machines are in {a} and {b}")
+            raise MeshlabError(f"{a} and {b} must cover at least two different machines")
         latency, loss = _latency(body.get("latency", 0.0)), _probability(body.get("loss", 0.0))
         way = f"between {a} and {b}" if direction == "both" else f"from {a} to {b}"
         slower = f"slower by {latency * 1000:g} ms with {loss:.1%} loss"
         what = {"partition": "cut", "narrow": "losing large packets"}.get(fault, slower)
-        entry = InForce(fault, (a, b), f"the way {way} is {what}", time.time(), direction, latency, loss)
+        entry = InForce(fault, (a, b), f"the link {way} is {what}", time.time(), direction, latency, loss)
         self._apply_links([*self.in_force, entry])
         self.in_force.append(entry)
         self._note(entry)
@@ -223,7 +223,7 @@ class Faults:
             elif entry.fault == "fail":
                 await self._bring_back(entry.components[0], still_off)
         mended = [f.text for f in healed] + await self._switch_on(name, still_off)
-        said = "healed: " + ("; ".join(mended) or "nothing was broken")
+        said = "healed: " + ("; ".join(mended) or "no active faults")
         self._note(InForce("heal", (name,) if name else (), said, time.time()))
         return said
 
@@ -242,7 +242,7 @@ class Faults:
                 self.world.cloud.instances.start([instance])
             else:
                 continue  # whoever stopped an instance may want it so
-            mended.append(f"{planned.name} was switched off")
+            mended.append(f"{planned.name} was powered off")
         return mended
 
     async def _bring_back(self, name: str, still_off: set[str]) -> None:
@@ -299,7 +299,7 @@ def _latency(value: Any) -> float:
     """
     found = _number(value, "latency")
     if not 0 <= found <= _LONGEST_S:
-        raise MeshlabError(f"a latency of {found * 1000:g} ms cannot be added: say one from 0 to 1 h")
+        raise MeshlabError(f"latency must be from 0 to 1 h, got {found * 1000:g} ms")
     return found
 
 
@@ -314,12 +314,12 @@ def _probability(value: Any) -> float:
     found = _number(value, "loss")
     if not 0 <= found < 1:
         raise MeshlabError(
-            f"a loss of {found:.0%} cannot be: say one from 0% to below 100%, for example 2%; partition cuts the way"
+            f"packet loss must be from 0% to below 100%, got {found:.0%}; use partition to drop all packets"
         )
     return found
 
 
 def _number(value: Any, name: str) -> float:
     if isinstance(value, bool) or not isinstance(value, (int, float)) or not math.isfinite(value):
-        raise MeshlabError(f"the {name} of a fault is a number, not {value!r}")
+        raise MeshlabError(f"the fault's {name} must be a number, got {value!r}")
     return float(value)

@@ -29,7 +29,7 @@ def named(asked: Asked, key: str) -> str:
     """Gives a name that a fault needs."""
     found = asked.get(key)
     if not isinstance(found, str):
-        raise MeshlabError(f"the fault {asked.get('fault')} needs a name as its {key}")
+        raise MeshlabError(f"fault {asked.get('fault')} requires a name in '{key}'")
     return found
 
 
@@ -38,7 +38,7 @@ def powered(world: World, name: str) -> Any:
     world.topology.machine(name)
     machine = world.site.machines.get(name)
     if machine is None or not machine.powered:
-        raise MeshlabError(f"{name} has no power; `meshlab emulate heal {name}` gives it back")
+        raise MeshlabError(f"{name} has no power; restore it with `meshlab emulate heal {name}`")
     return machine
 
 

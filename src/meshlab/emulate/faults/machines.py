@@ -17,7 +17,7 @@ async def restarts(world: World, asked: Asked) -> Struck:
     """Reboots a machine in order."""
     name = named(asked, "component")
     powered(world, name).request(Request("reboot"))
-    return Struck((name,), f"{name} restarts")
+    return Struck((name,), f"{name} is rebooting")
 
 
 async def loses_disk(world: World, asked: Asked) -> Struck:
@@ -41,14 +41,14 @@ async def skewed(world: World, asked: Asked) -> Struck:
     """Lets a machine say that its clock is off; its processes go by the true one."""
     name, seconds = named(asked, "component"), asked.get("seconds")
     if not isinstance(seconds, int | float) or not abs(seconds) < 1e9:
-        raise MeshlabError(f"a clock is off by a number of seconds, not by {seconds!r}")
+        raise MeshlabError(f"the clock offset must be a number of seconds, got {seconds!r}")
     machine = powered(world, name)
 
     async def ahead(by: float) -> None:
         machine.clock_ahead_s = by
 
     await ahead(float(seconds))
-    return Struck((name,), f"{name} says that its clock is off, until it boots", partial(ahead, 0.0))
+    return Struck((name,), f"{name} reports clock skew until its next boot", partial(ahead, 0.0))
 
 
 async def loses_omni(world: World, asked: Asked) -> Struck:
@@ -56,7 +56,7 @@ async def loses_omni(world: World, asked: Asked) -> Struck:
     name = named(asked, "component")
     machine = powered(world, name)
     if machine.hardware.uuid not in world.omni.machines:
-        raise MeshlabError(f"{name} has not joined Omni; machines do after `meshlab emulate up --omni`")
+        raise MeshlabError(f"{name} has not joined Omni; this fault needs `meshlab emulate up --omni`")
 
     async def cut(now: bool) -> None:
         machine.tunnel_cut = now
@@ -72,7 +72,7 @@ async def loses_node(world: World, asked: Asked) -> Struck:
     try:
         await world.hooks.delete_node(machine)
     except KubeError as error:
-        raise MeshlabError(f"the Node object of {name} is not deleted: {error}") from None
+        raise MeshlabError(f"could not delete the Node object of {name}: {error}") from None
 
     async def undo() -> None:
         if machine.powered:
@@ -85,22 +85,22 @@ async def no_capacity(world: World, asked: Asked) -> Struck:
     """Lets a zone launch and start no instance."""
     name = named(asked, "component")
     if not isinstance(world.topology[name], Zone):
-        raise MeshlabError(f"{name} is no zone: it is zones that run out of machines")
+        raise MeshlabError(f"{name} is not an availability zone; only a zone can run out of capacity")
     world.cloud.faults.insufficient_capacity(name)
 
     async def undo() -> None:
         world.cloud.faults.enough_capacity(name)
 
-    return Struck((name,), f"{name} launches and starts no instance", undo)
+    return Struck((name,), f"{name} is out of EC2 capacity", undo)
 
 
 async def weather(world: World, asked: Asked) -> Struck:
     """Lets calls fail by a seed from now on, or none; healing leaves the weather as it is."""
     seed = asked.get("seed")
     if seed is not None and type(seed) is not int:
-        raise MeshlabError(f"the weather is drawn from a whole number, not from {seed!r}")
+        raise MeshlabError(f"the seed must be an integer, got {seed!r}")
     world.weather.change(seed)
-    return Struck((), "the weather is fair" if seed is None else f"some calls fail, by the seed {seed}")
+    return Struck((), "API faults are off" if seed is None else f"random API faults are on (seed {seed})")
 
 
 async def power(world: World, name: str, *, on: bool) -> None:

@@ -33,14 +33,14 @@ async def fills(world: World, asked: Asked) -> Struck:
         client = _member(world)
         await client.arm(Alarm((await client.status()).member_id, "NOSPACE"))
     except (EtcdUnavailable, EtcdError) as error:
-        raise MeshlabError(f"{name} takes no alarm now: {error}") from None
+        raise MeshlabError(f"could not raise the NOSPACE alarm on {name}: {error}") from None
     return Struck((name,), f"{name} refuses writes: NOSPACE", partial(_disarm, world))
 
 
 async def removed(world: World, asked: Asked) -> Struck:
     """Takes a member that runs out of the members, as a controller or a person does by mistake."""
     machine = await _taken_out(world, asked)
-    return Struck((machine.name,), f"{machine.name} is no member of etcd", partial(_join_anew, machine))
+    return Struck((machine.name,), f"{machine.name} was removed from etcd", partial(_join_anew, machine))
 
 
 async def stays_a_learner(world: World, asked: Asked) -> Struck:
@@ -53,7 +53,7 @@ async def stays_a_learner(world: World, asked: Asked) -> Struck:
     async def undo() -> None:
         service.promoted = True
 
-    return Struck((machine.name,), f"{machine.name} has joined etcd anew, and stays a learner", undo)
+    return Struck((machine.name,), f"{machine.name} rejoined etcd and is stuck as a learner", undo)
 
 
 async def unmeasured(world: World, asked: Asked) -> Struck:
@@ -61,7 +61,7 @@ async def unmeasured(world: World, asked: Asked) -> Struck:
     machine = _runs(world, asked)
     offer = partial(world.hooks.offer_etcd_metrics, machine)
     await offer(False)
-    return Struck((machine.name,), f"etcd on {machine.name} shows no metrics", partial(offer, True))
+    return Struck((machine.name,), f"etcd on {machine.name} exposes no metrics", partial(offer, True))
 
 
 async def spoilt(world: World, asked: Asked) -> Struck:
@@ -71,9 +71,7 @@ async def spoilt(world: World, asked: Asked) -> Struck:
     with min(machine.etcd.data_dir.glob("member/wal/*.wal")).open("r+b") as log:
         log.seek(4096)
         log.write(b"\x55" * 64)
-    return Struck(
-        (machine.name,), f"the log of etcd on {machine.name} is damaged", partial(_join_anew, machine)
-    )
+    return Struck((machine.name,), f"the etcd WAL on {machine.name} is corrupt", partial(_join_anew, machine))
 
 
 async def forgets(world: World, asked: Asked) -> Struck:
@@ -88,7 +86,7 @@ async def forgets(world: World, asked: Asked) -> Struck:
     await world.processes.kill(process)
     shutil.rmtree(data)
     before.rename(data)
-    text = f"etcd on {machine.name} has lost what it last acknowledged"
+    text = f"etcd on {machine.name} lost its last acknowledged writes"
     return Struck((machine.name,), text, partial(_join_anew, machine))
 
 
@@ -104,12 +102,12 @@ async def too_early(world: World, asked: Asked) -> Struck:
 
 async def misnamed(world: World, asked: Asked) -> Struck:
     """Starts a member anew with a certificate that is made for another address."""
-    return await _certified(world, asked, Flaw(misnamed=True), "is made for another address")
+    return await _certified(world, asked, Flaw(misnamed=True), "was issued for another address")
 
 
 async def disowned(world: World, asked: Asked) -> Struck:
     """Starts a member anew with a certificate of an authority that nobody knows."""
-    return await _certified(world, asked, Flaw(foreign=True), "is of another authority")
+    return await _certified(world, asked, Flaw(foreign=True), "is signed by another CA")
 
 
 async def _certified(world: World, asked: Asked, flaw: Flaw, how: str) -> Struck:
@@ -131,13 +129,13 @@ async def misjoins(world: World, asked: Asked) -> Struck:
     try:
         listed = await machine.etcd.client().member_list()
     except (EtcdUnavailable, EtcdError) as error:
-        raise MeshlabError(f"etcd does not list its members now: {error}") from None
+        raise MeshlabError(f"could not list the etcd members: {error}") from None
     machine.etcd.initial_cluster = {one.name: one.peer_urls[0] for one in listed if one.name} | {
         "gone": NOWHERE
     }
     await world.processes.kill(f"etcd-{machine.name}")
     shutil.rmtree(machine.etcd.data_dir, ignore_errors=True)
-    text = f"etcd on {machine.name} starts with another list of members"
+    text = f"etcd on {machine.name} starts with a mismatched member list"
     return Struck((machine.name,), text, partial(_join_anew, machine))
 
 
@@ -155,7 +153,7 @@ async def founds_another(world: World, asked: Asked) -> Struck:
         await _join_anew(machine)
         await start_api_server(world, machine)
 
-    return Struck((machine.name,), f"{machine.name} has founded an etcd of its own", undo)
+    return Struck((machine.name,), f"{machine.name} bootstrapped a separate etcd cluster", undo)
 
 
 async def comes_back_empty(world: World, asked: Asked) -> Struck:
@@ -164,7 +162,7 @@ async def comes_back_empty(world: World, asked: Asked) -> Struck:
     await power(world, machine.name, on=False)
     machine.disk.wipe(frozenset({"EPHEMERAL"}))
     await power(world, machine.name, on=True)
-    return Struck((machine.name,), f"{machine.name} comes back with an empty EPHEMERAL")
+    return Struck((machine.name,), f"{machine.name} reboots with EPHEMERAL wiped")
 
 
 async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
@@ -173,7 +171,7 @@ async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
     try:
         added = await machine.etcd.client().member_add([NOWHERE], learner=False)
     except (EtcdUnavailable, EtcdError) as error:
-        raise MeshlabError(f"etcd takes no voter now: {error}") from None
+        raise MeshlabError(f"could not add an etcd voter: {error}") from None
 
     async def undo() -> None:
         while True:
@@ -184,7 +182,7 @@ async def gets_a_dead_voter(world: World, asked: Asked) -> Struck:
                 return
             await asyncio.sleep(AGAIN_S)
 
-    return Struck((machine.name,), f"{machine.name} has given etcd a voter that never runs", undo)
+    return Struck((machine.name,), f"{machine.name} added an etcd voter that never starts", undo)
 
 
 def _runs(world: World, asked: Asked) -> Any:
@@ -199,7 +197,7 @@ async def _taken_out(world: World, asked: Asked) -> Any:
         own = (await machine.etcd.client().status()).member_id
         await _member(world, but=machine.name).member_remove(own)
     except (EtcdUnavailable, EtcdError) as error:
-        raise MeshlabError(f"etcd does not let {machine.name} go now: {error}") from None
+        raise MeshlabError(f"could not remove {machine.name} from etcd: {error}") from None
     return machine
 
 
@@ -230,4 +228,4 @@ def _member(world: World, but: str = "") -> EtcdClient:
     for name, machine in sorted(world.site.machines.items()):
         if name != but and (client := world.hooks.etcd(machine)) is not None:
             return client
-    raise EtcdUnavailable("no member runs")
+    raise EtcdUnavailable("no etcd member is running")

@@ -28,7 +28,7 @@ async def cordoned(world: World, asked: Asked) -> Struck:
         await client.patch(resource_named("nodes"), "", machine.hostname, {"spec": {"unschedulable": True}})
         await _delete(client, pods)
     undo = partial(_patch, world, machine, "nodes", machine.hostname, {"spec": {"unschedulable": None}})
-    return Struck((machine.name,), f"{machine.name} is cordoned, and its pods find no place", undo)
+    return Struck((machine.name,), f"{machine.name} is cordoned and its pods are unschedulable", undo)
 
 
 async def restricted(world: World, asked: Asked) -> Struck:
@@ -39,16 +39,16 @@ async def restricted(world: World, asked: Asked) -> Struck:
             one for one in await pods_of_sets(client, machine) if violations(one["spec"], "restricted")
         ]
         if not refused:
-            raise MeshlabError(f"the pods of {machine.name} meet the level restricted: name another machine")
+            raise MeshlabError(
+                f"the pods on {machine.name} already pass PodSecurity 'restricted': choose another machine"
+            )
         name = refused[0]["metadata"]["namespace"]
         before = level_of(await client.get(resource_named("namespaces"), "", name), name)
         if before == "restricted":
-            raise MeshlabError(
-                f"the namespace {name} is restricted already; `meshlab emulate heal` stops that"
-            )
+            raise MeshlabError(f"namespace {name} is already restricted; run `meshlab emulate heal`")
         await client.patch(resource_named("namespaces"), "", name, _enforced("restricted"))
         await _delete(client, refused[:1])
-    text = f"the namespace {name} is restricted, and refuses the pod of {machine.name}"
+    text = f"PodSecurity 'restricted' in namespace {name} rejects the pod on {machine.name}"
     return Struck(
         (machine.name,), text, partial(_patch, world, machine, "namespaces", name, _enforced(before))
     )
@@ -58,12 +58,12 @@ async def restricted(world: World, asked: Asked) -> Struck:
 async def administrator(world: World, machine: Any) -> AsyncIterator[KubeClient]:
     """Gives a client that may do everything, on a machine; what the API refuses is a `MeshlabError`."""
     if machine.config is None or not world.hooks.api_servers():
-        raise MeshlabError(f"{machine.name} has no API of Kubernetes to ask")
+        raise MeshlabError(f"{machine.name} has no Kubernetes API connection")
     client = world.hooks.admin(machine)
     try:
         yield client
     except KubeError as error:
-        raise MeshlabError(f"the API of Kubernetes does not do it: {error}") from None
+        raise MeshlabError(f"the Kubernetes API request failed: {error}") from None
     finally:
         await client.close()
 
@@ -77,7 +77,7 @@ async def pods_of_sets(client: KubeClient, machine: Any) -> list[Object]:
         if any(owner["kind"] == "StatefulSet" for owner in pod["metadata"].get("ownerReferences") or ())
     ]
     if not pods:
-        raise MeshlabError(f"no pod of a StatefulSet is on {machine.name}")
+        raise MeshlabError(f"no StatefulSet pod runs on {machine.name}")
     return pods
 
 

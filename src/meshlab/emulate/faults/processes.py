@@ -30,7 +30,7 @@ PERIOD_S, QUOTA_S = 0.1, 0.002
 async def ends(world: World, asked: Asked) -> Struck:
     """Ends one process; one that fails is ended again whenever it is started."""
     key = component, machine = named(asked, "component"), named(asked, "machine")
-    text, for_good = f"{process_name(*key)} ended", asked["fault"] == "fail"
+    text, for_good = f"{process_name(*key)} was killed", asked["fault"] == "fail"
     if component == KUBELET:
         host = powered(world, machine)
         if host.services.get(KUBELET) is None:
@@ -45,7 +45,7 @@ async def ends(world: World, asked: Asked) -> Struck:
     if not for_good:
         await start()
         return Struck(key, text)
-    text += ", and does whenever it is started"
+    text += " and is crash-looping"
     ending = asyncio.create_task(again_and_again(kill), name=text)
 
     async def undo() -> None:
@@ -66,13 +66,13 @@ async def all_end(world: World, asked: Asked) -> Struck:
             except MeshlabError as error:
                 refusals.append(str(error))
     if not struck:
-        raise MeshlabError("; ".join(refusals) or f"no single process of {name} is known")
+        raise MeshlabError("; ".join(refusals) or f"{name} has no process to kill")
 
     async def undo() -> None:
         await asyncio.gather(*(one.undo() for one in struck if one.undo))
 
     where = ", ".join(one.components[1] for one in struck)
-    return Struck((name,), f"{name} ended on {where}, and does whenever it is started", undo)
+    return Struck((name,), f"{name} was killed on {where} and is crash-looping", undo)
 
 
 async def throttled(world: World, asked: Asked) -> Struck:
@@ -85,7 +85,7 @@ async def throttled(world: World, asked: Asked) -> Struck:
         await asyncio.sleep(PERIOD_S - QUOTA_S)
         await tell(world, [child], signal.SIGCONT)
 
-    text = f"{process_name(*key)} is throttled"
+    text = f"{process_name(*key)} is CPU-throttled"
     throttling = asyncio.create_task(again_and_again(one_period, QUOTA_S), name=text)
 
     async def undo() -> None:
@@ -117,14 +117,14 @@ async def is_no_peer(world: World, asked: Asked) -> Struck:
                 (place / "vault.db").unlink()
         await world.processes.kill(server.process_name)
 
-    return Struck((name,), f"Vault on {name} is no member of its group", undo)
+    return Struck((name,), f"Vault on {name} was removed from its Raft peers", undo)
 
 
 async def stalls(world: World, asked: Asked) -> Struck:
     """Lets every sync of a machine's etcd wait, and all else of it go on."""
     name = named(asked, "component")
     await _trace(world, name, "delay_enter=1000s")
-    return Struck((name,), f"etcd on {name} waits for its disk", partial(_untrace, world, name))
+    return Struck((name,), f"the etcd disk on {name} is stalled", partial(_untrace, world, name))
 
 
 async def has_no_room(world: World, asked: Asked) -> Struck:
@@ -142,22 +142,24 @@ async def has_no_room(world: World, asked: Asked) -> Struck:
         await end(tracing)
         await _untrace(world, name)
 
-    return Struck((name,), f"etcd on {name} finds its disk full", undo)
+    return Struck((name,), f"the etcd disk on {name} is full", undo)
 
 
 async def _trace(world: World, name: str, how: str) -> None:
     """Lets strace do something to every sync of a machine's etcd."""
     child, strace = etcd_of(world, name), shutil.which("strace")
     if strace is None:
-        raise MeshlabError("faults of a disk are made by strace, which is not on PATH: install it")
+        raise MeshlabError("disk faults need strace, which is not on PATH: install it")
     if (tracer := world.processes.get(f"disk-{name}")) is not None and tracer.running:
-        raise MeshlabError(f"the disk of {name} has a fault already; `meshlab emulate heal` stops that")
+        raise MeshlabError(f"{name} already has a disk fault; clear it with `meshlab emulate heal`")
     calls, log = "fsync,fdatasync", world.state / f"disk-{name}.log"
     argv = [strace, "-f", "-qq", "-o", "/dev/null", f"--trace={calls}", f"--inject={calls}:{how}"]
     started = await world.processes.spawn(f"disk-{name}", [*argv, "-p", str(child.pid)], log=log)
     with contextlib.suppress(TimeoutError):
         if await asyncio.wait_for(started.wait(), ATTACHED_S):
-            raise MeshlabError(f"this system does not let strace hold etcd: {log.read_text().strip()[-200:]}")
+            raise MeshlabError(
+                f"strace cannot attach to etcd on this system: {log.read_text().strip()[-200:]}"
+            )
 
 
 async def _untrace(world: World, name: str) -> None:
@@ -171,7 +173,7 @@ async def halts(world: World, asked: Asked) -> Struck:
     chain = world.topology.workload(name)
     nodes = [child_of(world, name, machine) for machine in chain.machines[: chain.replicas]]
     await tell(world, nodes, signal.SIGUSR1)
-    return Struck((name,), f"the network of {name} halts", partial(tell, world, nodes, signal.SIGUSR2))
+    return Struck((name,), f"the {name} blockchain is halted", partial(tell, world, nodes, signal.SIGUSR2))
 
 
 async def tell(world: World, children: list[Child], signum: int) -> None:
@@ -203,7 +205,7 @@ def child_of(world: World, component: str, machine: str) -> Child:
     child = world.processes.get(name)
     if child is None or not child.running:
         within = _within_the_supervisor(world, component, machine)
-        why = f": it is a {world.hooks.api_server} within the supervisor" if within else ""
+        why = f": it is emulated ({world.hooks.api_server}) inside the supervisor process" if within else ""
         raise MeshlabError(f"no process of {component} runs on {machine}{why}")
     return child
 

@@ -35,8 +35,8 @@ async def says(world: World, asked: Asked) -> Struck:
     """Lets a machine, one of its programs or its cloud say that it has a fault."""
     name, word = named(asked, "component"), named(asked, "word")
     if word not in words():
-        raise MeshlabError(f"nothing is said of {word!r}; known: {', '.join(words())}")
-    machine, text = powered(world, name), f"what is collected of {name} tells of {word}"
+        raise MeshlabError(f"unknown log symptom {word!r}; available: {', '.join(words())}")
+    machine, text = powered(world, name), f"{name} reports symptoms of {word}"
     if word not in sayings():
         return _by_the_cloud(world, machine, word, text)
     saying = sayings()[word]
@@ -66,7 +66,7 @@ async def _say(world: World, name: str, saying: Saying) -> None:
             machine.services.logs["kubelet"].extend(lines())
         case "etcd":
             if machine.etcd is None or not world.hooks.etcd_log(machine).exists():
-                raise MeshlabError(f"that is said by etcd, which does not run on {name}")
+                raise MeshlabError(f"this log message comes from etcd, which does not run on {name}")
             _append(world.hooks.etcd_log(machine), lines())
         case "events":
             await _record(world, machine, saying)
@@ -83,7 +83,7 @@ def _container(world: World, program: str, machines: list[str]) -> tuple[str, Pa
         for key, one in world.pods.containers(machine):
             if program in (one.name, one.kind.value):
                 return key.partition("/")[2], one.log
-    raise MeshlabError(f"that is said by {program}, which does not run on {' or '.join(machines)}")
+    raise MeshlabError(f"this message comes from {program}, which does not run on {' or '.join(machines)}")
 
 
 def _append(log: Path, lines: list[str]) -> None:
@@ -106,7 +106,7 @@ async def _record(world: World, machine: Any, saying: Saying) -> None:
 def _by_the_cloud(world: World, machine: Any, word: str, text: str) -> Struck:
     instance = machine.hardware.instance_id
     if not instance:
-        raise MeshlabError(f"{machine.name} is no instance of AWS")
+        raise MeshlabError(f"{machine.name} is not an EC2 instance")
     if word == ENDED:
         world.cloud.log.ended_by_group(instance, world.topology.machine(machine.name).site)
         return Struck((machine.name,), text)

@@ -108,7 +108,7 @@ class Fabric:
         host = loopback(address)
         taken = self._places.get(host, name)
         if name == OUTSIDE or taken != name or self._hosts.get(name, host) != host:
-            raise ValueError(f"machine {name} at {address}: the name or the address is taken")
+            raise ValueError(f"machine {name} at {address}: the name or address is already in use")
         self._hosts[name] = host
         self._places[host] = name
 
@@ -123,9 +123,7 @@ class Fabric:
 
     def _known(self, name: str) -> str:
         if name not in self._hosts and name != OUTSIDE:
-            raise ValueError(
-                f"no machine {name!r} in this fabric; there are: {', '.join(sorted(self._hosts))}"
-            )
+            raise ValueError(f"unknown machine {name!r}; available: {', '.join(sorted(self._hosts))}")
         return name
 
     async def expose(
@@ -218,8 +216,8 @@ class Fabric:
         except OSError as error:
             entry.target = None
             raise PortTaken(
-                f"{entry.machine} cannot listen on {host}:{port}: {error.strerror or error}. "
-                "Another embedded cluster, or another program, may use it: bring that down first"
+                f"{entry.machine} cannot listen on {host}:{port}: {error.strerror or error}. Another embedded cluster "
+                "or program may be using the port: stop it first"
             ) from error
         self._listeners = [listener for listener in self._listeners if listener.busy]
         self._listeners.append(entry.listener)

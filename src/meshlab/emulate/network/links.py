@@ -64,11 +64,11 @@ class LinkPolicy:
 
     def __post_init__(self) -> None:
         if self.delay_s < 0 or self.jitter_s < 0:
-            raise ValueError("delay and jitter of a link are not negative")
+            raise ValueError("link delay and jitter must not be negative")
         if not 0 <= self.loss < 1:
-            raise ValueError(f"loss of a link is a probability below 1, not {self.loss}")
+            raise ValueError(f"link loss must be a probability below 1, got {self.loss}")
         if self.rate_bps is not None and self.rate_bps <= 0:
-            raise ValueError(f"rate of a link is above 0 bits per second, not {self.rate_bps}")
+            raise ValueError(f"link rate must be above 0 bits per second, got {self.rate_bps}")
 
     @property
     def neutral(self) -> bool:

@@ -70,7 +70,7 @@ def reset(accepted: socket.socket) -> None:
 @functools.lru_cache(maxsize=256)
 def _say_refused(address: Address) -> None:
     """Says once per door that somebody was refused: the log is no place for somebody else to fill a disk."""
-    _LOG.warning("refused a caller at %s:%d that is no running program of this user", *address)
+    _LOG.warning("refused connection at %s:%d: not from a process of this user", *address)
 
 
 class Listener(SocketListener):

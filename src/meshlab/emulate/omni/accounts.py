@@ -34,9 +34,7 @@ class Accounts:
 
     async def CreateServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
         if not request.use_user_role and request.role != ADMIN:
-            raise Fault(
-                "INVALID_ARGUMENT", f"the embedded Omni has no accounts but those with the role {ADMIN}"
-            )
+            raise Fault("INVALID_ARGUMENT", f"the emulated Omni supports only accounts with the role {ADMIN}")
         who = _identity(request.name)
         if who in self.keys:
             raise Fault("ALREADY_EXISTS", f'service account "{who}" already exists')
@@ -81,11 +79,11 @@ class Accounts:
         import pysequoia
 
         if not armored.lstrip().startswith(PUBLIC):
-            raise Fault("INVALID_ARGUMENT", "this is no armored PGP public key")
+            raise Fault("INVALID_ARGUMENT", "not an armored PGP public key")
         try:
             certificate = pysequoia.Cert.from_bytes(armored.encode())
         except Exception:  # whatever the library says of a text from outside
-            raise Fault("INVALID_ARGUMENT", "this is no PGP public key") from None
+            raise Fault("INVALID_ARGUMENT", "not a PGP public key") from None
         if certificate.expiration is None:
             raise Fault("INVALID_ARGUMENT", "PGP key has no expiration")
         if certificate.expiration - datetime.now(UTC) > LONGEST:

@@ -172,7 +172,7 @@ class KubernetesDoor:
                     return answer.status, await answer.json()
             except (aiohttp.ClientError, TimeoutError):
                 continue
-        return 503, {"message": f"no API server of {cluster} answers"}
+        return 503, {"message": f"no API server of {cluster} is reachable"}
 
     async def _answered(
         self, request: web.Request, cluster: str, behind: Behind, headers: list[tuple[str, str]]

@@ -87,7 +87,7 @@ class ManagementService:
         cluster, user = self._cluster(context), request.service_account_user
         if not request.service_account:
             raise Fault(
-                "UNIMPLEMENTED", "the embedded Omni knows nobody who could sign in: ask for a service account"
+                "UNIMPLEMENTED", "the emulated Omni does not support user sign-in: request a service account"
             )
         if not cluster:
             raise Fault("INVALID_ARGUMENT", "cluster name is not in context")

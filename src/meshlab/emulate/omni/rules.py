@@ -118,13 +118,13 @@ def _machine_set(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str
     if not metadata.id.startswith(f"{cluster}-"):
         yield f'machine set of cluster "{cluster}" ID must have "{cluster}-" as prefix'
     if (types.LABEL_CONTROL_PLANE in metadata.labels) != (metadata.id == f"{cluster}-control-planes"):
-        yield f'the machine set "{cluster}-control-planes" is the control plane, and no other is'
+        yield f'only the machine set "{cluster}-control-planes" can, and must, be the control plane'
     at_once = max(
         spec.update_strategy_config.rolling.max_parallelism,
         spec.upgrade_strategy_config.rolling.max_parallelism,
     )
     if types.LABEL_CONTROL_PLANE in metadata.labels and at_once > 1:
-        yield "this stand-in takes masters one at a time, and no strategy that says otherwise"
+        yield "the emulated Omni only updates control-plane nodes one at a time"
     chosen, before = spec.machine_allocation.name, store.spec(types.MACHINE_SET, metadata.id)
     if chosen and store.get(types.MACHINE_CLASS, chosen) is None:
         yield f'machine class with name "{chosen}" doesn\'t exist'
@@ -153,7 +153,10 @@ def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
     for document in documents:
         if "kind" in document:
             if types.LABEL_OWN_MACHINE in metadata.labels and not _waits_for_the_cluster(document):
-                yield f"Omni gives a machine its own {document['kind']} before it is installed; this stand-in does not"
+                yield (
+                    f"the emulated Omni does not support {document['kind']}, which real Omni applies before "
+                    "installation"
+                )
             continue
         for field in FORBIDDEN:
             if _at(document, field) is not None:

@@ -175,7 +175,7 @@ class Omni:
             except Exception as error:  # the next round may do better
                 before, self.problem = self.problem, f"{type(error).__name__}: {error}"
                 if self.problem != before:
-                    _LOG.exception("a round of Omni's work failed")
+                    _LOG.exception("the emulated Omni failed to reconcile")
             await asyncio.sleep(self.site.timings.omni_poll_s)
 
     async def _reconcile(self) -> None:

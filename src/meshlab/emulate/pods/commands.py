@@ -42,7 +42,7 @@ def prepare(
     )
     found = _COPY.fullmatch(script)
     if found is None or command[:2] != ["sh", "-c"]:
-        log.write_text(f"the embedded cluster does not run {script or ' '.join(command)}\n")
+        log.write_text(f"the emulator does not support the command {script or ' '.join(command)}\n")
         return
     mounted = mounts(container, folders, variables)
     source, goal = local_path(found[1], mounted), local_path(found[2], mounted)
@@ -51,7 +51,7 @@ def prepare(
         return
     log.write_text(f"cp: can't copy '{found[1]}' to '{found[2]}': No such file or directory\n")
     if not found[3]:
-        raise ValueError(f"init container {container['name']} ended with status 1")
+        raise ValueError(f"init container {container['name']} exited with status 1")
 
 
 def keeper_of(container: Spec, folder: Path, program: str, server: int) -> list[str] | None:
@@ -102,4 +102,4 @@ def run(command: Sequence[str], mounted: list[tuple[str, Path]], send: Callable[
         case ["kill", name, "1"] if name in _SIGNALS:
             send(_SIGNALS[name])
             return Ran()
-    return Ran(127, errors=f"the embedded cluster does not run {' '.join(command)}\n".encode())
+    return Ran(127, errors=f"the emulator does not support the command {' '.join(command)}\n".encode())

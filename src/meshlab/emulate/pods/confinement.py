@@ -79,7 +79,9 @@ def insist_on_a_volume(container: Spec) -> None:
     folder = PurePosixPath(options.get(_SERVERS[program].data, "."))
     mounts = [one["mountPath"] for one in container.get("volumeMounts", []) if not one.get("readOnly")]
     if not any(folder.is_relative_to(mount) for mount in mounts):
-        raise ValueError(f"{_SERVERS[program].data} of {program} names no volume: its data would go with it")
+        raise ValueError(
+            f"{_SERVERS[program].data} of {program} is not on a volume: a restart would lose its data"
+        )
 
 
 def served(container: Spec, variables: Mapping[str, str]) -> list[int] | None:

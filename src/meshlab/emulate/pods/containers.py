@@ -167,7 +167,7 @@ class Container:
         self._around.scratch.mkdir(parents=True, exist_ok=True, mode=0o700)
         if self.kind is Kind.PLACEHOLDER:
             as_klog = time.strftime("I%m%d %H:%M:%S.000000       1 main.go:1]", time.gmtime())
-            self.log.write_text(f"{as_klog} {self.image or 'no image'}: a stand-in that runs nothing\n")
+            self.log.write_text(f"{as_klog} {self.image or 'no image'}: emulator placeholder; runs nothing\n")
             self.running, self._past_startup, self.started_at = True, True, time.time()
             return
         self._tasks.append(asyncio.create_task(self._keep_running(), name=f"{self.process_name} restarts"))
@@ -180,7 +180,7 @@ class Container:
             self.running = False
             if code is not None and not self._restarts_after(code):
                 self.exit_code = code
-                self.message = f"ended with status {code}"
+                self.message = f"exited with status {code}"
                 return
             if time.monotonic() - began > self._backoff.reset_s:
                 wait_s = 0.0
@@ -208,7 +208,7 @@ class Container:
             if refused is not None:
                 with self.log.open("a") as log:
                     log.write(refused.text + "\n")
-                self.started_at, self.message = time.time(), f"ended with status {refused.status}"
+                self.started_at, self.message = time.time(), f"exited with status {refused.status}"
                 return refused.status
             async with self._launching:
                 launch = self._launch()
@@ -237,7 +237,7 @@ class Container:
         finally:
             await end(probing)
         await self._processes.kill(self._keeper_name)
-        self.message = f"ended by signal {-code}" if code < 0 else f"ended with status {code}"
+        self.message = f"killed by signal {-code}" if code < 0 else f"exited with status {code}"
         return code
 
     @property

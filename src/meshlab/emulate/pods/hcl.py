@@ -52,7 +52,7 @@ def _words(text: str) -> list[_Word]:
     found, at = [], 0
     strange = _CONTROL.search(text)
     if strange is not None:
-        raise ValueError(f"line {_line(text, strange.start())} holds the character {strange[0]!r}")
+        raise ValueError(f"line {_line(text, strange.start())}: invalid character {strange[0]!r}")
     while at < len(text):
         match = _TOKEN.match(text, at)
         if match is None or match.lastgroup is None:
@@ -75,7 +75,7 @@ class _Reader:
 
     def _next(self) -> _Word:
         if self._at == len(self._words):
-            raise ValueError("the configuration ends in the middle of something")
+            raise ValueError("unexpected end of the HCL configuration")
         self._at += 1
         return self._words[self._at - 1]
 
@@ -111,7 +111,7 @@ class _Reader:
             yield from self._block(blocks, head, line)
             return
         if len(head) > 1:
-            raise ValueError(f"line {line} gives {head[0]} labels and a value")
+            raise ValueError(f"line {line}: {head[0]} has both block labels and a value")
         values: list[str] = []
         if self._comes("["):
             self._next()
@@ -129,7 +129,7 @@ class _Reader:
 def _named(word: _Word) -> str:
     text = word.text.strip('"')
     if word.kind not in ("word", "string") or not re.fullmatch(r"[\w.-]+", text):
-        raise ValueError(f"line {word.line}: {word.text} is no name")
+        raise ValueError(f"line {word.line}: {word.text} is not a valid name")
     return text
 
 
@@ -138,5 +138,5 @@ def _plain(word: _Word) -> str:
         raise ValueError(f"line {word.line}: a value was expected, not {word.text}")
     text = word.text
     if "${" in text:
-        raise ValueError(f"line {word.line}: {text} has a template in it, which nothing fills in")
+        raise ValueError(f"line {word.line}: {text} contains an unresolved template")
     return re.sub(r"\\(.)", r"\1", text[1:-1]) if word.kind == "string" else text

@@ -147,7 +147,7 @@ def below(folder: Path, path: str) -> Path:
     """
     parts = PurePosixPath(path).parts
     if not parts or parts[0] == "/" or ".." in parts or "\0" in path:
-        raise ValueError(f"{path!r} is no path below the place it is for")
+        raise ValueError(f"path {path!r} must stay inside its parent directory")
     return folder.joinpath(*parts)
 
 

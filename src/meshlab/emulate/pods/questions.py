@@ -65,7 +65,7 @@ def _pipes(
         elif word == "|":
             pipes[-1].append([])
         elif set(word) <= set("|&;<>()"):
-            raise Failed(f"the embedded cluster does not understand {word} in a probe")
+            raise Failed(f"the emulator does not support {word} in a probe")
         else:
             pipes[-1][-1].append(word)
     if not all(program for pipe in pipes for program in pipe):
@@ -82,7 +82,7 @@ async def _run(program: str, words: Sequence[str], text: str, call: Call) -> str
         return _grep(words, text)
     if program == "jq" and len(words) == 2 and words[0] == "-e":
         return _jq(words[1], text)
-    raise Failed(f"the embedded cluster does not understand {shlex.join([program, *words])[:100]} in a probe")
+    raise Failed(f"the emulator does not support {shlex.join([program, *words])[:100]} in a probe")
 
 
 async def _curl(words: Sequence[str], call: Call) -> str:
@@ -112,7 +112,7 @@ async def _geth(script: str, call: Call) -> str:
     """Evaluates how old the latest block is, through the calls that geth's console makes for it."""
     match = _HEAD_AGE.fullmatch(script.strip())
     if match is None:
-        raise Failed(f"the embedded cluster does not understand {script[:100]!r} in geth's console")
+        raise Failed(f"the emulator does not support {script[:100]!r} in geth's console")
     request = {"jsonrpc": "2.0", "id": 1, "method": "eth_getBlockByNumber", "params": ["latest", False]}
     status, text = await call(8545, "POST", "/", json.dumps(request))
     if not status:
@@ -138,7 +138,7 @@ _COMPARED = re.compile(r"(\.[\w.]+)(?: / (\d+))? (==|<|>) (?:(now)(?: - (\d+))?|
 def _jq(expression: str, text: str) -> str:
     match = _COMPARED.fullmatch(expression.strip())
     if match is None:
-        raise Failed(f"the embedded cluster does not understand jq's {expression[:100]!r} in a probe")
+        raise Failed(f"the emulator does not support the jq filter {expression[:100]!r} in a probe")
     path, over, how, now, minus, literal = match.groups()
     try:
         value = _member(json.loads(text), path.strip(".").split("."))

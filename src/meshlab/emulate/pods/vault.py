@@ -109,9 +109,7 @@ def local_config(
         The text has no TCP listener, is JSON, or has an unclosed block.
     """
     if text.lstrip().startswith("{"):
-        raise ValueError(
-            f"the configuration of {pod_name} is JSON; the embedded cluster understands HCL only"
-        )
+        raise ValueError(f"the configuration of {pod_name} is JSON; the emulator supports HCL only")
     text = expand(text, environment)
     text = _keep_names(text, pod_names(pod_name))
     text = localise(text, pod_name=pod_name, namespace=namespace, address_of=address_of)

@@ -79,8 +79,8 @@ def insist(text: str, folders: Iterable[Path]) -> None:
         if allowed is None or (setting.name and setting.name not in allowed):
             what = ": ".join([*place, *([setting.name] if setting.name else [])])
             raise ValueError(
-                f"the embedded cluster runs no Vault with the setting {what} (line {setting.line} of what was made of "
-                "its configuration): a pod must not choose what else runs or is written as you"
+                f"the emulator does not allow the Vault setting {what} (line {setting.line} of the rendered "
+                "configuration): a pod must not be able to run programs or write files as your user"
             )
         for value in setting.values:
             _insist_on_own_files(setting, value, roots)
@@ -104,6 +104,6 @@ def _insist_on_own_files(setting: Setting, value: str, roots: list[Path]) -> Non
     outside = path is not None and not any(path.is_relative_to(root) for root in roots)
     if outside or ".." in value.split("/"):
         raise ValueError(
-            f"line {setting.line} of what was made of the configuration: {setting.name} names {value}, which is in no "
-            "volume of the container"
+            f"line {setting.line} of the rendered Vault configuration: {setting.name} points to {value}, which is "
+            "outside the container's volumes"
         )

@@ -54,8 +54,8 @@ def build() -> Path:
     go = shutil.which("go")
     if go is None:
         raise NoGo(
-            f"etcd {version()} is built with Go, and there is none on PATH: install it (conda install -c conda-forge "
-            "go; brew install go; https://go.dev/dl), or put an etcd of 3.5.3 or later on PATH"
+            f"building etcd {version()} needs Go, which is not on PATH: install it (conda install -c conda-forge go; "
+            "brew install go; https://go.dev/dl), or put etcd 3.5.3 or later on PATH"
         )
     built.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
     fresh = built.with_name(f"etcd.{os.getpid()}")
@@ -73,8 +73,8 @@ def build() -> Path:
         )
         if done.returncode != 0:
             raise LiveError(
-                f"etcd {version()} could not be built with {go}: {done.stderr.strip()[-600:]}; its modules come over "
-                f"the network the first time (GOPROXY), and Go {_go_wanted()} or later is needed"
+                f"etcd {version()} could not be built with {go}: {done.stderr.strip()[-600:]}; the build needs Go "
+                f"{_go_wanted()} or later and, the first time, network access (GOPROXY)"
             )
         fresh.replace(built)  # two that build at once end with one whole file
     except subprocess.TimeoutExpired:

@@ -77,7 +77,7 @@ class Child:
         return code
 
     def __repr__(self) -> str:
-        state = "running" if self.running else f"ended {self.returncode}"
+        state = "running" if self.running else f"exited {self.returncode}"
         return f"<Child {self.name} pid {self.pid} {state}>"
 
 
@@ -182,7 +182,7 @@ class ProcessTable:
         hostname: str | None,
     ) -> Child:
         if name in self._starting or self._running(name) is not None:
-            raise RuntimeError(f"process {name} already runs")
+            raise RuntimeError(f"process {name} is already running")
         self._starting.add(name)
         try:
             return await self._started(name, argv, env, log, machine, cwd, hostname)
@@ -296,7 +296,7 @@ class ProcessTable:
         """
         child = self._running(name)
         if child is None:
-            raise RuntimeError(f"process {name} does not run")
+            raise RuntimeError(f"process {name} is not running")
         _signal_group(child.pid, signum)
 
     async def close(self, grace_s: float = 10.0) -> None:
@@ -343,4 +343,4 @@ def _await_end(pids: Sequence[int], deadline_s: float = 10.0) -> None:
     zombies = {p.pid for p in alive if _start_time(p.pid) is None}
     stuck = sorted(p.pid for p in alive if p.pid not in zombies)
     if stuck:
-        raise RuntimeError(f"processes {stuck} did not end within {deadline_s:g} s of SIGKILL")
+        raise RuntimeError(f"processes {stuck} did not exit within {deadline_s:g} s of SIGKILL")

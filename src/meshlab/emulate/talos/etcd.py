@@ -270,7 +270,7 @@ class EtcdService:
                 break
             except (EtcdUnavailable, EtcdError) as error:
                 if asyncio.get_running_loop().time() > deadline:
-                    raise EtcdUnavailable(f"etcd could not be left: {error}") from None
+                    raise EtcdUnavailable(f"failed to leave etcd: {error}") from None
                 await asyncio.sleep(self._machine.site.timings.etcd_join_retry_s)
         await self.stop(wipe=True)
         self._machine.services.set("etcd", "Finished", "left the cluster")

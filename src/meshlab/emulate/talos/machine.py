@@ -268,7 +268,7 @@ class Machine:
         except Exception as error:
             self.problem = f"{type(error).__name__}: {error}"
             self.kernel.write(self.problem, level="crit")
-            _LOG.exception("%s fell over, and is off", self.name)
+            _LOG.exception("emulated machine %s crashed and is powered off", self.name)
         self.powered = False
         await self._stop_everything()
         self._move("off")

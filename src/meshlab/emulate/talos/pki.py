@@ -188,7 +188,7 @@ def _config(machine: Host) -> ConfigView:
 def _authority(machine: Host, path: str) -> CertificateAndKey:
     authority = _config(machine).authority(path)
     if authority is None:
-        raise ValueError(f"{machine.name} does not hold the authority {path}")
+        raise ValueError(f"{machine.name} does not have the CA {path}")
     return authority
 
 

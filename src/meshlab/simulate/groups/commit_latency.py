@@ -76,7 +76,7 @@ class CommitPath:
 
     def __init__(self, members: int, clients: int, costs: Costs, *, pause: float = 0.0) -> None:
         if members < 1 or clients < 1:
-            raise ValueError("a group has at least one member, and somebody has to write")
+            raise ValueError("a Raft group needs at least one member and one writer")
         self.quorum = members // 2 + 1
         self.costs = costs
         self.pause = pause

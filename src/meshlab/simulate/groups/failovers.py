@@ -52,15 +52,15 @@ class GroupSettings:
 
     def __post_init__(self) -> None:
         if not 1 <= self.members <= 9:
-            raise _wrong(f"a group has 1 to 9 members, not {self.members}")
+            raise _wrong(f"a Raft group must have 1 to 9 members, got {self.members}")
         if not 0 < self.heartbeat < math.inf or not self.heartbeat * 2 <= self.election < math.inf:
             raise _wrong(
-                f"the heartbeat ({self.heartbeat} s) must be positive, and the election time-out "
-                f"({self.election} s) at least twice as long"
+                f"the heartbeat ({self.heartbeat} s) must be positive, and the election timeout ({self.election} s) "
+                "at least twice as long"
             )
         for i in (*self.fsyncs, *(i for pair in self.delays for i in pair)):
             if not 0 <= i < self.members:
-                raise _wrong(f"there is no member {i}: members count from 0 to {self.members - 1}")
+                raise _wrong(f"unknown member {i}: members are numbered 0 to {self.members - 1}")
 
 
 @dataclass(frozen=True)
@@ -76,11 +76,11 @@ class GroupFault:
 
     def __post_init__(self) -> None:
         if self.kind not in FAULTS:
-            raise _wrong(f"unknown fault {self.kind!r}; there are {', '.join(FAULTS)}")
+            raise _wrong(f"unknown fault {self.kind!r}; available: {', '.join(FAULTS)}")
         if self.target not in ("leader", "follower"):
-            raise _wrong(f"a fault hits the leader or a follower, not {self.target!r}")
+            raise _wrong(f"the fault target must be leader or follower, got {self.target!r}")
         if not self.lasts > 0:
-            raise _wrong(f"a fault lasts longer than {self.lasts} s")
+            raise _wrong(f"the fault duration must be positive, got {self.lasts} s")
 
 
 @dataclass(frozen=True)
@@ -139,7 +139,7 @@ def failovers(
     import numpy as np
 
     if n < 1 or workers < 1 or not within > 0:
-        raise _wrong(f"n ({n}) and workers ({workers}) start at 1, within ({within} s) is positive")
+        raise _wrong(f"n ({n}), workers ({workers}) and within ({within} s) must be positive")
     fault = fault or GroupFault()
     bound, arrays = _arrays(group)
     at = 3 * group.election + 4 * bound
@@ -238,7 +238,7 @@ def _table(spread: Distribution | NDArray[np.float64]) -> NDArray[np.float64]:
     else:
         observed = np.asarray(spread, dtype=float)
         if observed.ndim != 1 or not len(observed) or not np.isfinite(observed).all() or observed.min() < 0:
-            raise _wrong("observed durations are a list of finite, non-negative seconds")
+            raise _wrong("observed durations must be a list of finite, non-negative seconds")
         found = np.quantile(observed, levels)
     found[0, -1] = found[1, -1]
     return found
@@ -348,6 +348,6 @@ def _play(
         room *= 4
         if room > 4**4:
             raise _wrong(
-                "the group never comes to rest: messages pile up faster than its disks and links take them"
+                "the Raft group is overloaded: messages arrive faster than its disks and links handle them"
             )
     return times, counts

@@ -162,7 +162,7 @@ class HashicorpGroup:
         heirs = [m for m in heirs if self.world.voting[m.name].at(now)]
         if heirs:
             heir, term = heirs[0], member.term
-            self._say(now, member, "transfer", f"{member.name} hands the leadership to {heir.name}")
+            self._say(now, member, "transfer", f"{member.name} transfers leadership to {heir.name}")
 
             def stand(time: float) -> None:
                 if heir.alive and heir.term == term and self.world.acts(heir.name, time):
@@ -274,9 +274,7 @@ class HashicorpGroup:
             self._elect(member, now)
             return
         member.granted = {member.name}
-        self._say(
-            now, member, "pre-candidate", f"{member.name} asks whether it may stand in term {member.term + 1}"
-        )
+        self._say(now, member, "pre-candidate", f"{member.name} starts a pre-vote for term {member.term + 1}")
         if self._won(member, now):
             self._elect(member, now)
             return
@@ -299,7 +297,7 @@ class HashicorpGroup:
         member.term += 1
         member.vote = member.name
         member.granted = {member.name}
-        self._say(now, member, "candidate", f"{member.name} stands in term {member.term}")
+        self._say(now, member, "candidate", f"{member.name} is a candidate in term {member.term}")
         self._again(member, now)
         written = now + self.world.fsync(member.name)
         if self._won(member, now):
@@ -469,7 +467,7 @@ class HashicorpGroup:
             def expired(time: float) -> None:
                 if leader.lease_watch and leader.role == "leader" and leader.term == term and leader.alive:
                     leader.lease_watch = False
-                    self._say(time, leader, "step-down", f"{leader.name} stepped down: its lease ran out")
+                    self._say(time, leader, "step-down", f"{leader.name} stepped down: leader lease expired")
                     self._follow(leader, term, time)
 
             self.agenda.add(now + self.lease, expired)

@@ -45,7 +45,7 @@ class Processors:
         self, count: int, turn: float, at: At, choose: Callable[[int], int], pace: Callable[[float], float]
     ) -> None:
         if count < 1 or turn <= 0:
-            raise ValueError("a machine has at least one processor, and a turn takes some time")
+            raise ValueError("a machine needs at least one CPU and a positive time slice")
         self._idle = count
         self._turn = turn
         self._at = at

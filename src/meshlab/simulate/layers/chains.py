@@ -30,18 +30,18 @@ class Health:
 HEALTH = {
     "solana": Health(
         "getHealth",
-        "own slot with the highest slot that the cluster has been heard to reach; unhealthy 128 slots behind",
-        "healthy: nobody is ahead of it",
+        "the node's slot with the cluster's highest known slot; unhealthy 128 slots behind",
+        "healthy: no peer is ahead of the node",
     ),
     "ethereum": Health(
-        "eth_syncing and the head's number beside that of peers",
-        "own head with the peers' heads; unhealthy three slots behind",
-        "not syncing; a probe on the age of the head alone would call it dead",
+        "eth_syncing, and the head block number of the node and its peers",
+        "the node's head with its peers' heads; unhealthy three slots behind",
+        "not syncing; a probe that checks only the age of the head block would fail",
     ),
     "tron": Health(
-        "wallet/getnodeinfo, head beside the solidified block and peers' heads",
-        "own head with the peers' heads; unhealthy 20 blocks behind (the distance of solidification)",
-        "in step; a probe on the age of the head alone would call it dead",
+        "wallet/getnodeinfo: head block, solidified block and peers' heads",
+        "the node's head with its peers' heads; unhealthy 20 blocks behind (the solidification distance)",
+        "in sync; a probe that checks only the age of the head block would fail",
     ),
 }
 """By chain; sources: parameters.md H and B ("the pod is healthy; nothing may restart it")."""

@@ -134,12 +134,16 @@ def _etcd(
         after = group.leader_at(back)
         same = after is not None and after.serving < lost  # what was sent to it is answered when it goes on
         end = back if same else _written(lost, back, _aware(group, member, lost, back), patience)
-        why = cause if end <= back + 1e-9 else f"under way to the lost leader: {patience:g} s ({cause})"
+        why = (
+            cause
+            if end <= back + 1e-9
+            else f"requests to the lost leader time out after {patience:g} s ({cause})"
+        )
         if not member:
             endpoint = group.spec.voters[int(rng.integers(len(group.spec.voters)))]
             notices = lost + float(parameters.distribution("apiserver.etcd-dead-connection").sample(rng))
             if _silent(faults, endpoint, lost) and notices > end:
-                end, why = notices, f"{door} holds on to its silent etcd endpoint on {endpoint} ({cause})"
+                end, why = notices, f"{door} still uses the unresponsive etcd on {endpoint} ({cause})"
         yield NoAnswer(service, "write", lost, min(end, horizon), why)
         if doors is None:
             yield NoAnswer(service, "linearizable read", lost, min(back, horizon), cause)
@@ -196,7 +200,7 @@ def _connections(
             if not _silent(faults, machine, start):
                 if listens_in_vain(service, etcd, machine, faults, start):
                     over = start + _held_on(service, machine, start, parameters, faults, rng)
-                    why = f"the API server on {machine} takes connections and has no answers ({cause})"
+                    why = f"the API server on {machine} accepts connections but does not respond ({cause})"
                     yield NoAnswer(service, "open connection", start, min(over, end, horizon), why)
                 continue
             speaks, heard = float(rng.uniform(0, 10)), float(rng.uniform(0, 10))
@@ -205,11 +209,11 @@ def _connections(
             power = faults.power_of(machine).next_at(start, State.UP)
             there = max(power, faults.frozen_of(machine).next_at(start, False))
             over = min(given_up, pinged, max(there, start))
-            why = f"connections to {machine} are dead and not yet given up ({cause})"
+            why = f"dead connections to {machine} have not timed out yet ({cause})"
             yield NoAnswer(service, "open connection", start, min(over, horizon), why)
             listed = control.listed[machine].next_at(start, False)
             gone = min(listed, end, horizon)
-            why = f"KubePrism still offers {machine}, to one in {share} new connections ({cause})"
+            why = f"KubePrism still sends one in {share} new connections to {machine} ({cause})"
             yield NoAnswer(service, "new connection", start, gone, why)
 
 
@@ -230,7 +234,7 @@ def _vault(group: Group, parameters: Parameters, faults: Faults, horizon: float)
         leader = next((r.leader for r in reversed(group.reigns) if r.serving <= lost <= r.end + 1e-6), "")
         if leader and (_silent(faults, leader, lost) or faults.held_of(name, leader).at(lost)):
             wait = parameters.value("vault.client-timeout")
-            why = f"under way to the silent {leader}: the client's own {wait:g} s ({cause})"
+            why = f"requests to unresponsive {leader} hit the {wait:g} s client timeout ({cause})"
             yield NoAnswer(name, "request under way", lost, min(max(lost + wait, back), horizon), why)
 
 

@@ -108,7 +108,7 @@ def run_control_plane(
         for told in orphaned(name, gone, controller, found.answers, parameters, streams):
             found.evictions.setdefault(name, []).append((told, found.pods_known(name, told)))
             found.events.append(
-                Event(told, name, f"pods of {name} are deleted: their node is gone", "eviction")
+                Event(told, name, f"pods on {name} are deleted: their Node is gone", "eviction")
             )
     return found
 
@@ -162,13 +162,13 @@ def _controller(
         expired = lost + float(failover.sample(rng))
         now = back
         if back > expired:
-            leads.set(lost, False, f"the {service.name} on {leader} is lost")
+            leads.set(lost, False, f"the {service.name} leader on {leader} is lost")
             able = {m: servers[m].next_at(expired, True) for m in members}
             leader = min(able, key=lambda m: able[m])
             now = able[leader]
             if now < horizon:
-                leads.set(now, True, f"the {service.name} on {leader} leads")
-                text = f"the {service.name} on {leader} leads after {duration(now - lost)}"
+                leads.set(now, True, f"the {service.name} on {leader} is leader")
+                text = f"the {service.name} on {leader} is leader after {duration(now - lost)}"
                 found.events.append(Event(now, service.name, text, "controller"))
     return leads
 
@@ -210,7 +210,7 @@ def _server(
         if works and not before:
             later = float(resume.sample(streams.of(stream)))
             back = now if handed_over else now + later
-            track.set(max(able_from, back), True, f"the API server on {machine} answers")
+            track.set(max(able_from, back), True, f"the API server on {machine} is serving")
         elif not works:
             # In a hand-over no call fails, so that no client backs off: writes wait, and go on with the new leader.
             handed_over = (now in transfers if before else handed_over) and not frozen.at(now)
@@ -278,20 +278,20 @@ def _states(
             why = next(iter(server.cause_at(now) for server in servers.values() if not server.at(now)), "")
             why = _because_of_etcd(etcd, now) or why
         elif full.at(now):
-            state, why = State.DOWN, f"reads are answered and writes refused: {full.cause_at(now)}"
+            state, why = State.DOWN, f"reads succeed, writes are rejected: {full.cause_at(now)}"
         elif faults.no_pods.at(now):
             state, why = State.DEGRADED, faults.no_pods.cause_at(now)
         elif silent:
             state = State.DEGRADED
             last = max(silent, key=lambda m: servers[m].next_at(now, True))
-            why = f"{last} is silent but still listed by KubePrism: {servers[last].cause_at(now)}"
+            why = f"KubePrism still lists unresponsive {last}: {servers[last].cause_at(now)}"
         elif any(end <= now < end + waits for end in stuck):
             state, why = (
                 State.DEGRADED,
-                "requests in flight to the lost etcd leader wait for their 7 s time-out",
+                "requests in flight to the lost etcd leader wait for their 7 s timeout",
             )
         else:
-            state, why = State.UP, f"answered by {', '.join(working)}"
+            state, why = State.UP, f"served by {', '.join(working)}"
         if lane is None:
             lane = Lane(api.name, state, why if state is not State.UP else "")
         else:

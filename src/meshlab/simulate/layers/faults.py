@@ -160,7 +160,7 @@ def _kubelets(done: Effects, parameters: Parameters, streams: Streams) -> dict[s
                 parameters.distribution("node.status-phase").sample(streams.of(f"{machine}/status"))
             )
             if due < until:
-                away.setdefault(machine, []).append((due, until, f"{why}: its report gets stuck"))
+                away.setdefault(machine, []).append((due, until, f"{why}: node status updates hang"))
     return {machine: windows_track(windows) for machine, windows in away.items()}
 
 

@@ -87,7 +87,7 @@ def give_up_nodes(
                              controller, answers, streams, horizon)
     ]  # fmt: skip
     for spell in spells:
-        text = f"node {spell.machine} is Unknown: no lease"
+        text = f"node {spell.machine} is Unknown: lease expired"
         found.events.append(Event(spell.unknown, spell.machine, text, "node"))
     sizes: dict[str, int] = {}
     for machine in topology.machines:
@@ -99,7 +99,7 @@ def give_up_nodes(
             continue
         told = _both(spell.tainted + parameters.value("node.toleration"), controller, answers)
         if told < min(spell.end, horizon):
-            text = f"pods of {spell.machine} are told to go; local volumes keep them"
+            text = f"pods on {spell.machine} are evicted; local volumes pin them there"
             found.events.append(Event(told, spell.machine, text, "eviction"))
             found.evictions.setdefault(spell.machine, []).append((told, spell.end))
     return found
@@ -190,7 +190,7 @@ def _taint(spells: list[Spell], sizes: dict[str, int], parameters: Parameters, e
             rate = normal if not partial else slow if size > large else 0.0
             if rate <= 0:
                 if not spell.said:
-                    text = f"no eviction from {spell.machine}: {bad} of {size} nodes of its zone are lost"
+                    text = f"evictions from {spell.machine} are suspended: {bad} of {size} nodes in its zone are down"
                     events.append(Event(now, spell.machine, text, "eviction"))
                     spell.said = True
                 continue

@@ -120,7 +120,7 @@ def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon:
                 lane = Lane(machine.name, state, why)
             else:
                 if state is State.UP and lane.state is State.UNREACHABLE:
-                    why = "a control-plane machine and it hear each other again"
+                    why = "reachable from the control plane again"
                 lane.at(now, state, why)
         found += (lane or Lane(machine.name)).until(horizon)
     return found
@@ -157,7 +157,7 @@ def process_lanes(
                 well = runs.at(now) and not held.at(now)
                 state = State.UP if well else State.SEALED if locked.at(now) else State.DOWN
                 why = held.cause_at(now) if held.at(now) else runs.cause_at(now)
-                lane.at(now, state, why or "its process goes on")
+                lane.at(now, state, why or "the process resumed")
         found += lane.until(horizon)
     return found
 
@@ -261,8 +261,8 @@ def mesh_lane(
                 why = "no control-plane node is running"
             why = why or "a site has no network path to a majority of the control plane"
         if state is State.DEGRADED:
-            why = f"{len(apart)} pair{'s' if len(apart) > 1 else ''} cannot talk ({' and '.join(apart[0])}: {why})"
-        why = why or ("every pair of powered machines can talk" if lane else "")
+            why = f"{len(apart)} pair{'s' if len(apart) > 1 else ''} disconnected ({' and '.join(apart[0])}: {why})"
+        why = why or ("all running machines can reach each other" if lane else "")
         if lane is None:
             lane = Lane(name, state, why)
         else:
@@ -273,9 +273,9 @@ def mesh_lane(
 def _why_apart(overlay: Overlay, underlay: Underlay, a: str, b: str, flow: Track[bool], now: float) -> str:
     for name in (a, b):
         if name in overlay.joined and not overlay.joined[name].at(now):
-            return f"{name} has booted and does not know its peers yet"
+            return f"{name} has booted but has not discovered its KubeSpan peers yet"
     if underlay.path(a, b).at(now) and underlay.path(b, a).at(now):
-        return f"no handshake yet since {flow.cause_at(now)}"
+        return f"no WireGuard handshake since {flow.cause_at(now)}"
     return flow.cause_at(now)
 
 
@@ -316,6 +316,6 @@ def service_lanes(topology: Topology, faults: Faults, horizon: float) -> list[In
                 causes += [t.cause_at(now) for t in tracks if t.at(now)]
                 lane.at(now, State.DOWN, causes[-1])
             elif now > 0:
-                lane.at(now, State.UP, "it answers again")
+                lane.at(now, State.UP, "responding again")
         found += lane.until(horizon)
     return found

@@ -120,7 +120,7 @@ class Overlay:
             why = (
                 "are both behind NAT at different sites"
                 if self.topology.overlay
-                else "have no way to each other"
+                else "have no network path to each other"
             )
             closed: Track[bool] = Track(False, f"{a} and {b} {why}")
             return closed, closed
@@ -146,8 +146,8 @@ def black_hole(topology: Topology, link: Link) -> str:
         return ""
     fits = link.mtu - AROUND
     return (
-        f"full packets vanish on {link.name}: the tunnel's MTU {mesh.mtu} and {AROUND} bytes around it do not fit "
-        f"into {link.mtu} (set the mesh's mtu to {fits}); the peers are up, but TLS does not get through"
+        f"full-size packets are dropped on {link.name}: tunnel MTU {mesh.mtu} plus {AROUND} bytes of overhead exceeds "
+        f"the link MTU {link.mtu} (set the mesh's mtu to {fits}); KubeSpan peers are up, but TLS connections hang"
     )
 
 
@@ -170,7 +170,7 @@ def build_overlay(
                 if asked < FOREVER:
                     late = " (the discovery service was down)" if asked > time else ""
                     ready = asked + float(fetch.sample(streams.of(f"{name}/discovery")))
-                    track.set(ready, True, f"{name} has learnt of its peers{late}")
+                    track.set(ready, True, f"{name} discovered its KubeSpan peers{late}")
             else:
                 track.set(time, False, cause)
         joined[name] = track
@@ -192,14 +192,16 @@ def _closures(topology: Topology, parameters: Parameters, faults: Faults, stream
         for start, end, value, _ in faults.broken_of(topology.discovery.name).spans(FOREVER):
             if value and end < FOREVER and end - start > ttl:
                 drop = parameters.distribution("discovery.empty-drop").sample(streams.of("discovery/drop"))
-                cause = f"{topology.discovery.name} came back empty after {duration(end - start)}"
+                cause = (
+                    f"{topology.discovery.name} restarted with no peer records after {duration(end - start)}"
+                )
                 windows.append((end, end + float(drop), cause))
     from meshlab.simulate.layers.faults import merged
 
     for start, end, cause in merged(windows):
         track.set(start, True, cause)
         if end < FOREVER:
-            track.set(end, False, "peers are known again")
+            track.set(end, False, "peers have re-registered")
     return track
 
 
@@ -251,7 +253,12 @@ class _Tunnel:
                 _both(out, now, False, cause)
                 self._mark_down(key, now, until)
                 if self.bypass and not off and all(ways) and self._marked(key) < until:
-                    _both(out, max(now, self._marked(key)), True, "peers are down: the plain path is taken")
+                    _both(
+                        out,
+                        max(now, self._marked(key)),
+                        True,
+                        "KubeSpan peers are down: traffic bypasses the tunnel",
+                    )
                 continue
             if session and not all(ways):
                 if whole:
@@ -261,7 +268,7 @@ class _Tunnel:
                 dies = key + self.constants.reject
                 if dies < until:
                     session = False
-                    _both(out, max(dies, now), False, f"the tunnel's keys expired ({cause})")
+                    _both(out, max(dies, now), False, f"WireGuard session keys expired ({cause})")
             elif session:
                 if not whole:
                     key, whole = now, True
@@ -324,7 +331,7 @@ class _Tunnel:
             Event(
                 now,
                 a,
-                f"handshake of {a} and {b}, {duration(now - lost_at)} after they lost touch",
+                f"handshake of {a} and {b}, {duration(now - lost_at)} after they lost contact",
                 "handshake",
             )
         )
@@ -348,7 +355,7 @@ class _Tunnel:
                 return pause.cause_at(now)
         for name, track in zip(self.names, joined, strict=True):
             if not track.at(now):
-                return f"{name} does not know its peers yet"
+                return f"{name} has not discovered its peers yet"
         for path in paths:
             if not path.at(now):
                 return path.cause_at(now)

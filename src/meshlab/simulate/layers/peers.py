@@ -60,7 +60,7 @@ def peer_state(overlay: Overlay, a: str, b: str) -> Track[PeerState]:
         for time, knows, cause in joined.changes():
             if knows:
                 changes.append((time, "unknown", cause))
-                changes.append((time + overlay.constants.endpoint, "down", f"no handshake with {b} since"))
+                changes.append((time + overlay.constants.endpoint, "down", f"no handshake with {b} yet"))
     track: Track[PeerState] = Track("up")
     latest = 0.0
     for time, state, cause in sorted(changes, key=lambda change: (change[0], change[1] == "up")):

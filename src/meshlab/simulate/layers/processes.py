@@ -73,7 +73,7 @@ def api_server_away(
     for since, until, cause in merged(away):
         found.set(since, True, cause)
         if until < FOREVER:
-            found.set(until, False, f"its process on {machine} runs again")
+            found.set(until, False, f"the process on {machine} restarted")
     return found
 
 

@@ -202,15 +202,15 @@ def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
             why = _reached(group, reign, lost) if was is None or was.leader != reign.leader else ""
             if missing:
                 because = _why_missing(world, missing[0], now, reign.leader)
-                why = "; ".join(filter(None, (why, f"without {', '.join(missing)} ({because})")))
+                why = "; ".join(filter(None, (why, f"missing {', '.join(missing)} ({because})")))
             else:
                 why = why or "all voters follow the leader again"
             if group.full.at(now):
-                state, why = State.DOWN, f"reads are answered and writes refused: {group.full.cause_at(now)}"
+                state, why = State.DOWN, f"reads succeed, writes are rejected: {group.full.cause_at(now)}"
             elif reign.leader in group.mute and (mute := group.mute[reign.leader]).at(now):
-                state, why = State.DOWN, f"{reign.leader} leads on, and answers nothing: {mute.cause_at(now)}"
+                state, why = State.DOWN, f"the leader {reign.leader} serves no requests: {mute.cause_at(now)}"
             elif lane is not None and lane.state is State.DOWN:
-                why = "writes are taken again" + f"; {why}" * bool(missing)
+                why = "writes are accepted again" + f"; {why}" * bool(missing)
             if lane is None and not missing:
                 why = ""
         else:
@@ -222,7 +222,7 @@ def _intervals(group: Group, horizon: float, sealed: Sealed) -> list[Interval]:
             elif world.has_quorum(now):
                 state, why = State.NO_LEADER, lost[1]
                 if lane is not None and lane.state in (State.NO_QUORUM, State.SEALED):
-                    lost = (now, "the quorum is there again")
+                    lost = (now, "quorum is restored")
                     why = lost[1]
             else:
                 locked = [m for m in world.members if m in sealed and sealed[m].at(now)]
@@ -251,12 +251,12 @@ def _why_lost(group: Group, was: Reign | None, now: float) -> str:
     cut = next(
         (c for c in (_path_cause(group.world, was.leader, v, now) for v in group.world.members) if c), ""
     )
-    return f"the leader {was.leader} has lost its quorum" + (f": {cut}" if cut else "")
+    return f"the leader {was.leader} lost quorum" + (f": {cut}" if cut else "")
 
 
 def _why_nothing_is_written(world: World, leader: str, now: float) -> str:
     slow = next(m for m in (leader, *world.members) if not world.writes(m, now))
-    return f"{leader} leads on, and nothing is written: {world.stalled[slow].cause_at(now)}"
+    return f"the leader {leader} cannot commit writes: {world.stalled[slow].cause_at(now)}"
 
 
 def _why_missing(world: World, member: str, now: float, leader: str) -> str:
@@ -269,7 +269,7 @@ def _why_missing(world: World, member: str, now: float, leader: str) -> str:
         return world.frozen[member].cause_at(now)
     if not world.writes(member, now):
         return world.stalled[member].cause_at(now)
-    return _path_cause(world, leader, member, now) or "out of touch"
+    return _path_cause(world, leader, member, now) or "unreachable"
 
 
 def _path_cause(world: World, a: str, b: str, now: float) -> str:
@@ -293,7 +293,7 @@ def _why_no_quorum(world: World, locked: list[str], now: float) -> str:
         elif world.frozen[member].at(now):
             parts.append(f"{member}: {world.frozen[member].cause_at(now)}")
         elif not world.voting[member].at(now):
-            parts.append(f"{member} does not vote: {world.voting[member].cause_at(now)}")
+            parts.append(f"{member} is not a voter: {world.voting[member].cause_at(now)}")
     if not parts:
         parts = sorted({_path_cause(world, a, b, now) for a, b in world.flows} - {""})[:2]
     return "no quorum: " + "; ".join(dict.fromkeys(parts))
@@ -301,9 +301,9 @@ def _why_no_quorum(world: World, locked: list[str], now: float) -> str:
 
 def _reached(group: Group, reign: Reign, lost: tuple[float, str]) -> str:
     if reign.elected <= 0:
-        return f"{reign.leader} leads" if not lost[1] else f"{reign.leader} has its quorum again"
+        return f"{reign.leader} is leader" if not lost[1] else f"{reign.leader} regained quorum"
     if reign.elected < lost[0]:
-        return f"{reign.leader} has its quorum again"
+        return f"{reign.leader} regained quorum"
     took = duration(max(reign.elected - lost[0], 0.0))
     text = f"{reign.leader} won the election of term {reign.term} after {took}"
     return text if not lost[1] else f"{lost[1]}; {text}"

@@ -65,7 +65,7 @@ def vault_pods(
     ready: list[tuple[float, str, float, str]] = []  # (pod starts, member, down since, cause)
     for member in group.voters:
         told = [
-            (heard, heard, f"{member} heard that its pods were told to go")
+            (heard, heard, f"the kubelet on {member} stopped its evicted pods")
             for _, heard in control.evictions.get(member, ())
             if heard < FOREVER
         ]
@@ -152,10 +152,10 @@ def _promotion(
         wait = parameters.value("vault.stabilization") + float(
             parameters.distribution("vault.reconcile").sample(streams.of(f"{member}/autopilot"))
         )
-        track.set(back, False, f"{member} has joined anew and does not vote yet")
+        track.set(back, False, f"{member} rejoined and is not a voter yet")
         joined = running.next_at(back, True)
         if joined < FOREVER:
-            track.set(joined + wait, True, f"autopilot made {member} a voter")
+            track.set(joined + wait, True, f"autopilot promoted {member} to voter")
     return track
 
 
@@ -196,7 +196,7 @@ def _unsealed(
                 visit = begins + float(wait)
             at, why = (
                 visit,
-                f"people unsealed the pod on {member} {duration(visit - begins)} after it started",
+                f"operators unsealed the pod on {member} {duration(visit - begins)} after it started",
             )
         when[begins, member] = (at, why)
         if at < horizon:

@@ -109,7 +109,7 @@ def build_underlay(topology: Topology, scenario: Scenario) -> Underlay:
             if time == start:
                 causes[e] = cause
             if time == end:
-                causes[e] = causes[e] or f"healed at {duration(end)}"
+                causes[e] = causes[e] or f"path restored at {duration(end)}"
             if start <= time < end:
                 where = mask if mask.dtype == bool else (link == int(mask[0]))
                 if cut:

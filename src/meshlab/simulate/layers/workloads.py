@@ -65,9 +65,9 @@ def _halted(workload: Workload, intervals: list[Interval], faults: Faults, horiz
         state, why = own.state, own.cause
         if state is State.UP and halted.at(now):
             state = State.DEGRADED
-            why = f"{halted.cause_at(now)}; the pod is healthy, there are no new blocks"
+            why = f"{halted.cause_at(now)}; the pod is healthy but receives no new blocks"
         elif state is State.UP and lane is not None and lane.state is State.DEGRADED and own.start != now:
-            why = "the network makes blocks again"
+            why = "the blockchain produces blocks again"
         if lane is None:
             lane = Lane(workload.name, state, why)
         else:
@@ -86,7 +86,7 @@ def _chain(
 ) -> list[Interval]:
     """Gives one workload's states: it serves as long as one of its replicas does, degraded if one lacks."""
     lanes = [
-        Lane(workload.name, State.DOWN, f"{machine} has no way to a control plane: no pod runs there")
+        Lane(workload.name, State.DOWN, f"{machine} cannot reach the control plane, so it runs no pods")
         if stranded(topology, topology.machine(machine))
         else _replica(workload, machine, parameters, faults, control, streams, horizon)
         for machine in workload.machines[: workload.replicas]
@@ -147,13 +147,13 @@ def _replica(
                 catch = caught_up(behind, end + warm, role, parameters, rate, halted)
             fresh = float(parameters.distribution(f"{role}.resync").sample(rng))
             took = warm + min(catch, fresh)
-            text = f"{workload.name} starts again {duration(lag)} behind" + (
-                ", faster from a snapshot" if fresh < catch else ""
+            text = f"{workload.name} restarts {duration(lag)} behind the chain" + (
+                ", restoring a snapshot to catch up faster" if fresh < catch else ""
             )
         if end < following:
             lane.at(end, State.SYNCING, text)
         if end + took < following:
-            lane.at(end + took, State.UP, f"{workload.name} is within its health limit again")
+            lane.at(end + took, State.UP, f"{workload.name} has caught up and is healthy")
     return lane
 
 
@@ -196,10 +196,10 @@ def _outages(
     for _, heard in control.evictions.get(machine, ()):
         if heard < FOREVER and faults.power_of(machine).at(heard) is State.UP:
             restart = float(parameters.distribution("pod.restart").sample(streams.of(stream)))
-            why = f"{machine} heard that its pods were told to go; the pod starts anew on its local volume"
+            why = f"the kubelet on {machine} stopped the evicted pod, which restarts on its local volume"
             without, because = control.without_pod(machine, heard)
             if without:
-                why = f"the pod on {machine} was deleted, and no other is made: {because}"
+                why = f"the pod on {machine} was deleted and cannot be recreated: {because}"
             if without or not any(s <= heard < e for s, e, *_ in spans):
                 spans.append((heard, heard + without + restart, why, "restart"))
     found: list[Outage] = []

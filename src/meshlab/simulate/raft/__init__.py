@@ -5,6 +5,5 @@ clock, does no I/O and draws nothing by itself. `docs/conformance.md` says how i
 that etcd-io/raft publishes.
 
 `timed.TimedGroup` puts clocks, disks and links around members, and `quiet` skips what is always the same. etcd's
-group (`raft_etcd`) is a `TimedGroup`; `timers.TimerGroup` has hashicorp/raft's timers and lease in place of ticks.
-Vault's groups still run on `raft_hashicorp`: the same times (a test holds the two against each other) in less.
+group (`raft_etcd`) is a `TimedGroup`. Vault's groups run on `meshlab.simulate.groups.hashicorp`.
 """

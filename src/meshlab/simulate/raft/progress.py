@@ -35,7 +35,7 @@ class Inflights:
     def add(self, last: int, size: int) -> None:
         """Notes a message whose last entry has index `last`."""
         if self.full:
-            raise AssertionError("one more message than may be in flight")
+            raise AssertionError("too many Raft messages in flight")
         self._sent.append((last, size))
         self._bytes += size
 
@@ -125,7 +125,7 @@ class Progress:
             if entries:
                 self.paused = True
         else:
-            raise AssertionError(f"an append is sent to a follower in {self.flow.value}")
+            raise AssertionError(f"cannot send an append to a follower in {self.flow.value}")
 
     def lacks_commit(self, index: int) -> bool:
         """Whether a message would tell it of a commit index that it can use and has not been told."""

@@ -110,7 +110,7 @@ class Node:
                 messages.append(self._apply_message(committed))
         else:
             if self._on_advance:
-                raise AssertionError("the last batch has not been said to be done")
+                raise AssertionError("the previous Raft Ready batch has not been acknowledged")
             messages += [answer for answer in answers if answer.to != member.id]
             self._on_advance = [answer for answer in answers if answer.to == member.id]
             if written is not None:

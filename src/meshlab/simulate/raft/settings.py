@@ -51,10 +51,10 @@ class Settings:
     def __post_init__(self) -> None:
         if self.heartbeat <= 0 or self.election <= self.heartbeat:
             raise ValueError(
-                f"the election time-out ({self.election} ticks) has to be longer than the heartbeat interval "
+                f"the election timeout ({self.election} ticks) must be longer than the heartbeat interval "
                 f"({self.heartbeat} ticks, at least 1)"
             )
         if self.max_inflight <= 0:
-            raise ValueError(f"at least one message has to be allowed in flight, not {self.max_inflight}")
+            raise ValueError(f"max_inflight must be at least 1, got {self.max_inflight}")
         if self.reads is ReadRule.LEASE and not self.check_quorum:
-            raise ValueError("reads by lease need check_quorum")
+            raise ValueError("lease-based reads require check_quorum")

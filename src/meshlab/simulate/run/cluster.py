@@ -53,8 +53,8 @@ def _client(address: str) -> Any:
     except (OSError, ValueError, TimeoutError) as error:
         raise InputError.single(
             "--scheduler",
-            f"no Dask scheduler answers at {address} ({type(error).__name__})",
-            "start one with `dask scheduler`, workers with `dask worker ADDRESS`, and give the address it prints",
+            f"cannot reach a Dask scheduler at {address} ({type(error).__name__})",
+            "run `dask scheduler` and `dask worker ADDRESS`, then pass the scheduler's address",
         ) from None
 
 
@@ -65,7 +65,7 @@ def _threads(client: Any, address: str) -> list[int]:
         client.wait_for_workers(1, timeout=_PATIENCE)
     except TimeoutError:
         raise InputError.single(
-            "--scheduler", f"the scheduler at {address} has no workers", "start some: `dask worker ADDRESS`"
+            "--scheduler", f"the scheduler at {address} has no workers", "run `dask worker ADDRESS`"
         ) from None
     try:
         versions = client.run(_version)
@@ -74,15 +74,15 @@ def _threads(client: Any, address: str) -> list[int]:
     ) as error:  # what a worker raises before it has our code is plain and has no class of its own
         raise InputError.single(
             "--scheduler",
-            f"the workers of {address} cannot run meshlab ({error})",
-            "install the same version on every worker",
+            f"the Dask workers at {address} cannot run meshlab ({error})",
+            "install the same meshlab version on every worker",
         ) from None
     for worker, version in sorted(versions.items()):
         if version != __version__:
             raise InputError.single(
                 "--scheduler",
-                f"the worker {worker} has meshlab {version}, not {__version__}",
-                "install the same version on every worker, or the answers are not the same",
+                f"Dask worker {worker} has meshlab {version}, expected {__version__}",
+                "install the same meshlab version on every worker so that results are reproducible",
             )
     return list(client.nthreads().values())
 
@@ -103,6 +103,6 @@ def _result(future: Any, address: str) -> Any:
     except (KilledWorker, FutureCancelledError, ModuleNotFoundError) as error:
         raise InputError.single(
             "--scheduler",
-            f"the workers of {address} did not finish: {error}",
-            "see that they have meshlab and memory",
+            f"the Dask workers at {address} did not finish: {error}",
+            "check that the workers have meshlab installed and enough memory",
         ) from None

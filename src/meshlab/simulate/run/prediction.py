@@ -13,7 +13,7 @@ from meshlab.simulate.layers.objectives import ServiceOutlook, client_outlooks
 
 @dataclass(frozen=True)
 class Prediction:
-    """The replicates of one simulation, and what they say of each service."""
+    """A simulation result: a timeline per replicate in `timelines`, and downtime statistics in `services`."""
 
     seed: int
     horizon: float
@@ -45,9 +45,9 @@ class Prediction:
         return tuple(notes)
 
     def typical(self) -> Timeline:
-        """Gives the replicate whose downtimes are nearest to the medians (the first of them): for plotting.
+        """Return the replicate whose downtimes are closest to the medians, for plotting.
 
-        Distance: the sum over services of |downtime - median| / (p95 - p05, at least one second).
+        It is the first to minimise the sum over services of ``|downtime - median| / max(p95 - p05, 1 s)``.
         """
 
         def distance(timeline: Timeline) -> float:
@@ -60,11 +60,11 @@ class Prediction:
 
     @cached_property
     def clients(self) -> dict[str, dict[str, ServiceOutlook]]:
-        """What clients see, by service and kind of request: how long it got no answer, over the replicates."""
+        """Client-visible downtime across the replicates, by service and request type."""
         return client_outlooks(self.timelines, self.horizon)
 
     def to_dict(self) -> dict[str, Any]:
-        """Gives the JSON document of ``meshlab simulate --json``."""
+        """Return the JSON document of ``meshlab simulate --json``."""
         return {
             "horizon_s": self.horizon,
             "seed": self.seed,

@@ -127,6 +127,6 @@ def _etcd_running(
         for start, end, cause in merged(windows):
             track.set(start, False, cause)
             if end < FOREVER:
-                track.set(end, True, f"{member} runs again")
+                track.set(end, True, f"{member} is running again")
         found[member] = track
     return found

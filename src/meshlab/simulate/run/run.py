@@ -38,39 +38,39 @@ def simulate(
     scheduler: str = "",
     progress: Callable[[int, int], None] | None = None,
 ) -> Prediction:
-    """Predicts what a scenario does to a cluster.
+    """Simulate a scenario on a cluster and predict each service's downtime.
 
     Parameters
     ----------
     replicates
-        How many histories are drawn; they differ in what the parameters leave open.
+        Number of Monte Carlo runs. Each samples its own timings from the parameters.
     seed
-        Same seed, same bits, whatever the number of workers.
+        Random seed. The same seed gives identical results with any number of workers.
     parameters
-        The table of numbers; the defaults when None. Joined with what the topology says of its parts.
+        Model parameters, or None for the defaults. They are merged with the values in the topology.
     workers
-        Processes to use; 1 stays in this one.
+        Number of processes; 1 runs in the current process.
     scheduler
-        The address of a Dask scheduler whose workers do it instead; the same bits again.
+        Address of a Dask scheduler to run on instead, with identical results.
     progress
         Called with (done, total) as replicates are finished.
 
     Raises
     ------
     InputError
-        The scenario does not fit the topology, the counts make no sense, or the scheduler cannot be used.
+        The scenario does not fit the topology, a count is below 1, or the scheduler cannot be used.
 
     Examples
     --------
     >>> from meshlab.model.spec import reference
     >>> from meshlab.simulate import Fault, Scenario, simulate
-    >>> night = Scenario("one master", 600.0, (Fault.fail("master-1", at=60.0),), {"etcd": "master-1"})
+    >>> night = Scenario("leader fails", 600.0, (Fault.fail("master-1", at=60.0),), {"etcd": "master-1"})
     >>> prediction = simulate(reference(), night, replicates=5, seed=1)
     >>> 0.5 < prediction.services["etcd"].p50 < 2.5
     True
     """
     if replicates < 1 or workers < 1:
-        raise InputError.single("simulate", f"replicates ({replicates}) and workers ({workers}) start at 1")
+        raise InputError.single("simulate", f"replicates ({replicates}) and workers ({workers}) must be >= 1")
     check_scenario(scenario, topology)
     table = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []

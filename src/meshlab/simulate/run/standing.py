@@ -21,15 +21,15 @@ Cut = str | tuple[str, str]
 
 
 def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] = ()) -> dict[str, State]:
-    """Gives the settled state of every service and raft group.
+    """Return the steady state of every service and Raft group after the given failures.
 
     Parameters
     ----------
     down
-        Names of components that have failed for good: machines, zones, sites, groups, links, the overlay,
+        Names of components that have failed permanently: machines, zones, sites, groups, links, the overlay,
         discovery, the orchestrator, services, workloads, raft groups.
     links_cut
-        Links by name, or pairs of places that cannot talk (both directions).
+        Links by name, or pairs of sites, zones or machines that are partitioned in both directions.
 
     Raises
     ------

@@ -45,12 +45,12 @@ def faults_findings(scenario: Scenario, topology: Topology) -> Iterator[Finding]
         yield Finding(
             WHOLE,
             "horizon",
-            f"the horizon of {duration(scenario.horizon)} is over a hundred years",
-            "shorten it",
+            f"the horizon (simulated time) of {duration(scenario.horizon)} exceeds 100 years",
+            "shorten the horizon",
         )
     if len(scenario.faults) > MOST_FAULTS:
-        message = f"{len(scenario.faults)} faults; at most {MOST_FAULTS} are simulated in one history"
-        yield Finding(WHOLE, "faults", message, "make several scenarios of it")
+        message = f"the scenario has {len(scenario.faults)} faults; the limit is {MOST_FAULTS}"
+        yield Finding(WHOLE, "faults", message, "split it into several scenarios")
         return
     for index, fault in enumerate(scenario.faults):
         yield from _names(index, fault, topology)
@@ -64,27 +64,27 @@ def initial_findings(scenario: Scenario, topology: Topology) -> Iterator[Finding
     groups = {group.name: group for group in topology.raft_groups}
     for name, machine in scenario.initial.items():
         if name not in groups:
-            yield Finding(0, name, f"there is no raft group {name!r}", _near(name, groups))
+            yield Finding(0, name, f"unknown Raft group {name!r}", _near(name, groups))
         elif machine not in groups[name].voters:
             yield Finding(
                 0,
                 name,
-                f"{machine!r} is no voter of {name}",
-                _near(machine, groups[name].voters) or f"its voters: {', '.join(groups[name].voters)}",
+                f"{machine!r} is not a voter of {name}",
+                _near(machine, groups[name].voters) or f"voters: {', '.join(groups[name].voters)}",
             )
 
 
 def _names(index: int, fault: Fault, topology: Topology) -> Iterator[Finding]:
     known = [component.name for component in topology]
     if fault.kind not in KINDS:
-        yield Finding(index, fault.kind, f"there is no fault {fault.kind!r}", _near(fault.kind, KINDS))
+        yield Finding(index, fault.kind, f"unknown fault {fault.kind!r}", _near(fault.kind, KINDS))
         return
     kind = KINDS[fault.kind]
     strangers = [name for name in fault.names if name not in topology]
     for name in fault.names:
         if name in strangers:
-            hint = "a machine has one: add machine: MACHINE" if name == KUBELET else _near(name, known)
-            yield Finding(index, fault.kind, f"there is no component {name!r}", hint)
+            hint = "select a kubelet with machine: MACHINE" if name == KUBELET else _near(name, known)
+            yield Finding(index, fault.kind, f"unknown component {name!r}", hint)
         elif not fault.machine and (objection := kind.objection(topology[name], topology)):
             yield Finding(index, fault.kind, *objection)
     if fault.machine and not strangers:
@@ -97,34 +97,35 @@ def _names(index: int, fault: Fault, topology: Topology) -> Iterator[Finding]:
 def _process(index: int, fault: Fault, topology: Topology) -> Iterator[Finding]:
     """Says where a fault of one process names none that there is."""
     if "machine" not in KINDS[fault.kind].keys:
-        yield Finding(index, "machine", f"{fault.kind!r} is no fault of one process")
+        yield Finding(index, "machine", f"fault {fault.kind!r} cannot target a single process")
     elif objection := no_process(fault.targets[0], fault.machine, topology):
         yield Finding(index, "machine", *objection)
 
 
 def _times(index: int, fault: Fault, scenario: Scenario) -> Iterator[Finding]:
     if fault.at < 0:
-        yield Finding(index, "at", f"the fault begins before the scenario: {duration(fault.at)}")
+        yield Finding(index, "at", f"the fault's start time is negative: {duration(fault.at)}")
     if fault.at >= scenario.horizon:
         yield Finding(
             index,
             "at",
-            f"the fault at {duration(fault.at)} is not before the horizon of {duration(scenario.horizon)}",
-            "move it, or make the horizon longer",
+            f"the fault at {duration(fault.at)} must start before the scenario's horizon of "
+            f"{duration(scenario.horizon)}",
+            "start the fault earlier, or increase the horizon",
         )
     if fault.lasts < 0:
-        yield Finding(index, "for", f"the fault lasts a negative time: {duration(fault.lasts)}")
+        yield Finding(index, "for", f"the fault's duration is negative: {duration(fault.lasts)}")
     if fault.latency < 0:
         yield Finding(index, "latency", "the added latency is negative")
     if fault.latency > LONGEST_DELAY_S:
         yield Finding(
             index,
             "latency",
-            f"no network delays by {duration(fault.latency)}",
-            f"{duration(LONGEST_DELAY_S)} at most; a path that is gone is a partition",
+            f"the added latency of {duration(fault.latency)} is too high",
+            f"the maximum is {duration(LONGEST_DELAY_S)}; use a partition to cut the path",
         )
     if not 0 <= fault.loss <= 1:
-        yield Finding(index, "loss", f"the loss is not a share between 0 and 1: {fault.loss:g}")
+        yield Finding(index, "loss", f"packet loss must be between 0 and 1, got {fault.loss:g}")
 
 
 def _contradictions(scenario: Scenario) -> Iterator[Finding]:
@@ -138,8 +139,8 @@ def _contradictions(scenario: Scenario) -> Iterator[Finding]:
                 yield Finding(
                     max(index, earlier_index),
                     fault.kind,
-                    f"contradicts another fault: {earlier} is not over when {fault}",
-                    "let one end before the other begins, or make one fault of the two",
+                    f"conflicting faults: '{earlier}' overlaps '{fault}'",
+                    "end one fault before the other starts, or merge them",
                 )
             if earlier.until > fault.until:
                 continue

@@ -68,13 +68,13 @@ def load_scenario(path: str | Path, topology: Topology) -> Scenario:
 
 
 def parse_scenario(text: str, topology: Topology, file: str = "<scenario>") -> Scenario:
-    """Gives the Scenario written in a text; `file` is what problems are reported against."""
+    """Parse a scenario from YAML text. `file` is the name used in error messages."""
     from meshlab.model.spec.places import Places
 
     root = parse_yaml(text, file)
     if not isinstance(root, dict):
         raise InputError.single(
-            file, "a scenario is a map of keys", "start it with `name:` and `horizon:`", line=1
+            file, "a scenario must be a mapping", "start it with `name:` and `horizon:`", line=1
         )
     return _Reader(Places(file, root), file, topology).scenario(root)
 
@@ -98,12 +98,14 @@ class _Reader:
         if "horizon" not in root:
             self.problem((), "'horizon' is missing in the scenario", "add it, for example horizon: 30m")
         elif horizon == 0.0 and not self.problems:
-            self.problem(("horizon",), "the horizon is empty", "give it a length, for example 30m")
+            self.problem(("horizon",), "the horizon must be positive", "for example horizon: 30m")
         faults: list[Fault] = []
         places: list[tuple[str | int, ...]] = []
         listed = root.get("faults") or []
         if not isinstance(listed, list):
-            self.problem(("faults",), "'faults' is a list", "write each fault as - {at: 5m, fail: master-1}")
+            self.problem(
+                ("faults",), "'faults' must be a list", "write each fault as - {at: 5m, fail: master-1}"
+            )
             listed = []
         for index, item in enumerate(listed):
             for fault in self._faults(item, ("faults", index)):
@@ -124,7 +126,7 @@ class _Reader:
 
     def _leaders(self, given: Any) -> dict[str, str]:
         if not isinstance(given, dict):
-            self.problem(("leaders",), "'leaders' is a map", "for example leaders: {etcd: master-1}")
+            self.problem(("leaders",), "'leaders' must be a mapping", "for example leaders: {etcd: master-1}")
             return {}
         leaders = {}
         for key, value in given.items():
@@ -159,24 +161,24 @@ class _Reader:
     def _faults(self, item: Any, path: tuple[str | int, ...]) -> list[Fault]:
         """Return the faults of one list entry: one per selected target, `stagger` apart."""
         if not isinstance(item, dict):
-            self.problem(path, "a fault is a map", "for example {at: 5m, fail: master-1, for: 10m}")
+            self.problem(path, "a fault must be a mapping", "for example {at: 5m, fail: master-1, for: 10m}")
             return []
         before = len(self.problems)
         kinds = [kind for kind in _FAULT_KEYS if kind in item]
         if len(kinds) != 1:
             self._unknown_keys(item, _ALL_FAULT_KEYS, path)
             known = ", ".join(_FAULT_KEYS)
-            said = " and ".join(kinds) if kinds else "no kind"
-            self.problem(path, f"a fault has exactly one kind, here {said}", f"one of: {known}")
+            said = " and ".join(kinds) if kinds else "none"
+            self.problem(path, f"a fault needs exactly one kind, got {said}", f"one of: {known}")
             return []
         kind = kinds[0]
         self._unknown_keys(item, _FAULT_KEYS[kind], path)
         if "at" not in item:
-            self.problem(path, "'at' is missing in the fault", "say when, for example at: 5m")
+            self.problem(path, "'at' is missing in the fault", "add a start time such as at: 5m")
         at = self.duration(item, "at", path) if "at" in item else 0.0
         lasts = self.duration(item, "for", path) if "for" in item else FOREVER
         if "for" in item and lasts == 0 and len(self.problems) == before:
-            self.problem((*path, "for"), "the fault lasts no time", "give `for` a length or leave it out")
+            self.problem((*path, "for"), "the fault's duration is zero", "increase `for` or omit it")
         stagger = self.duration(item, "stagger", path) if "stagger" in item else 0.0
         keys = [key for key in (kind, "machine") if key in item]
         if "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
@@ -211,7 +213,9 @@ class _Reader:
             self.problem((*path, key), f"{key}: {error}", "")
             return 0.0
         if not 0 <= share <= 1:
-            self.problem((*path, key), f"{key} is a share between 0 and 1: {value!r}", "write for example 2%")
+            self.problem(
+                (*path, key), f"{key} must be between 0 and 1, got {value!r}", "write for example 2%"
+            )
             return 0.0
         return share
 
@@ -219,7 +223,7 @@ class _Reader:
         for key in item:
             if key not in known:
                 near = near_names(str(key), known)
-                hint = f"did you mean {near[0]!r}?" if near else f"known here: {', '.join(known)}"
+                hint = f"did you mean {near[0]!r}?" if near else f"valid keys: {', '.join(known)}"
                 self.problem((*path, key), f"unknown key {str(key)[:60]!r}", hint)
 
     def problem(self, path: tuple[str | int, ...], message: str, hint: str) -> None:

@@ -18,13 +18,26 @@ FOREVER = math.inf
 
 @dataclass(frozen=True)
 class Fault:
-    """One fault: what kind, on what, from when, for how long (seconds; infinite: it is never repaired).
+    """One fault in a `Scenario`. Usually built with a class method such as `Fault.fail`.
 
-    ``kind`` is a name in `kinds.table.KINDS`. ``targets`` are the component's name; with ``machine`` only its process
-    there is meant, and the machine lives. For a partition ``groups`` are
-    the sides that cannot talk (every pair of them; ``forward``: only what the first sends to the second is lost);
-    for a degraded path ``groups`` are its two ends, ``latency`` seconds are added each way and ``loss`` is a share
-    of packets. ``back`` is by how many seconds of its chain a node that is rewound goes back.
+    Parameters
+    ----------
+    kind
+        The fault kind, as written in scenario files: ``"fail"``, ``"partition"`` and so on.
+    at, lasts
+        Start time and duration, in seconds. By default the fault is never repaired.
+    targets
+        The name of the affected component, as a tuple.
+    groups
+        The sides of a partition, or the two endpoints of a degraded path.
+    direction
+        ``"forward"`` drops only packets from the first group to the second.
+    latency, loss
+        Delay added in each direction, in seconds, and the fraction of packets lost.
+    machine
+        Affect only the target's process on this machine; the machine stays up.
+    back
+        For ``"rewind"``: how many seconds of blocks the blockchain node loses.
 
     Examples
     --------
@@ -45,6 +58,7 @@ class Fault:
 
     @classmethod
     def fail(cls, component: str, at: float, lasts: float = FOREVER, machine: str = "") -> Fault:
+        """Take a component down, or with `machine` only its process on that machine."""
         return cls("fail", at, (component,), lasts, machine=machine)
 
     @classmethod
@@ -55,39 +69,41 @@ class Fault:
         lasts: float = FOREVER,
         direction: Literal["both", "forward"] = "both",
     ) -> Fault:
+        """Block traffic between every pair of groups. A group is a tuple of site, zone or machine names."""
         return cls("partition", at, (), lasts, tuple(tuple(g) for g in groups), direction)
 
     @classmethod
     def degrade(
         cls, a: str, b: str, at: float, latency: float = 0.0, loss: float = 0.0, lasts: float = FOREVER
     ) -> Fault:
+        """Add `latency` (seconds, each direction) and packet `loss` (0 to 1) between `a` and `b`."""
         return cls("degrade", at, (), lasts, ((a,), (b,)), "both", latency, loss)
 
     @classmethod
     def restart(cls, component: str = "", at: float | None = None, machine: str = "") -> Fault:
-        """A machine is restarted in order; or the process of a component on one ends, and is started anew."""
+        """Reboot a machine gracefully, or restart a component's process on `machine`."""
         return cls._on_process("restart", component, at, 0.0, machine)
 
     @classmethod
     def lose_disk(cls, machine: str, at: float, lasts: float = FOREVER) -> Fault:
-        """A data disk breaks; `lasts` is how long its replacement takes (infinite: drawn from the parameters)."""
+        """Fail a data disk. `lasts` is the replacement time; by default it is sampled from the parameters."""
         return cls("lose-disk", at, (machine,), lasts)
 
     @classmethod
     def stall_disk(cls, machine: str, at: float, lasts: float = FOREVER) -> Fault:
-        """What is written on a machine waits, and everything else there goes on."""
+        """Block disk writes on a machine that otherwise keeps running."""
         return cls("stall-disk", at, (machine,), lasts)
 
     @classmethod
     def fill(cls, group: str, at: float, lasts: float = FOREVER) -> Fault:
-        """A group of etcd is over its quota until it was compacted, defragmented and disarmed: writes are refused."""
+        """Make etcd exceed its quota and reject writes. `lasts` is the time to compact, defragment and disarm."""
         return cls("fill", at, (group,), lasts)
 
     @classmethod
     def pause(
         cls, component: str = "", at: float | None = None, lasts: float = FOREVER, machine: str = ""
     ) -> Fault:
-        """A machine hangs; or only the process of a component on one."""
+        """Freeze a machine, or only a component's process on `machine`."""
         return cls._on_process("pause", component, at, lasts, machine)
 
     @classmethod
@@ -99,11 +115,12 @@ class Fault:
 
     @classmethod
     def halt(cls, chain: str, at: float, lasts: float = FOREVER) -> Fault:
-        """The whole network of a chain stops making blocks; our nodes of it are well."""
+        """Stop block production across a blockchain. The cluster's own nodes stay healthy."""
         return cls("halt", at, (chain,), lasts)
 
     @property
     def until(self) -> float:
+        """The time at which the fault ends, in seconds."""
         return self.at + self.lasts
 
     @property
@@ -120,9 +137,9 @@ class Fault:
 
 @dataclass(frozen=True)
 class Scenario:
-    """A history of faults over `horizon` seconds; `initial` names leaders known at the start.
+    """A sequence of faults, simulated for `horizon` seconds.
 
-    Raft groups that `initial` does not name draw their leader.
+    `initial` maps Raft groups to their first leader, as in ``{"etcd": "master-1"}``. Other groups get a random one.
     """
 
     name: str

@@ -95,11 +95,11 @@ async def _through(group: ApiProcesses, clients: range) -> None:
             return
         if time.monotonic() > end:
             silent = sorted({client // 2 for client in clients if client not in seen})
-            raise CannotValidate(f"api: clients do not get through: {_last_words(group, silent[0])}")
+            raise CannotValidate(f"clients cannot reach the API server: {_last_words(group, silent[0])}")
         await asyncio.sleep(0.2)
 
 
 def _last_words(group: ApiProcesses, server: int) -> str:
     log = group.folder / f"api-{server}.log"
     lines = log.read_text(errors="replace").splitlines() if log.exists() else []
-    return f"the log of API server {server} ends: {' / '.join(lines[-2:]) or '(nothing)'}"
+    return f"last log lines of API server {server}: {' / '.join(lines[-2:]) or '(nothing)'}"

@@ -67,7 +67,7 @@ def _listener() -> int:
     found = int(libc.syscall(number, _SET_FILTER, _NEW_LISTENER, ctypes.byref(holder)))
     if found < 0:
         error = ctypes.get_errno()
-        sys.exit(f"disk_stall: the kernel does not report calls here: {os.strerror(error)}")
+        sys.exit(f"disk_stall: seccomp user notification is unavailable: {os.strerror(error)}")
     return found
 
 

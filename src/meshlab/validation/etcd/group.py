@@ -48,9 +48,7 @@ def free_block(port: int = PEER_PORT) -> int:
                 continue
         _given.add(block)
         return block
-    raise LiveError(
-        f"every address of {loopback(NETWORK + '.0.0')}/16 is in use: end other validations first"
-    )
+    raise LiveError(f"every address in {loopback(NETWORK + '.0.0')}/16 is in use: stop other validation runs")
 
 
 class EtcdProcesses:
@@ -230,7 +228,7 @@ class EtcdProcesses:
         silent = [i for i in everyone if i not in told]
         lines = [self._last_line(i) for i in silent or everyone][:1]
         raise LiveError(
-            f"the etcd group did not settle: {told}; the log of a member that is silent ends: {lines}"
+            f"etcd did not become healthy: {told}; last log lines of an unresponsive member: {lines}"
         )
 
     def _last_line(self, i: int) -> str:

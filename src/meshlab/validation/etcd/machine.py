@@ -159,7 +159,7 @@ async def ask_times(alone: EtcdProcesses, count: int) -> list[float]:
     finally:
         await caller.close()
     if not found:
-        raise CannotValidate("the group of one member does not answer over its link")
+        raise CannotValidate("the single-member etcd is unreachable over its emulated link")
     return found
 
 
@@ -175,7 +175,7 @@ async def puts(
     await child.wait()
     done = sorted((put for put in writers.read(path) if put.done), key=lambda put: put.start)
     if len(done) <= warm * clients:
-        raise CannotValidate(f"the writers do not get through: see {folder / 'writers.log'}")
+        raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
     return done[warm * clients :]
 
 

@@ -112,12 +112,12 @@ class EtcdModel:
         elif fault == "kill-follower":
             victim = self.names[1 + int(rng.integers(len(self.names) - 1))]
             world.running[victim].set(at, False, "killed")
-            world.running[victim].set(at + 2 * self.setting.election, True, "started again")
+            world.running[victim].set(at + 2 * self.setting.election, True, "restarted")
         elif fault == "pause":
             world.frozen[LEADER].set(at, True, "paused")
         elif fault == "disk-stall":
             stalled = Track(False)
-            stalled.set(at + 1e-4, True, "its disk stalls")
+            stalled.set(at + 1e-4, True, "disk stalled")
             world.frozen[LEADER] = stands_still(world.frozen[LEADER], stalled)
         else:
             for other in self.names[1:]:

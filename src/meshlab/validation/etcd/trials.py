@@ -50,9 +50,9 @@ def refuse_what_cannot_be(setting: Setting) -> None:
     """
     if setting.fault == "disk-stall" and not disk_stall.possible():
         raise CannotValidate(
-            "disk-stall: synchronous writes of a process without root are held up by seccomp user notification, which "
-            f"needs Linux 5.5 or later on x86_64 or aarch64; this is {platform.system()} {platform.release()} on "
-            f"{platform.machine()}. --fault pause stops the whole member, disk included"
+            "disk-stall uses seccomp user notification, which needs Linux 5.5 or later on x86_64 or aarch64; this is "
+            f"{platform.system()} {platform.release()} on {platform.machine()}. Use --fault pause to freeze the whole "
+            "member instead"
         )
 
 
@@ -78,7 +78,7 @@ async def _start_writers(group: EtcdProcesses, setting: Setting, folder: Path) -
     end = time.monotonic() + 30
     while {put.writer for put in writers.read(folder / "puts") if put.done} != set(range(setting.members)):
         if time.monotonic() > end:
-            raise CannotValidate(f"the writers do not get through: see {folder / 'writers.log'}")
+            raise CannotValidate(f"clients cannot write to etcd: see {folder / 'writers.log'}")
         await asyncio.sleep(0.1)
 
 
@@ -101,7 +101,7 @@ async def agreed(group: EtcdProcesses, setting: Setting, deadline_s: float = 60.
                 await asyncio.sleep(max(1.0, 3 * setting.heartbeat))
                 return leader, told[leader].term
         await asyncio.sleep(0.05)
-    raise CannotValidate(f"the group did not agree on a leader within {deadline_s:g} s")
+    raise CannotValidate(f"etcd did not agree on a leader within {deadline_s:g} s")
 
 
 async def _trial(group: EtcdProcesses, setting: Setting, rng: random.Random, folder: Path) -> Trial:

@@ -149,7 +149,7 @@ def happenings(text: str) -> list[Happening]:
     found = []
     for line in text.splitlines():
         if not line.startswith("{"):
-            raise CannotValidate(f"mesh: the WireGuard program ended: {line}")
+            raise CannotValidate(f"mesh: the WireGuard process exited: {line}")
         told = json.loads(line)
         found.append(Happening(told["pair"], told["side"], told["kind"], told["t"], told.get("from", -1.0)))
     return sorted(found, key=lambda h: h.t)

@@ -16,10 +16,10 @@ NAME = "meshlab-wireguard-pairs"
 MODULE = "golang.zx2c4.com/wireguard"
 
 MISSING = (
-    f"mesh: a real WireGuard is needed, and neither go nor {NAME} was found on PATH. Install Go 1.23 or later (conda "
-    "install -c conda-forge go; apt install golang-go; brew install go) and run this again: it builds wireguard-go, "
-    f"the userspace WireGuard, once. Or build it elsewhere (go build -o {NAME} . in meshlab/validation/wireguard) and "
-    "put it on PATH. No root and no network device is needed"
+    f"mesh validation needs WireGuard, but neither go nor {NAME} is on PATH. Install Go 1.23 or later (conda install "
+    "-c conda-forge go; apt install golang-go; brew install go) and rerun to build the userspace wireguard-go once. "
+    f"Or build it elsewhere (go build -o {NAME} . in meshlab/validation/wireguard) and put it on PATH. No root access "
+    "or network device is needed"
 )
 
 
@@ -54,8 +54,8 @@ def wireguard_pairs() -> Path:
     )
     if done.returncode != 0:
         raise CannotValidate(
-            f"mesh: the WireGuard program could not be built with {go}: {done.stderr.strip()[-400:]}; its modules come "
-            f"over the network the first time (GOPROXY), and Go 1.23 or later is needed"
+            f"mesh: wireguard-go could not be built with {go}: {done.stderr.strip()[-400:]}; the build needs Go 1.23 "
+            "or later and, the first time, network access (GOPROXY)"
         )
     fresh.replace(built)  # two that build at once end with one whole file
     return built

@@ -90,7 +90,7 @@ class VaultProcesses:
         if self.auto_unseal and self.setting.server == "vault":
             await self._start_keeper()
         await asyncio.gather(*(self.start_member(i) for i in range(len(self.names))))
-        await self._until(self._initialised, 30, "the first pod cannot be initialised")
+        await self._until(self._initialised, 30, "the first Vault pod was not initialised")
         await self._until(self._joined, 60, "the other pods did not join")
         if promoted:
             await self._until(self._all_vote, 90, "the other pods were not promoted to voters")
@@ -139,7 +139,7 @@ class VaultProcesses:
             await self._ask("POST", url, token, {"type": "transit"}, 5)
             return (await self._ask("GET", url, token, None, 5))[0] == ACTIVE
 
-        await self._until(mounted, 60, "the Vault that keeps the key of the pods did not start")
+        await self._until(mounted, 60, "the Vault that provides transit auto-unseal did not start")
 
     def log(self, i: int) -> Path:
         return self.folder / f"{self.names[i]}.log"
@@ -202,7 +202,7 @@ class VaultProcesses:
             if active is not None:
                 return active
             await asyncio.sleep(0.2)
-        raise LiveError(f"the pods did not settle within {deadline_s:g} s; {self._last_line(0)}")
+        raise LiveError(f"Vault was not healthy within {deadline_s:g} s; {self._last_line(0)}")
 
     async def first_active(self, among: Iterable[int], deadline: float) -> tuple[int, float] | None:
         """Polls pods until one answers as active: (pod, when); None at the deadline."""
@@ -235,7 +235,7 @@ class VaultProcesses:
 
     async def unsealed(self, i: int) -> None:
         """Gives the key to a pod until it has taken it."""
-        await self._until(lambda: self.unseal(i), 30, f"{self.names[i]} does not take its key")
+        await self._until(lambda: self.unseal(i), 30, f"{self.names[i]} did not accept its unseal key")
 
     # --- bringing up
 

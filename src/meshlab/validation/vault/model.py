@@ -49,7 +49,7 @@ class VaultModel:
         for member in self.names if setting.fault == "full-restart" else (LEADER,):
             world.running[member].set(at, False, "killed")
             if setting.fault == "full-restart":
-                world.running[member].set(at + 1e-3, True, "started again")
+                world.running[member].set(at + 1e-3, True, "restarted")
         if setting.fault == "kill-before-promotion":
             for member in self.names[1:]:
                 world.voting[member] = Track(False)

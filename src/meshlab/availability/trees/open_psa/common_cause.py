@@ -21,11 +21,11 @@ def common_causes(
     """Gives the members of a group as gates, and the causes that fail them as events; InputError where it is none."""
     element, model = group.element, text(group.element, "model")
     if model not in _MODELS:
-        raise wrong(element, f"the model {model!r} is not read", f"known: {', '.join(_MODELS)}")
+        raise wrong(element, f"unsupported common-cause model {model!r}", f"known: {', '.join(_MODELS)}")
     found = (names.events.find(text(one, "name"), group.scope, "event") for one in members(element))
     failing = [one.name for one in found if one]
     if len(failing) < 2:
-        raise wrong(element, f"group {group.name!r} has {len(failing)} members", "it has two or more")
+        raise wrong(element, f"group {group.name!r} has {len(failing)} members", "add at least two")
     total, factors, last = None, {}, _first_level(model, len(failing)) - 1
     for part in parts(element):
         if part.tag == "distribution":
@@ -33,10 +33,10 @@ def common_causes(
         for factor in parts(part) if part.tag == "factors" else [part] if part.tag == "factor" else []:
             last = whole(factor, "level") if text(factor, "level") else last + 1
             if last in factors:
-                raise wrong(factor, f"there are two factors of level {last}", "each level has one")
+                raise wrong(factor, f"duplicate factor for level {last}", "keep one per level")
             factors[last] = expressions.probability(only(factor), group.scope)
     if total is None:
-        raise wrong(element, f"group {group.name!r} has no distribution", "it is each member's probability")
+        raise wrong(element, f"group {group.name!r} has no distribution", "add the members' probability")
     try:
         return spread(failing, shares(model, len(failing), factors), total)
     except ValueError as error:
@@ -80,11 +80,11 @@ def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, 
         case "alpha-factor":
             total = fsum(k * factor for k, factor in factors.items())
             if not total:
-                raise ValueError("its factors are all 0")
+                raise ValueError("all factors are 0")
             return {k: k * a / total / comb(members - 1, k - 1) for k, a in sorted(factors.items())}
         case _:
             if not isclose(fsum(factors.values()), 1, abs_tol=1e-4):
-                raise ValueError("its factors add up to 1")
+                raise ValueError("the factors must add up to 1")
             return dict(sorted(factors.items()))
 
 
@@ -97,7 +97,7 @@ def spread(
     """
     count = sum(comb(len(members), k) for k in levels)
     if count > _MOST_CAUSES:
-        raise ValueError(f"it stands for {count} sets of members; at most {_MOST_CAUSES} are read")
+        raise ValueError(f"the group expands to {count} member combinations; the limit is {_MOST_CAUSES}")
     events: dict[str, float] = {}
     failing: dict[str, list[str]] = {member: [] for member in members}
     for k, share in levels.items():

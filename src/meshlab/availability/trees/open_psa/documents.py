@@ -33,7 +33,7 @@ class Deadline:
         """Raises InputError when it has passed."""
         if self.left < 0:
             raise InputError.single(
-                file, f"could not be read within {duration(self._seconds)}", "give it more with --timeout"
+                file, f"could not be read within {duration(self._seconds)}", "increase --timeout"
             )
 
 
@@ -83,7 +83,7 @@ class _Including:
             if self._elements > self._limits.values:
                 raise beyond(
                     element.file,
-                    f"holds more than {self._limits.values} elements with what it includes",
+                    f"has more than {self._limits.values} elements, counting included files",
                     "values",
                     element.line,
                 )
@@ -105,26 +105,26 @@ class _Including:
         name = include.attributes.get("href") or include.attributes.get("file", "")
         path = Path(include.file).parent / unquote(name)
         if not name or "://" in name or include.attributes.get("parse", "xml") != "xml":
-            raise refused(f"the include of {name!r} is not read", 'include a file of XML: href="data.xml"')
+            raise refused(f"unsupported include {name!r}", 'include an XML file: href="data.xml"')
         if not path.resolve().is_relative_to(self._folder):
             raise refused(
-                f"{name!r} lies outside of the folder of the first file", "copy it into that folder"
+                f"included file {name!r} is outside the main file's folder", "copy it into that folder"
             )
         if path.resolve() in within:
             circle = [one.name for one in within[within.index(path.resolve()) :]]
-            raise refused(f"a file includes itself: {' → '.join([*circle, path.name])}", "break the circle")
+            raise refused(f"a file includes itself: {' → '.join([*circle, path.name])}", "remove the cycle")
         if len(within) > _DEEPEST_INCLUDE:
-            raise refused(f"more than {_DEEPEST_INCLUDE} files include each other", "put some into one file")
+            raise refused(f"includes are nested more than {_DEEPEST_INCLUDE} deep", "merge some of the files")
         fallback = [child for child in include.children if child.tag.endswith("fallback")]
         if not path.exists():
             if fallback:
                 return fallback[0].children
-            raise refused(f"it includes {name!r}, which is not there", near_file(path))
+            raise refused(f"included file {name!r} does not exist", near_file(path))
         found = [replace(include, children=[self._read(path, within)])]
         pointer = include.attributes.get("xpointer", "/*")
         steps = _CHILD_STEPS.fullmatch(pointer)
         if not steps:
-            raise refused(f"xpointer={pointer!r} is not read", 'say it as xpointer="xpointer(/opsa-mef/*)"')
+            raise refused(f"unsupported xpointer={pointer!r}", 'use xpointer="xpointer(/opsa-mef/*)"')
         for step in steps["steps"][1:].split("/"):
             found = [child for one in found for child in one.children if step in ("*", child.tag)]
         return found

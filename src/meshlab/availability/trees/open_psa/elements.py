@@ -36,7 +36,7 @@ def only(element: Element) -> Element:
     if len(said) != 1:
         name = text(element, "name")
         what = f"<{element.tag}>" + (f" {name!r}" if name else "")
-        raise wrong(element, f"{what} has {len(said) or 'no'} values", "it has one, for example a <float>")
+        raise wrong(element, f"{what} has {len(said) or 'no'} values", "use exactly one, such as a <float>")
     return said[0]
 
 
@@ -49,7 +49,7 @@ def boolean(element: Element) -> bool:
     """Gives the ``value``, an xsd:boolean (1 is true); InputError where it is none."""
     said = text(element, "value")
     if said not in _BOOLEANS:
-        raise wrong(element, f"<{element.tag}> is true or false, not {said[:40]!r}", 'say value="true"')
+        raise wrong(element, f"<{element.tag}> must be true or false, got {said[:40]!r}", 'use value="true"')
     return _BOOLEANS[said]
 
 
@@ -57,7 +57,7 @@ def whole(element: Element, attribute: str = "value") -> int:
     """Gives an attribute that is an xsd:integer; InputError where it is none."""
     said = text(element, attribute)
     if not _WHOLE.fullmatch(said):
-        raise wrong(element, f"<{element.tag}> needs {attribute}= a whole number, not {said[:40]!r}")
+        raise wrong(element, f"<{element.tag}> {attribute}= must be an integer, got {said[:40]!r}")
     return int(said)
 
 
@@ -65,5 +65,5 @@ def number(element: Element) -> float:
     """Gives the ``value``, an xsd:double that is finite; InputError where it is none."""
     said = text(element, "value")
     if not _DOUBLE.fullmatch(said) or math.isinf(float(said)):
-        raise wrong(element, f"<{element.tag}> needs value= a finite number, not {said[:40]!r}")
+        raise wrong(element, f"<{element.tag}> value= must be a finite number, got {said[:40]!r}")
     return float(said)

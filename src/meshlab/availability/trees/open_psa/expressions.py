@@ -36,7 +36,7 @@ class Expressions:
             order = in_order(defined, below.__getitem__)
         except Circle as circle:
             message = f"parameter {circle.names[0]!r} depends on itself: {circle}"
-            raise wrong(defined[circle.names[0]].element, message, "break the circle") from None
+            raise wrong(defined[circle.names[0]].element, message, "remove the cycle") from None
         for name in order:
             self._known[name] = self.of(only(defined[name].element), defined[name].scope)
 
@@ -44,7 +44,7 @@ class Expressions:
         """Gives the number of an expression that is a probability; InputError where it is none."""
         found = self.of(expression, scope)
         if not 0.0 <= found <= 1.0:
-            raise wrong(expression, f"{found:g} is not a probability; it is between 0 and 1")
+            raise wrong(expression, f"{found:g} is not a probability between 0 and 1")
         return found
 
     def of(self, expression: Element, scope: str) -> float:
@@ -72,24 +72,24 @@ class Expressions:
                     _same_unit(element, "hours")
                     return self._mission_hours
         if tag not in FUNCTIONS:
-            raise wrong(element, f"<{tag}> is not read in an expression")
+            raise wrong(element, f"<{tag}> is not supported in an expression")
         (low, high), of = FUNCTIONS[tag]
         if not low <= len(args) <= high:
             wanted = low if low == high else f"{low} or more"
-            raise wrong(element, f"<{tag}> has {len(args)} arguments and takes {wanted}")
+            raise wrong(element, f"<{tag}> has {len(args)} arguments, expected {wanted}")
         try:
             value = float(of(*args))
         except (ArithmeticError, ValueError) as error:
-            raise wrong(element, f"<{tag}> has no value here: {error}") from None
+            raise wrong(element, f"cannot evaluate <{tag}>: {error}") from None
         if not math.isfinite(value):
-            raise wrong(element, f"<{tag}> comes to no finite number")
+            raise wrong(element, f"<{tag}> does not evaluate to a finite number")
         return value
 
     def _meant(self, reference: Element, scope: str) -> Definition:
         name = text(reference, "name")
         found = self._names.parameter(name, scope)
         if found is None:
-            raise wrong(reference, f"parameter {name!r} is used and not defined", "define it")
+            raise wrong(reference, f"parameter {name!r} is used but not defined", "define it")
         _same_unit(reference, text(found.element, "unit"))
         return found
 
@@ -112,7 +112,9 @@ def _arguments(element: Element) -> list[Element]:
     alone = said.pop(place)
     if alone.tag == pair or any(one.tag != pair or len(parts(one)) != 2 for one in said):
         where = "before" if place == 0 else "after"
-        raise wrong(element, f"<{element.tag}> has <{pair}>s of two values, and one value {where} them")
+        raise wrong(
+            element, f"<{element.tag}> needs <{pair}>s of two values each, and one value {where} them"
+        )
     pairs = [value for one in said for value in parts(one)]
     return [alone, *pairs] if place == 0 else [*pairs, alone]
 
@@ -121,5 +123,5 @@ def _same_unit(reference: Element, unit: str) -> None:
     asked = text(reference, "unit")
     if asked and asked != unit:
         raise wrong(
-            reference, f"it is asked for in {asked} and defined in {unit or 'no unit'}", "say one unit"
+            reference, f"the parameter is used in {asked} but defined in {unit or 'no unit'}", "use one unit"
         )

@@ -14,7 +14,7 @@ from meshlab.model.reading import Element
 REFERENCES = {"gate", "basic-event", "house-event", "event"}
 _ARITY = {"not": (1, 1), "xor": (2, 2), "iff": (2, 2), "imply": (2, 2), "constant": (0, 0)}
 _CONNECTIVES = {"and", "or", "not", "atleast", "cardinality", "xor", "nand", "nor", "iff", "imply"}
-_LONG_XOR = "nest them: a longer xor is read as parity by some and as exactly one by others"
+_LONG_XOR = "nest two-argument xors: tools disagree on whether a longer xor means parity or exactly one"
 
 
 def formulas(gate: Definition, meaning: Callable[[Element], str]) -> Iterator[tuple[str, Formula]]:
@@ -25,7 +25,7 @@ def formulas(gate: Definition, meaning: Callable[[Element], str]) -> Iterator[tu
     said = parts(gate.element)
     if len(said) != 1:
         message = f"gate {gate.name!r} has {len(said)} formulas"
-        raise wrong(gate.element, message, "a gate has exactly one formula")
+        raise wrong(gate.element, message, "a gate must have exactly one formula")
     count = 0
     stack = [(gate.name, said[0])]
     while stack:
@@ -47,12 +47,14 @@ def formulas(gate: Definition, meaning: Callable[[Element], str]) -> Iterator[tu
 def _formula(element: Element, below: tuple[str, ...]) -> Formula:
     tag, count = element.tag, len(below)
     if tag not in _CONNECTIVES and tag != "constant":
-        raise wrong(element, f"<{tag}> is not a connective", f"known: {', '.join(sorted(_CONNECTIVES))}")
+        raise wrong(
+            element, f"<{tag}> is not a logical operator", f"known: {', '.join(sorted(_CONNECTIVES))}"
+        )
     low, high = _ARITY.get(tag, (1, math.inf))
     if not low <= count <= high:
         wanted = str(low) if low == high else f"{low} or more"
         hint = _LONG_XOR if tag == "xor" and count > 2 else ""
-        raise wrong(element, f"<{tag}> has {count} arguments and takes {wanted}", hint)
+        raise wrong(element, f"<{tag}> has {count} arguments, expected {wanted}", hint)
     least = most = 0
     match tag:
         case "constant":
@@ -62,11 +64,15 @@ def _formula(element: Element, below: tuple[str, ...]) -> Formula:
             if least > count:
                 raise wrong(element, f"<atleast min={least}> has only {count} arguments")
             if least < 1:
-                hint = 'min="1" or more, or <constant value="true"/> if that is meant'
-                raise wrong(element, f"<atleast min={least}> always holds, whatever its arguments do", hint)
+                hint = 'use min="1" or more, or <constant value="true"/>'
+                raise wrong(element, f"<atleast min={least}> is always true", hint)
         case "cardinality":
             least, most = whole(element, "min"), whole(element, "max")
             if not 0 <= least <= most <= count:
                 message = f"<cardinality min={least} max={most}> has {count} arguments"
-                raise wrong(element, message, "min is at most max, and max at most their number")
+                raise wrong(
+                    element,
+                    message,
+                    "min must not exceed max, and max must not exceed the number of arguments",
+                )
     return Formula(cast(Connective, tag), below, least, most)

@@ -25,77 +25,75 @@ def _needs(holds: bool, what: str) -> None:
 
 
 def _exponential(rate: float, time: float) -> float:
-    _needs(rate >= 0 and time >= 0, "a rate and a time are not negative")
+    _needs(rate >= 0 and time >= 0, "rate and time must not be negative")
     return -math.expm1(-rate * time)
 
 
 def _glm(on_demand: float, rate: float, repair: float, time: float) -> float:
     """Fails on demand or at a rate, is repaired at a rate: the two-state Markov chain."""
-    _needs(
-        rate > 0 and repair >= 0 and time >= 0, "rates and the time are not negative, that of failure above 0"
-    )
-    _needs(0 <= on_demand <= 1, "its first argument is a probability")
+    _needs(rate > 0 and repair >= 0 and time >= 0, "rates and time must be >= 0, and the failure rate > 0")
+    _needs(0 <= on_demand <= 1, "the first argument must be a probability")
     limit = rate / (rate + repair)
     return limit - (limit - on_demand) * math.exp(-(rate + repair) * time)
 
 
 def _weibull(scale: float, shape: float, begins: float, time: float) -> float:
-    _needs(scale > 0 and shape > 0, "scale and shape are above 0")
-    _needs(begins >= 0 and time >= 0, "times are not negative")
+    _needs(scale > 0 and shape > 0, "scale and shape must be positive")
+    _needs(begins >= 0 and time >= 0, "times must not be negative")
     return -math.expm1(-(((time - begins) / scale) ** shape)) if time > begins else 0.0
 
 
 def _periodic_test(*args: float) -> float:
     """4 arguments: rate, every, first, time; 5: a rate of repair after the rate; 11: all."""
-    _needs(len(args) in (4, 5, 11), f"it has 4, 5 or 11 arguments, not {len(args)}")
-    _needs(min(args) >= 0, "rates, times and probabilities are not negative")
+    _needs(len(args) in (4, 5, 11), f"expected 4, 5 or 11 arguments, got {len(args)}")
+    _needs(min(args) >= 0, "rates, times and probabilities must not be negative")
     if len(args) == 4:
         rate, every, first, time = args
-        _needs(every > 0, "the time between tests is above 0")
+        _needs(every > 0, "the test interval must be positive")
         return renewed_by_tests(rate, every, first, time)
     if len(args) == 5:
         rate, repair, every, first, time = args
         args = (rate, rate, repair, every, first, 0, 0, 1, 1, 0, time)
-    _needs(args[3] > 0 and args[6] <= args[3], "a test is over before the next, which comes after some time")
-    _needs(max(args[5], *args[8:10]) <= 1, "a probability is at most 1")
+    _needs(args[3] > 0 and args[6] <= args[3], "the test interval must be > 0 and >= the test duration")
+    _needs(max(args[5], *args[8:10]) <= 1, "a probability must not exceed 1")
     return repaired_after_tests(*args)
 
 
 def _lognormal(mean: float, second: float, level: float | None = None) -> float:
     """The mean: the first of (mean, error factor, level); that of (mu, sigma) of the logarithm otherwise."""
     if level is None:
-        _needs(second > 0, "sigma is above 0")
+        _needs(second > 0, "sigma must be positive")
         return math.exp(mean + second**2 / 2)
-    _needs(mean > 0 and second > 1, "the mean is above 0, the error factor above 1")
-    _needs(0 < level < 1, "the level is between 0 and 1")
+    _needs(mean > 0 and second > 1, "the mean must be positive and the error factor above 1")
+    _needs(0 < level < 1, "the confidence level must be between 0 and 1")
     return mean
 
 
 def _uniform(low: float, high: float) -> float:
-    _needs(low < high, "the lower end is below the upper")
+    _needs(low < high, "the lower bound must be below the upper bound")
     return (low + high) / 2
 
 
 def _normal(mean: float, sigma: float) -> float:
-    _needs(sigma > 0, "sigma is above 0")
+    _needs(sigma > 0, "sigma must be positive")
     return mean
 
 
 def _gamma(shape: float, scale: float) -> float:
-    _needs(shape > 0 and scale > 0, "shape and scale are above 0")
+    _needs(shape > 0 and scale > 0, "shape and scale must be positive")
     return shape * scale
 
 
 def _beta(alpha: float, beta: float) -> float:
-    _needs(alpha > 0 and beta > 0, "alpha and beta are above 0")
+    _needs(alpha > 0 and beta > 0, "alpha and beta must be positive")
     return alpha / (alpha + beta)
 
 
 def _histogram(low: float, *bins: float) -> float:
     """The lowest bound, then the upper bound and the weight of each bin."""
     bounds, weights = (low, *bins[::2]), bins[1::2]
-    _needs(all(a < b for a, b in pairwise(bounds)), "the bounds of its bins rise")
-    _needs(min(weights) >= 0 and sum(weights) > 0, "weights are not negative, and not all 0")
+    _needs(all(a < b for a, b in pairwise(bounds)), "bin boundaries must increase")
+    _needs(min(weights) >= 0 and sum(weights) > 0, "weights must be non-negative and not all 0")
     middles = [(a + b) / 2 for a, b in pairwise(bounds)]
     return math.fsum(map(math.prod, zip(middles, weights, strict=True))) / math.fsum(weights)
 

@@ -40,7 +40,7 @@ class Model:
         if top is not None:
             found = self.names.events.find(top, "", "gate")
             if found is None:
-                raise InputError.single(self.file, f"there is no gate {top!r}", f"on top are {_told(tops)}")
+                raise InputError.single(self.file, f"unknown gate {top!r}", f"top gates: {_told(tops)}")
             tops = [found.name]
         expressions = Expressions(self.names, mission_hours)
         expressions.parameters()
@@ -70,9 +70,9 @@ class Model:
         except Circle as circle:
             names = list(dict.fromkeys(name for name in circle.names if name in self._gates))
             message = f"gate {names[0]!r} depends on itself: {' → '.join([*names, names[0]])}"
-            raise wrong(self._gates[names[0]].element, message, "break the circle") from None
+            raise wrong(self._gates[names[0]].element, message, "remove the cycle") from None
         if not self._gates:
-            raise InputError.single(self.file, "there is no gate in it", "add a <define-gate>")
+            raise InputError.single(self.file, "the fault tree has no gate", "add a <define-gate>")
         return [gate.name for gate in self._gates.values() if (_tree(gate), gate.name) not in self._used]
 
     def _meant(self, gate: Definition, reference: Element) -> str:
@@ -83,8 +83,8 @@ class Model:
         if found is None:
             other = self.names.events.find(name, gate.scope, "event")
             known = f"defined as a {other.kind}" if other else "not defined"
-            hint = f"say <{other.kind} name={name!r}/>" if other else "define it"
-            self._problems.append(problem(reference, f"{kind} {name!r} is used and {known}", hint))
+            hint = f"use <{other.kind} name={name!r}/>" if other else "define it"
+            self._problems.append(problem(reference, f"{kind} {name!r} is used but {known}", hint))
             return name
         self._used.add((_tree(gate), found.name))
         return found.name

@@ -74,7 +74,7 @@ class Names:
                 self._gather(document)
             else:
                 message = f"<{document.tag}> is not an Open-PSA document"
-                self._problem(document, message, "its root is <opsa-mef>")
+                self._problem(document, message, "the root element must be <opsa-mef>")
 
     def of(self, kind: str) -> Iterator[Definition]:
         """Gives the definitions of a kind."""
@@ -92,14 +92,14 @@ class Names:
             element, scope, private = stack.pop()
             role = text(element, "role")
             if role and role not in ("private", "public"):
-                self._problem(element, f"role={role!r} is none", "a role is public or private")
+                self._problem(element, f"invalid role={role!r}", "use public or private")
             private = role == "private" if role else private
             if element.tag in _CONTAINERS:
                 if element.tag.startswith("define-"):
                     scope = self._new("container", element, scope, private)
                 if scope.count(".") > _DEEPEST:
-                    message = f"components nest deeper than {_DEEPEST}"
-                    self._problem(element, message, "take some of them out of the others")
+                    message = f"components are nested more than {_DEEPEST} deep"
+                    self._problem(element, message, "reduce the nesting")
                     continue
                 stack.extend((child, scope, private) for child in reversed(parts(element)))
             elif element.tag in _KINDS:
@@ -108,7 +108,9 @@ class Names:
                     self._new("basic-event", member, scope, private)
             else:
                 known = "gates, basic and house events, parameters, common-cause groups"
-                self._problem(element, f"<{element.tag}> is not read", f"only fault trees are: {known}")
+                self._problem(
+                    element, f"<{element.tag}> is not supported", f"supported in fault trees: {known}"
+                )
 
     def _new(self, kind: str, element: Element, scope: str, private: bool) -> str:
         """Enters a definition under its name and its path; gives the path."""
@@ -118,13 +120,13 @@ class Names:
             self._problem(element, f"<{element.tag}> has no name", 'add name="…"')
             return path
         if private and not scope:
-            self._problem(element, f"{name!r} is private and in no fault tree", "make it public")
+            self._problem(element, f"{name!r} is private but outside any fault tree", "make it public")
         table = self._tables.get(kind, self.events)
         known = path if private or kind == "container" else name
         before = table.named.get(known) or table.paths.get(path)
         if before:
             where = f"{before.element.file}:{before.element.line}"
-            self._problem(element, f"{known!r} is defined twice", f"it was defined in {where} too")
+            self._problem(element, f"{known!r} is defined twice", f"also defined in {where}")
             return path
         table.named[known] = table.paths[path] = Definition(kind, known, scope, element)
         return path

@@ -37,7 +37,7 @@ def allows(statements: Iterable[Mapping[str, Any]], request: Request) -> bool:
 
 def _applies(statement: Mapping[str, Any], request: Request) -> bool:
     if unknown := set(statement) - _ELEMENTS:
-        raise ValueError(f"the emulated cloud does not know {', '.join(sorted(unknown))} in a policy")
+        raise ValueError(f"the AWS emulator does not support {', '.join(sorted(unknown))} in a policy")
     return (
         any(fnmatchcase(request.action.lower(), one.lower()) for one in _listed(statement["Action"]))
         and any(_names(one, request.resource) for one in _listed(statement["Resource"]))
@@ -58,7 +58,7 @@ def _names(pattern: str, resource: str) -> bool:
 def _holds(operator: str, given: Sequence[str] | None, wanted: Sequence[str]) -> bool:
     which, _, name = operator.rpartition(":")
     if name not in _OPERATORS or which not in ("", "ForAllValues", "ForAnyValue"):
-        raise ValueError(f"the emulated cloud does not know the operator {operator}")
+        raise ValueError(f"the AWS emulator does not support the policy operator {operator}")
     met = [any(_OPERATORS[name](value, one) for one in wanted) for value in given or ()]
     return all(met) if which == "ForAllValues" else any(met)
 

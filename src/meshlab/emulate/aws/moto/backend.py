@@ -99,7 +99,7 @@ class MotoBackend:
                 tail = log.read_text(errors="replace")[-2000:]
                 why = "this machine may be too busy" if child.running else "install moto[server]"
                 await self.stop()
-                raise RuntimeError(f"moto's server did not start; {why}. Its log ends:\n{tail}")
+                raise RuntimeError(f"the AWS emulator (moto) did not start; {why}. Last log lines:\n{tail}")
             await asyncio.sleep(0.02)
         self._http = aiohttp.ClientSession(
             _HOST,

@@ -42,7 +42,7 @@ async def key_is_not_on_its_way_out(call: Call, world: World) -> None:
 async def key_has_the_default_policy(call: Call, world: World) -> None:
     """That one leaves all to IAM. Another would keep out whom it does not name, and is not worked out here."""
     if call.params.get("Policy"):
-        raise AwsFault("UnsupportedOperationException", "the emulated cloud knows no policy of a key's own")
+        raise AwsFault("UnsupportedOperationException", "the AWS emulator does not support KMS key policies")
 
 
 KEY_RULES: Rules = {

@@ -299,7 +299,7 @@ class KubeClient:
                     return reading.result()
                 if server != self._current or not await self._alive(server):
                     self._next(server)
-                    raise KubeError(0, "Timeout", f"{server} has fallen silent")
+                    raise KubeError(0, "Timeout", f"{server} stopped responding")
             return b""
         finally:
             await end(reading)

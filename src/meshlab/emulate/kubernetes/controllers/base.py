@@ -63,7 +63,7 @@ class Controller:
                 self._dirty.set()
             except (ValueError, LookupError, TypeError, AttributeError, RuntimeError):
                 # A mistake in one round must not end the loop for good, and must be seen.
-                log.exception("%s failed in a round", self.name)
+                log.exception("%s failed to reconcile", self.name)
                 await asyncio.sleep(10 * _RETRY_S)
                 self._dirty.set()
             try:

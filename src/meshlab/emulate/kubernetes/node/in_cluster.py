@@ -104,7 +104,7 @@ class InCluster:
 
     async def _reviewed(self, account: str, head: bytes, body: bytes) -> tuple[int, Any]:
         if not head.startswith(f"POST {REVIEWS} ".encode()):
-            return 404, {"message": "only reviews of tokens are passed on for a pod"}
+            return 404, {"message": "the emulator forwards only TokenReviews from pods"}
         try:
             review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", **json.loads(body)}
             return 201, await self._as(account, "POST", REVIEWS, review)

@@ -181,7 +181,7 @@ class ApiServerProcess:
         async with asyncio.timeout(deadline_s):
             while not await self.ready():
                 if not self._pod.running:
-                    raise RuntimeError(f"{self._pod.name} ended; its log is {self._pod.log}")
+                    raise RuntimeError(f"{self._pod.name} exited; see {self._pod.log}")
                 await asyncio.sleep(0.2)
 
     async def stop(self) -> None:

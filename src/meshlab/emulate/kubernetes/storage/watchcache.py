@@ -113,7 +113,7 @@ class WatchCache:
             async with asyncio.timeout(timeout_s):
                 await self._ready.wait()
         except TimeoutError:
-            raise StorageUnavailable("the watch cache has nothing to start from") from None
+            raise StorageUnavailable("the watch cache is not initialized") from None
 
     @contextlib.asynccontextmanager
     async def subscribe(self, since: int | None) -> AsyncIterator[tuple[list[Object], Subscription]]:

@@ -153,9 +153,7 @@ class Head:
         except FileNotFoundError:
             return self._chain.tip(now - self._chain.fresh_behind_s), secrets.token_hex(32)
         except ValueError as error:
-            raise ValueError(
-                f"{self._file} is damaged ({error}); remove its directory to sync anew"
-            ) from error
+            raise ValueError(f"{self._file} is damaged ({error}); delete its directory to resync") from error
         if record["chain"] != self._chain.name:
             raise ValueError(
                 f"{self._file.parent} holds the data of a {record['chain']} node, not of a {self._chain.name} node"

@@ -153,19 +153,17 @@ def main(argv: list[str] | None = None) -> int:
     """The command line of a node."""
     parser = argparse.ArgumentParser(prog="python -m meshlab.emulate.pods.chain.node", description=__doc__)
     parser.add_argument("--chain", choices=sorted(CHAINS), required=True)
-    parser.add_argument("--data", type=Path, required=True, help="data directory; made if absent")
+    parser.add_argument("--data", type=Path, required=True, help="data directory; created if missing")
     parser.add_argument("--listen", default="127.0.0.1:0", metavar="HOST:PORT")
-    parser.add_argument("--speed", type=float, default=1.0, help="start and catch up so many times faster")
-    parser.add_argument("--leads", type=Path, metavar="FILE", help="leads the execution client of this file")
-    parser.add_argument(
-        "--led-by", type=Path, metavar="FILE", help="follows the consensus client of this file"
-    )
+    parser.add_argument("--speed", type=float, default=1.0, help="speed-up factor for startup and sync")
+    parser.add_argument("--leads", type=Path, metavar="FILE", help="file shared with the execution client")
+    parser.add_argument("--led-by", type=Path, metavar="FILE", help="file shared with the consensus client")
     given = parser.parse_args(argv)
     host, _, port = given.listen.rpartition(":")
     if not host or not port.isdecimal():
-        parser.error(f"--listen wants HOST:PORT, not {given.listen!r}")
+        parser.error(f"--listen must be HOST:PORT, got {given.listen!r}")
     if given.speed <= 0:
-        parser.error("--speed is above 0")
+        parser.error("--speed must be above 0")
     try:
         run(given.chain, given.data, (host, int(port)), given.speed, leads=given.leads, led_by=given.led_by)
     except (OSError, ValueError) as error:

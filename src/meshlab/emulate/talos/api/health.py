@@ -39,7 +39,7 @@ class ClusterCalls:
         """Run the checks in order; each is repeated until it holds or the time is over."""
         machine = self._machine
         if machine.config is None or not machine.config.is_control_plane:
-            raise Fault("PERMISSION_DENIED", "health checks run on a control plane")
+            raise Fault("PERMISSION_DENIED", "health checks require a control-plane node")
         wait = request.wait_timeout.ToTimedelta().total_seconds() or DEFAULT_WAIT_S
         deadline = asyncio.get_running_loop().time() + wait
         control_planes, workers = self._nodes(request)
@@ -80,7 +80,7 @@ class ClusterCalls:
             for name in wanted:
                 machine = site.find(name)
                 if machine is None:
-                    raise Fault("INVALID_ARGUMENT", f"there is no node {name}")
+                    raise Fault("INVALID_ARGUMENT", f"unknown node {name}")
                 kind.append(machine)
         return found
 

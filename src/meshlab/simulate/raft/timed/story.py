@@ -20,7 +20,7 @@ class Story:
     `alone` is why a leader gives up by itself.
     """
 
-    def __init__(self, alone: str = "no quorum answers it") -> None:
+    def __init__(self, alone: str = "no response from a quorum") -> None:
         self.alone = alone
         self.reigns: list[Reign] = []
         self.log: list[Election] = []
@@ -54,16 +54,16 @@ class Story:
             and member.lead == NOBODY
             and member.term == term
         ):
-            self.say(now, host, "split-vote", f"{host.name} lost the vote of term {term}")
+            self.say(now, host, "split-vote", f"{host.name} lost the election of term {term}")
         if member.role is Role.PRE_CANDIDATE:
             self.asks(host, now)
         elif member.role is Role.CANDIDATE:
-            self.say(now, host, "candidate", f"{host.name} stands in term {member.term}")
+            self.say(now, host, "candidate", f"{host.name} is a candidate in term {member.term}")
         elif member.role is Role.LEADER:
             self._wins(host, now)
 
     def asks(self, host: Host, now: float) -> None:
-        text = f"{host.name} asks whether it may stand in term {host.term + 1}"
+        text = f"{host.name} starts a pre-vote for term {host.term + 1}"
         self.say(now, host, "pre-candidate", text)
 
     def no_majority(self, host: Host, now: float) -> None:

@@ -216,7 +216,7 @@ class TimedGroup:
         heir = self._heir(host, now) if now in self.world.leaving.get(host.name, ()) else None
         self.story.ends(host, now)
         if heir is not None:
-            self.story.say(now, host, "transfer", f"{host.name} hands the leadership to {heir.name}")
+            self.story.say(now, host, "transfer", f"{host.name} transfers leadership to {heir.name}")
             host.member.step(Message(Kind.TRANSFER_LEADER, sender=heir.ident))
             # its last words are under way when its machine goes down
             for message in host.member.outbox:

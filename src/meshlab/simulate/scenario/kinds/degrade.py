@@ -18,18 +18,18 @@ class Degrade(OfPaths):
     def read(self, item: Item) -> dict[str, Any] | None:
         ends = item.values[self.name]
         if not isinstance(ends, list) or len(ends) != 2:
-            item.problem(self.name, "a degraded path has two ends", "write degrade: [us-east-1, dc-1]")
+            item.problem(self.name, "'degrade' needs two endpoints", "write degrade: [us-east-1, dc-1]")
             return None
         latency = item.duration("latency") if "latency" in item.values else 0.0
         loss = item.share("loss") if "loss" in item.values else 0.0
         if not latency and not loss and not {"latency", "loss"} & set(item.values):
-            item.problem("", "nothing is degraded", "add latency: +50ms or loss: 2%")
+            item.problem("", "'degrade' needs latency or loss", "add latency: +50ms or loss: 2%")
         return {"groups": ((str(ends[0]),), (str(ends[1]),)), "latency": latency, "loss": loss}
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
         if len(set(fault.groups)) == 1:
-            text = f"{fault.groups[0][0]!r} is both ends of the path"
-            yield text, "name two places; a machine reaches itself without a network"
+            text = f"both endpoints of the network path are {fault.groups[0][0]!r}"
+            yield text, "name two different sites, zones or machines"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         why = f"slow path since {duration(fault.at)}: +{duration(fault.latency)}, {fault.loss:.3g} loss"

@@ -119,15 +119,15 @@ class FaultKind(ABC):
         """Gives what a file says of the fault beside its time, as fields of `scenario.Fault`; None where it cannot."""
         value = item.values[self.name]
         if isinstance(value, (list, dict)):
-            item.problem(self.name, f"{self.name} names one component", "write one fault for each component")
+            item.problem(
+                self.name, f"{self.name} takes exactly one component", "write one fault for each component"
+            )
             return None
         if "machine" not in item.values:
             return {"targets": (str(value),)}
         machine = item.values["machine"]
         if not isinstance(machine, str) or not machine:
-            item.problem(
-                "machine", "'machine' names the one machine of a process", "write one fault for each"
-            )
+            item.problem("machine", "'machine' must be a single machine name", "write one fault per machine")
             return None
         return {"targets": (str(value),), "machine": machine}
 

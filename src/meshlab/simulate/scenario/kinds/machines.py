@@ -14,7 +14,7 @@ class OfMachine(FaultKind):
         if isinstance(component, Machine):
             return None
         return (
-            f"only a machine can have {self.name!r}; {component.name!r} is a {component.kind}",
-            "name a machine, one fault for each"
-            + ("; for one process of it add machine: MACHINE" if "machine" in self.keys else ""),
+            f"fault {self.name!r} applies only to a machine; {component.name!r} is a {component.kind}",
+            "write one fault per machine"
+            + ("; to target one process, add machine: MACHINE" if "machine" in self.keys else ""),
         )

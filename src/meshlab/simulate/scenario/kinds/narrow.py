@@ -22,7 +22,7 @@ class Narrow(OfPaths):
     def read(self, item: Item) -> dict[str, Any] | None:
         ends = item.values[self.name]
         if not isinstance(ends, list) or len(ends) != 2:
-            item.problem(self.name, "a narrow way has two ends", "write narrow: [us-east-1, dc-1]")
+            item.problem(self.name, "'narrow' needs two endpoints", "write narrow: [us-east-1, dc-1]")
             return None
         return {"groups": ((str(ends[0]),), (str(ends[1]),))}
 
@@ -30,9 +30,9 @@ class Narrow(OfPaths):
         a, b = (group[0] for group in fault.groups)
         if not beyond(a, b, topology):
             yield (
-                f"what large packets that are lost between {a} and {b} do is not known",
-                "name all of the control plane as one end and workers without a voter as the other;"
-                " a partition is the worst that it can come to",
+                f"cannot simulate an MTU black hole between {a} and {b}",
+                "one endpoint must contain the whole control plane and the other only workers without Raft voters; "
+                "otherwise use a partition as the worst case",
             )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:

@@ -20,9 +20,9 @@ class Partition(OfPaths):
         direction = str(item.values.get("direction", "both"))
         if direction not in ("both", "forward"):
             near = "; did you mean 'forward'?" if direction in ("one-way", "forwards") else ""
-            item.problem("direction", f"direction {direction!r} is not both or forward{near}")
+            item.problem("direction", f"direction must be both or forward, got {direction!r}{near}")
         if direction == "forward" and len(groups) != 2:
-            item.problem(self.name, "a one-way partition has two sides", "name two groups")
+            item.problem(self.name, "a one-way partition needs two sides", "name two groups")
         return {"groups": groups, "direction": "forward" if direction == "forward" else "both"}
 
     def _groups(self, item: Item) -> tuple[tuple[str, ...], ...]:
@@ -30,7 +30,7 @@ class Partition(OfPaths):
         if not isinstance(given, list) or len(given) < 2:
             item.problem(
                 self.name,
-                "a partition has at least two groups",
+                "a partition needs at least two groups",
                 "write partition: [[us-east-1], [dc-1]]",
             )
             return ()
@@ -41,28 +41,28 @@ class Partition(OfPaths):
 
     def clashes(self, fault: Given, topology: Topology) -> Iterator[Objection]:
         if not all(fault.groups):
-            yield "a side of the partition is empty", "name a place on each side"
+            yield "a side of the partition is empty", "name a site, zone or machine"
         sides = [{m for place in group for m in _machines(topology, place)} for group in fault.groups]
         for i, first in enumerate(sides):
             for second in sides[i + 1 :]:
                 if first & second:
                     both = ", ".join(sorted(first & second))
-                    yield f"both sides of the partition hold {both}", "put each machine on one side"
+                    yield f"both sides of the partition contain {both}", "put each machine on one side"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         forward = fault.direction == "forward"
         sides = [", ".join(group) for group in fault.groups]
         if forward:
-            text = f"nothing gets through from {sides[0]} to {' and '.join(sides[1:])}"
+            text = f"one-way partition from {sides[0]} to {' and '.join(sides[1:])}"
         else:
-            text = f"no way between {' and '.join(sides)}"
+            text = f"partition between {' and '.join(sides)}"
         window = (fault.at, fault.until, f"{text} since {duration(fault.at)}")
         effects.paths.append(Path(fault.groups, forward, 0.0, 1.0, window))
 
     def says(self, fault: Given) -> str:
         sides = " | ".join(", ".join(group) for group in fault.groups)
-        arrow = " (only what the first sends to the second is lost)" if fault.direction == "forward" else ""
-        return f"no way between {sides}{arrow}"
+        arrow = " (one-way, from the first to the second)" if fault.direction == "forward" else ""
+        return f"partition between {sides}{arrow}"
 
 
 def _machines(topology: Topology, place: str) -> tuple[str, ...]:

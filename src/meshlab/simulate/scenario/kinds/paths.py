@@ -16,6 +16,6 @@ class OfPaths(FaultKind):
         if isinstance(component, Place):
             return None
         return (
-            f"{component.name!r} is a {component.kind}, which has no place on the network",
+            f"{component.name!r} is a {component.kind}, not a network location",
             "name sites, zones, machines or groups",
         )

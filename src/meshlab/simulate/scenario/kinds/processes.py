@@ -6,7 +6,7 @@ from meshlab.model.components import Component, Machine, RaftGroup, Service, Wor
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Objection, Process
 
-KNOWN = "etcd, the API server, Vault, chain nodes and the kubelet are known by their processes"
+KNOWN = "process faults apply to etcd, the API server, Vault, blockchain nodes and the kubelet"
 
 
 def process_of(component: str, machine: str, topology: Topology) -> Process:
@@ -19,13 +19,13 @@ def process_of(component: str, machine: str, topology: Topology) -> Process:
 def no_process(name: str, machine: str, topology: Topology) -> Objection | None:
     """Says why there is no single process of a component on a machine."""
     if not isinstance(topology[machine], Machine):
-        return f"{machine!r} is a {topology[machine].kind}, and no machine", "name the machine of the process"
+        return f"{machine!r} is a {topology[machine].kind}, not a machine", "name the process's machine"
     if name == KUBELET:
         return None
     component = topology[name]
     where = _machines(component)
     if not where:
-        return f"{component.name!r} is a {component.kind}, of which no single process is known", KNOWN
+        return f"{component.name!r} is a {component.kind} and has no process to target", KNOWN
     if machine not in where:
         return f"{component.name} does not run on {machine}", f"it runs on {', '.join(where)}"
     return None

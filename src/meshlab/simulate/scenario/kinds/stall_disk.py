@@ -11,7 +11,7 @@ class StallDisk(OfMachine):
     name = "stall-disk"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        window = self.window(fault, "waits for its disk, which stalled")
+        window = self.window(fault, "is blocked on a disk that stalled")
         effects.stalled.setdefault(fault.targets[0], []).append(window)
 
     def says(self, fault: Given) -> str:

@@ -17,8 +17,8 @@ class AddVoter(OfMembers):
     engines = ("etcd",)
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        why = f"it was added at {duration(fault.at)}, and never runs"
+        why = f"added as a voter at {duration(fault.at)} but never started"
         effects.dead_voters.setdefault(fault.targets[0], []).append((fault.at, fault.until, why))
 
     def says(self, fault: Given) -> str:
-        return f"{fault.targets[0]} gets a voter that never runs"
+        return f"{fault.targets[0]} gains a voter that never starts"

@@ -16,7 +16,7 @@ class BlockAudit(OfMembers):
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         for member in self.members(fault, topology):
-            effects.mute.setdefault(member, []).append(self.window(fault, "ceased to write its audit log"))
+            effects.mute.setdefault(member, []).append(self.window(fault, "stopped writing its audit log"))
 
     def says(self, fault: Given) -> str:
         return f"{called(fault)} cannot write its audit log"

@@ -15,8 +15,8 @@ class Fill(FaultKind):
             return None
         groups = [group.name for group in topology.raft_groups if group.engine == "etcd"]
         return (
-            f"only a database of etcd has a quota; {component.name!r} is none",
-            f"here: {', '.join(groups)}" if groups else "this topology has no etcd",
+            f"'fill' (database quota exceeded) applies only to etcd, not to {component.name!r}",
+            f"available: {', '.join(groups)}" if groups else "this cluster has no etcd",
         )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
@@ -24,4 +24,4 @@ class Fill(FaultKind):
         effects.full.setdefault(fault.targets[0], []).append(window)
 
     def says(self, fault: Given) -> str:
-        return f"{fault.targets[0]} reaches its quota and refuses writes"
+        return f"{fault.targets[0]} reaches its quota and rejects writes"

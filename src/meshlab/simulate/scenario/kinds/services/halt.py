@@ -16,13 +16,13 @@ class Halt(FaultKind):
             return None
         chains = [w.name for w in topology.workloads if w.role != "vault"]
         return (
-            f"only the network of a chain can halt; {component.name!r} is a {component.kind}",
-            f"the chains here: {', '.join(chains)}" if chains else "this topology runs no chain",
+            f"only a blockchain can halt; {component.name!r} is a {component.kind}",
+            f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
         )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
-        why = f"the network of {fault.targets[0]} halted at {duration(fault.at)}"
+        why = f"the {fault.targets[0]} blockchain halted at {duration(fault.at)}"
         effects.halted.setdefault(fault.targets[0], []).append((fault.at, fault.until, why))
 
     def says(self, fault: Given) -> str:
-        return f"the network of {fault.targets[0]} halts"
+        return f"the {fault.targets[0]} blockchain halts"

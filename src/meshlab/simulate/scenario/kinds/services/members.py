@@ -36,5 +36,5 @@ class OfMembers(FaultKind):
         if isinstance(group, RaftGroup) and group.engine in self.engines:
             return None
         known = [one.name for one in topology.raft_groups if one.engine in self.engines]
-        hint = f"here: {', '.join(known)}" if known else "this topology has no such raft group"
-        return f"{self.name!r} is no fault that {name!r} can have", hint
+        hint = f"available: {', '.join(known)}" if known else "this cluster has no such Raft group"
+        return f"fault {self.name!r} does not apply to {name!r}", hint

@@ -19,8 +19,8 @@ class RefusePods(FaultKind):
             return None
         known = [service.name for service in topology.services if service.role == "api"]
         return (
-            f"only the API of Kubernetes makes pods; {component.name!r} is none",
-            f"here: {', '.join(known)}" if known else "this topology has none",
+            f"'refuse-pods' applies only to the Kubernetes API, not to {component.name!r}",
+            f"available: {', '.join(known)}" if known else "this cluster has no Kubernetes API",
         )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:

@@ -20,11 +20,11 @@ class Remove(OfMembers):
         if fault.machine:
             yield from super().clashes(fault, topology)
         else:
-            yield "members are removed one by one", "say whose: machine: MACHINE"
+            yield "'remove' needs the member to remove", "add machine: MACHINE"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         (member,) = self.members(fault, topology)
-        effects.removed.setdefault(member, []).append(self.window(fault, "was removed from the members"))
+        effects.removed.setdefault(member, []).append(self.window(fault, "was removed from the member list"))
 
     def says(self, fault: Given) -> str:
-        return f"{called(fault)} is removed from the members"
+        return f"{called(fault)} is removed from the member list"

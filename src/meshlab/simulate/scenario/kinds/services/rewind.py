@@ -22,7 +22,7 @@ class Rewind(FaultKind):
     def read(self, item: Item) -> dict[str, Any] | None:
         if "by" not in item.values:
             item.problem(
-                "", "how far the node goes back is not said", "add the age of its last state: by: 4d"
+                "", "'rewind' needs 'by', the age of the node's last saved state", "for example by: 4d"
             )
             return None
         fields = super().read(item)
@@ -33,8 +33,8 @@ class Rewind(FaultKind):
             return None
         chains = [w.name for w in topology.workloads if w.role != "vault"]
         return (
-            f"only the node of a chain replays blocks; {component.name!r} is none",
-            f"the chains here: {', '.join(chains)}" if chains else "this topology runs no chain",
+            f"'rewind' applies only to a blockchain node, not to {component.name!r}",
+            f"blockchains: {', '.join(chains)}" if chains else "this cluster runs no blockchain",
         )
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
@@ -44,4 +44,4 @@ class Rewind(FaultKind):
             effects.ended.setdefault((chain.name, machine), []).append(self.window(fault, "was killed"))
 
     def says(self, fault: Given) -> str:
-        return f"{fault.targets[0]} is killed and goes back by {duration(fault.back)}"
+        return f"{fault.targets[0]} is killed and loses the last {duration(fault.back)} of blocks"
