@@ -285,7 +285,7 @@ def test_the_document_has_sampled_next_to_exact(
 
 def test_the_table_shows_both(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     assert run(monkeypatch, "--samples", "1000000") == 0
-    table = capsys.readouterr().out.partition("exact beside sampled")[2]
+    table = capsys.readouterr().out.partition("exact and sampled")[2]
     rows = [line for line in table.splitlines()[3:] if line]
     assert len(rows) == len(availability(reference()))
     assert all("1,000,000" in row and "Wilson" in row for row in rows)

@@ -43,7 +43,7 @@ def test_a_file_that_import_takes_is_told_so(meshlab: Callable[..., Done], tmp_p
     done = meshlab("review", str(template))
     assert done.returncode == 2
     said = " ".join(done.stderr.split())
-    assert "this is no spec but an Omni cluster template" in said
+    assert "found an Omni cluster template" in said
     assert f"meshlab import {template} -o cluster.yaml" in said
 
 
@@ -80,7 +80,7 @@ def test_a_watch_of_no_time_is_refused(meshlab: Callable[..., Done], span: str) 
     for option in ("--for", "--interval"):
         done = meshlab("observe", SPEC, f"{option}={span}")
         assert done.returncode == 2
-        assert f"{option}: {span} is no time" in done.stderr
+        assert f"{option}: must be a positive duration, got {span}" in done.stderr
 
 
 @pytest.mark.parametrize(

@@ -135,7 +135,7 @@ def test_a_bad_spec_exits_with_2_and_every_problem_at_its_line(
         (("plan", REFERENCE), "meshlab emulate up"),
         (("emulate", "kill", "master-1"), "meshlab emulate up"),
         (("incident", "nowhere"), "nowhere"),
-        (("show", REFERENCE, "--format", "docx"), "known: table"),
+        (("show", REFERENCE, "--format", "docx"), "available: table"),
     ],
 )
 def test_a_users_mistake_exits_with_2_and_a_message(
@@ -156,7 +156,7 @@ def test_which_etcd_is_run_is_said_with_its_version_and_why(meshlab: Callable[..
 
 def test_down_with_nothing_up_is_fine(meshlab: Callable[..., Done]) -> None:
     done = meshlab("emulate", "down")
-    assert (done.returncode, done.stdout.strip()) == (0, "nothing was up")
+    assert (done.returncode, done.stdout.strip()) == (0, "no emulator was running")
 
 
 def test_import_writes_a_spec_that_review_reads(meshlab: Callable[..., Done], tmp_path: Path) -> None:
@@ -283,7 +283,7 @@ def test_latency_of_a_stretched_control_plane_names_the_timers_to_choose(
 def test_latency_refuses_a_round_trip_without_a_unit(meshlab: Callable[..., Done]) -> None:
     done = meshlab("latency", REFERENCE, "--stretch", "90")
     assert done.returncode == 2
-    assert "--stretch 90ms" in done.stderr
+    assert "--control-plane-rtt 90ms" in done.stderr
 
 
 def test_explore_tells_a_person_what_to_do_and_what_was_not_chosen(meshlab: Callable[..., Done]) -> None:

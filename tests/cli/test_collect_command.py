@@ -56,7 +56,7 @@ def test_who_gave_what_and_who_did_not_is_told(
     assert asked[0].since == pytest.approx(time.time() - 5400, abs=600)
 
     again = meshlab("incident", "collect", REFERENCE, "-o", str(folder))
-    assert again.returncode == 2 and "holds files already" in again.stderr
+    assert again.returncode == 2 and "not empty" in again.stderr
     whole = meshlab("incident", "collect", REFERENCE, "-o", str(tmp_path / "other"), "--json").document
     assert [one["outcome"] for one in whole["pieces"]] == ["got", "silent"]
 
@@ -73,10 +73,10 @@ def test_a_time_is_taken_as_it_is_written(
 @pytest.mark.parametrize(
     ("since", "why"),
     [
-        ("yesterday", "is no time"),
-        ("0s", "is not over"),
-        ("2026-11-28T03:00:00", "has no zone"),
-        ("2199-01-01T00:00:00Z", "is still to come"),
+        ("yesterday", "not a duration"),
+        ("0s", "positive duration"),
+        ("2026-11-28T03:00:00", "no time zone"),
+        ("2199-01-01T00:00:00Z", "in the future"),
     ],
 )
 def test_a_time_that_is_none_is_refused_before_anybody_is_asked(

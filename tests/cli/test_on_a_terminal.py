@@ -72,8 +72,8 @@ def test_answers_keep_to_the_width_that_columns_says(
 
 
 def test_sources_are_told_to_those_who_ask(meshlab: Callable[..., Done]) -> None:
-    assert "the same worlds" not in meshlab("cost", REFERENCE, "--samples", "100").stdout
-    assert "the same worlds" in meshlab("cost", REFERENCE, "--samples", "100", "--sources").stdout
+    assert "https://" not in meshlab("cost", REFERENCE, "--samples", "100").stdout
+    assert "https://" in meshlab("cost", REFERENCE, "--samples", "100", "--sources").stdout
 
 
 def test_services_are_listed_where_one_is_not_known(meshlab: Callable[..., Done]) -> None:
@@ -85,7 +85,7 @@ def test_services_are_listed_where_one_is_not_known(meshlab: Callable[..., Done]
 def test_a_document_of_its_own_is_not_asked_for_as_json(meshlab: Callable[..., Done]) -> None:
     done = meshlab("show", REFERENCE, "--format", "yaml", "--json")
     assert done.returncode == 2
-    assert "--format yaml is a document of its own" in done.document["error"]
+    assert "--format yaml" in done.document["error"]
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def test_a_usage_error_is_a_document_too(
 def test_nothing_up_is_an_answer(meshlab: Callable[..., Done]) -> None:
     done = meshlab("emulate", "status")
     assert (done.returncode, done.stderr) == (0, "")
-    assert "nothing is up" in done.stdout and "meshlab emulate up" in done.stdout
+    assert "no emulator" in done.stdout and "meshlab emulate up" in done.stdout
     assert meshlab("emulate", "status", "--json").document == {"up": False}
 
 
@@ -154,7 +154,7 @@ def test_a_watch_without_an_end_or_of_no_length_is_told_so(meshlab: Callable[...
     for words in (("--for", "0s"), ("--for", "-5s"), ("--interval", "0ms")):
         done = meshlab("observe", REFERENCE, *words, "--target", "live")
         assert done.returncode == 2
-        assert "is no time ahead" in done.stderr or "is not a duration" in done.stderr
+        assert "positive duration" in done.stderr or "is not a duration" in done.stderr
 
 
 class Terminal:
@@ -190,7 +190,7 @@ def test_progress_is_one_line_of_the_terminals_width_and_goes_away(monkeypatch: 
         counting(17, 183, "master-2 lost")
     lines = terminal.text.split("\r")
     assert "\n" not in terminal.text
-    assert lines[1].startswith("3 s, until Ctrl-C  silent: mesh") and lines[1].endswith("…\x1b[K")
+    assert lines[1].startswith("3 s, until Ctrl-C  no response: mesh") and lines[1].endswith("…\x1b[K")
     assert lines[2] == "4 of 90 s\x1b[K"
     assert lines[3] == "candidates 17 of 183: master-2 lost\x1b[K"
     assert lines[-1] == "\x1b[K"
@@ -237,10 +237,10 @@ def test_an_incident_is_answered_in_its_first_lines(
     text = "\n".join(rest)
     assert "vault: away 8 s" in text and "; expected " in text
     assert "now: bring back or replace master-1" in text
-    assert "100.0%" not in text and "thrown away: --all" in text
+    assert "100.0%" not in text and "ruled out: --all" in text
     assert len(rest) < 30
     every = meshlab("incident", str(night), "--all").stdout
-    assert "thrown away: --all" not in every and "less than 1 %" in every and "why it was not" in every
+    assert "ruled out: --all" not in every and "less than 1 %" in every and "\nruled out\n" in every
 
 
 def test_observe_without_for_watches_until_it_is_stopped(

@@ -47,7 +47,7 @@ def test_every_set_of_lost_masters_has_advice(meshlab: Callable[..., Done]) -> N
 def test_a_risk_lies_within_the_interval_that_is_told(meshlab: Callable[..., Done]) -> None:
     """It was told as 9.9e-05 (0.0001 to 0.0001)."""
     told = meshlab("advise", str(SPEC), "--down", "m1").stdout
-    assert "with probability" in told
+    assert "probability of losing quorum" in told
     assert "(0.0001 to 0.0001)" not in told
     assert "(6e-05 to 6e-05)" not in told
 
@@ -93,15 +93,15 @@ def test_the_default_search_leaves_out_what_cannot_be_built(meshlab: Callable[..
     ("words", "says"),
     [
         (("capacity", "--horizon", "0"), "--horizon"),
-        (("capacity", "--horizon", "-3mo"), "--horizon: -3mo is no time ahead"),
-        (("capacity", "--horizon", "0s"), "--horizon: 0s is no time ahead"),
-        (("report", "--horizon", "0s", "-o", "never.html"), "--horizon: 0s is no time ahead"),
-        (("report", "--growth", "inf", "-o", "never.html"), "--growth: inf is no number to reckon with"),
-        (("latency", "--load", "inf"), "--load: inf is no number to reckon with"),
+        (("capacity", "--horizon", "-3mo"), "--horizon: must be a positive duration, got -3mo"),
+        (("capacity", "--horizon", "0s"), "--horizon: must be a positive duration, got 0s"),
+        (("report", "--horizon", "0s", "-o", "never.html"), "--horizon: must be a positive duration, got 0s"),
+        (("report", "--growth", "inf", "-o", "never.html"), "--growth: must be a finite number"),
+        (("latency", "--load", "inf"), "--load: must be a finite number"),
         (("latency", "--load", "-1"), "'--load'"),
         (("latency", "--without", "m9"), "no component 'm9'"),
         (("availability", "--mission", "3x"), "--mission: unknown unit 'x'"),
-        (("availability", "--mission", "-3d"), "--mission: -3d is no time ahead"),
+        (("availability", "--mission", "-3d"), "--mission: must be a positive duration, got -3d"),
         (("availability", "--mission", ""), "--mission: '' is not a duration"),
         (("availability", "--service", "solan"), "did you mean 'sol'"),
         (("advise", "--down", "m9"), "no component 'm9'"),

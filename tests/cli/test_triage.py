@@ -37,7 +37,7 @@ def test_triage_says_what_is_known_and_what_is_not(meshlab: Callable[..., Done],
     assert lines["first sign"] == "10:00:02  the disk of cp-2 is slow"
     assert "cp-1, cp-2" in lines["members"] and "cp-2 led last" in lines["members"]
     assert lines["seals"] == "vault-1 sealed, first seen so at 10:01:03"
-    assert lines["no word of"].startswith("cp-1 ")
+    assert lines["no logs for"].startswith("cp-1 ")
     assert lines["missing"] == "riddle.txt: 1 of 1 lines not understood"
 
 
@@ -113,7 +113,7 @@ def test_nothing_is_learnt_from_times_of_which_nothing_is_known(
     """A machine of which nobody saved a log counted as one that did not fail, for as long as there was evidence."""
     out = str(tmp_path / "learnt.yaml")
     done = meshlab("calibrate", "data/reference.yaml", "--from", str(folder), "-o", out)
-    assert (done.returncode, "it is not known that nothing failed" in done.stderr) == (2, True)
+    assert (done.returncode, "imported from logs" in done.stderr) == (2, True)
 
 
 def test_an_incident_is_served_in_place_of_no_file_and_no_server(
@@ -150,7 +150,7 @@ def test_advice_is_for_how_a_part_stands_and_never_takes_no_time(meshlab: Callab
     refused = meshlab("advise", "data/reference.yaml", "--state", "master-2=seald")
     assert refused.returncode == 2 and "master-2=sealed" in refused.stderr
     twice = meshlab("advise", "data/reference.yaml", "--incident", "then", "--target", "embedded")
-    assert twice.returncode == 2 and "give one of the two" in twice.stderr
+    assert twice.returncode == 2 and "combined with --incident" in twice.stderr
 
 
 def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(

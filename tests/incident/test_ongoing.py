@@ -128,9 +128,9 @@ def test_what_a_settled_cause_asks_for_comes_before_all_else(cluster: Topology) 
 
 def test_a_screen_says_how_old_it_is_and_who_is_silent_now(cluster: Topology) -> None:
     shown = screen(told(master_1_dies(), cluster), 42.0, "machine of master-1")
-    assert "judged 12 s ago" in shown and "silent now  machine of master-1" in shown
-    assert "nothing is known yet" in screen(None, 1.0, "")
-    assert "what judged the causes; the watch goes on" in screen(None, 1.0, "", ("causes",))
+    assert "analysed 12 s ago" in shown and "no response machine of master-1" in shown
+    assert "no results yet" in screen(None, 1.0, "")
+    assert "causes stopped" in screen(None, 1.0, "", ("causes",))
 
 
 def test_an_incident_is_judged_beside_its_watch_by_the_files_alone(cluster: Topology, tmp_path: Path) -> None:

@@ -69,7 +69,7 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
         replace(target, reach=(way,)).save(where)
         words = ["import", "--live", str(theirs), "--target", str(where), "-o", str(spec)]
         done = CliRunner().invoke(app, words)
-        assert done.exit_code == 0 and "its keys are kept in" in done.stderr, done.output
+        assert done.exit_code == 0 and "credentials stored in" in done.stderr, done.output
         assert "PRIVATE KEY" not in spec.read_text()
         worked_on(load(spec), Target.load(where), site)
         renewed(load(spec), where, words)

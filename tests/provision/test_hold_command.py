@@ -39,11 +39,11 @@ def test_an_open_run_is_held_and_released(
         assert json.loads(capsys.readouterr().out) == {"run": plan.run, "held": True, "runner_alive": False}
         hold(data_file("reference.yaml"), where, release=True)
         assert not journal.held
-        assert "the command that started the run goes on with it" in capsys.readouterr().out
+        assert "repeat the command" in capsys.readouterr().out
 
 
 def test_without_an_open_run_there_is_nothing_to_hold(where: str) -> None:
-    with pytest.raises(InputError, match="no run of hybrid is open"):
+    with pytest.raises(InputError, match="hybrid has no unfinished run"):
         hold(data_file("reference.yaml"), where)
 
 

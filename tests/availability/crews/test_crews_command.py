@@ -39,5 +39,5 @@ def test_the_table_has_few_crews_beside_enough(
 ) -> None:
     assert run(monkeypatch, "--crews", "1") == 0
     table = capsys.readouterr().out.partition("repair crews: 1, order: first come")[2]
-    assert "with crews enough" in table
+    assert "with unlimited crews" in table
     assert "exact: " in table

@@ -53,7 +53,7 @@ def kubeconfig(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     ]
     with subprocess.Popen(serve, stderr=subprocess.PIPE, text=True) as running:
         assert running.stderr is not None
-        assert "Ctrl-C ends it" in running.stderr.readline()
+        assert "Ctrl-C" in running.stderr.readline()
         assert config.stat().st_mode & 0o77 == 0
         yield config
         running.send_signal(signal.SIGTERM)

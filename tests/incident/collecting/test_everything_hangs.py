@@ -77,7 +77,7 @@ def test_a_collection_from_a_cluster_that_hangs_ends_and_its_process_too(
         [*command, *told], capture_output=True, text=True, timeout=PATIENCE_S, env=env, check=False
     )
     assert done.returncode == 3, done.stderr
-    assert "nothing could be had" in done.stderr
+    assert "nothing could be collected" in done.stderr
     pieces = json.loads((tmp_path / "bundle/manifest.json").read_text())["pieces"]
     assert {one["outcome"] for one in pieces} <= {"silent", "cut short"}
     assert {one["holder"] for one in pieces} >= {

@@ -100,7 +100,7 @@ def test_a_strongbox_that_is_gone_is_asked_for_and_comes_back_from_its_backup(
     restore(SPEC, sealed, real, passphrase_file=words)
     with opened(target, "hybrid") as context:
         assert context.strongbox.need(TALOSCONFIG) == Secret(b"context: hybrid")
-    with pytest.raises(InputError, match="not overwritten"):
+    with pytest.raises(InputError, match="already exists"):
         restore(SPEC, sealed, real, passphrase_file=words)
 
 
@@ -146,6 +146,6 @@ def test_a_copied_folder_of_a_real_cluster_opens_nothing(real: str, tmp_path: Pa
 
 def test_a_short_passphrase_is_refused(real: str, words: Path, tmp_path: Path) -> None:
     words.write_text("short")
-    with pytest.raises(InputError, match="fewer than 12"):
+    with pytest.raises(InputError, match="at least 12"):
         backup(SPEC, real, tmp_path / "sealed", words)
     assert not (tmp_path / "sealed").exists()

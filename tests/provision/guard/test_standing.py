@@ -97,7 +97,7 @@ def test_hold_and_status_say_the_same(
     status.status(data_file("reference.yaml"), where)
     told = capsys.readouterr().out
     assert f"is held at 2 of {len(begun)} by ada" in told
-    assert "no command goes on with it" in told and "no credentials of it here" in told
+    assert "cannot be resumed here" in told and "no credentials" in told
     status.status(data_file("reference.yaml"), where, as_json=True)
     run = json.loads(capsys.readouterr().out)["run"]
     assert (run["done"], run["of"], run["held"], run["held_by"]) == (2, len(begun), True, "ada")
@@ -131,7 +131,7 @@ def typed(
         spec.write_text(spec_now or spec.read_text())
         said = CliRunner().invoke(app, ["status", str(spec), "--target", str(where)]).output
         words = shlex.split(
-            " ".join(said.partition("to go on with it: ")[2].partition("\nwhat is")[0].split())
+            " ".join(said.partition("to continue: ")[2].partition("\ncannot check")[0].split())
         )
         done = CliRunner().invoke(app, words[1:], catch_exceptions=False)
         assert done.exit_code == 0, (said, done.output)
@@ -173,8 +173,8 @@ def test_a_plan_that_is_on_its_way_begins_with_that_and_leaves_out_what_is_done(
     assert shown.standing(replace(now, outcome=Outcome.DONE)) == []
     table = shown.steps(begun, rows(begun, None, now.steps), every=False, why=False)
     assert begun.steps[0].id not in table and begun.steps[2].id in table
-    assert "2 more are done" in table
-    assert "done already" in shown.steps(begun, rows(begun, None, now.steps), every=True, why=False)
+    assert "2 more steps are done" in table
+    assert "already done" in shown.steps(begun, rows(begun, None, now.steps), every=True, why=False)
 
 
 def test_a_plan_shows_what_cannot_be_undone_and_explains_the_guard(world: World) -> None:
@@ -256,7 +256,7 @@ def test_a_run_tells_how_far_it_is_and_folds_what_was_there_already(world: World
         (ids[3], Kind.FAILED, "no"),
     )
     total = len(plan)
-    assert lines[0] == f"2 of {total}  2 steps were there already"
+    assert lines[0] == f"2 of {total}  2 steps already in place"
     assert lines[1].strip() == f"{plan[ids[2]].title}: no answer yet"
     assert lines[2].startswith(f"3 of {total}  {plan[ids[2]].title}")
     assert lines[3] == f"3 of {total}  failed: {plan[ids[3]].title}: no"
@@ -300,7 +300,7 @@ def test_drift_counts_true_differences_and_names_the_rest_in_one_line(
     assert getattr(left.value, "exit_code", None) == 1
     told_ = capsys.readouterr().out
     assert told_.startswith("1 difference\n") and told_.count("not looked at") == 0
-    assert "8 steps below that could not be looked at before: vault/a, vault/b, vault/c, vault/d …" in told_
+    assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d …" in told_
 
 
 def test_destroy_can_be_looked_at_beforehand(

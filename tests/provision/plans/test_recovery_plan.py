@@ -124,7 +124,7 @@ def test_what_etcd_holds_is_saved_from_a_master_that_has_a_quorum(
     monkeypatch.setattr(calls, "etcd_members", lambda _, address: [member] if address == second else [])
     plan = plan_save(cluster, target, "etcd")
     assert [step.settings for step in plan] == [{"address": second}]
-    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --save etcd"
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --snapshot etcd"
     monkeypatch.setattr(calls, "etcd_members", lambda *_: [])
     with pytest.raises(CannotPlan, match="--recover etcd"):
         plan_save(replace(cluster, name="other"), target, "etcd")

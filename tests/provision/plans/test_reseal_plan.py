@@ -59,7 +59,7 @@ def test_standbys_go_first_and_none_before_it_may_use_the_key(cluster: Topology,
     assert starts(plan)[:3] == ["migrating-vault-1", "migrating-vault-2", "migrating-vault-0"]
     before = plan.ancestors("kubernetes/vault-configmap-migrating")
     assert {"vault/save", "vault/under-way", *(f"aws/vault-access-master-{n}" for n in (1, 2, 3))} <= before
-    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --reseal"
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --migrate-seal"
 
 
 def test_the_key_is_known_until_all_have_left_it_and_goes_after_a_new_copy(

@@ -148,11 +148,11 @@ def test_a_plan_tells_the_command_that_goes_on_with_it(cluster: Topology, target
 
 def test_two_things_are_not_planned_at_once() -> None:
     for asked, why in (
-        ({"destroy": True, "reboot": ("master-1",)}, "leave --reboot out"),
-        ({"destroy": True, "upgrade": "talos"}, "leave --upgrade out"),
-        ({"reboot": ("master-1",), "upgrade": "talos"}, "leave --reboot out"),
-        ({"lost": ("master-1",)}, "this goes with another option"),
-        ({"leave_out": ("worker-1",)}, "only a destroy leaves machines out"),
+        ({"destroy": True, "reboot": ("master-1",)}, "--reboot.*combined.*--destroy"),
+        ({"destroy": True, "upgrade": "talos"}, "--upgrade.*combined.*--destroy"),
+        ({"reboot": ("master-1",), "upgrade": "talos"}, "--reboot.*combined.*--upgrade"),
+        ({"lost": ("master-1",)}, "--lost.*--retire"),
+        ({"leave_out": ("worker-1",)}, "--leave-out.*--destroy"),
     ):
         with pytest.raises(InputError, match=why):
             Asked(**asked)  # type: ignore[arg-type]

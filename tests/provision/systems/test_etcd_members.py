@@ -64,7 +64,7 @@ def test_who_is_no_master_leaves_before_a_master_without_a_vote_joins(
     plan = plan_members(cluster, target)
     assert [step.id for step in plan][:3] == ["etcd/save", f"etcd/stranger-{3:016x}", "etcd/rejoin-master-3"]
     assert "vault/voters-after-master-3" in plan.descendants("etcd/rejoin-master-3")
-    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --mend-members"
+    assert Asked.of(plan, cluster).command("a.yaml") == "meshlab apply a.yaml --repair-members"
 
 
 def test_the_former_self_of_a_master_is_a_stranger_and_one_at_another_address_is_not(

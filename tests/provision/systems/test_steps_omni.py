@@ -183,7 +183,7 @@ def test_the_media_hold_a_token_that_lets_machines_in_and_nobody_else_reads_them
 
     def story(here: Joined, at: Target) -> None:
         at.save(tmp_path / "target.json")
-        with pytest.raises(InputError, match="no join token of hybrid that lets machines in"):
+        with pytest.raises(InputError, match="hybrid has no valid Omni join token"):
             media(spec, str(tmp_path / "target.json"), written)
         with opened(at, "hybrid") as context:
             operation_for(plan["omni/join-token"]).perform(context)

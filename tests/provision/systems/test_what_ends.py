@@ -23,7 +23,7 @@ def said_of(**machines: Troubles) -> list[str]:
 
 def test_only_a_clock_that_troubles_somebody_is_named_and_one_that_cannot_be_compared() -> None:
     off, unknown = said_of(a=Troubles({}, 0.4), b=Troubles({}, -42.0), c=Troubles({}, None))
-    assert off.startswith("the clock of b is 42 s behind its time server") and "a.yaml --mend-clocks`" in off
+    assert off.startswith("the clock of b is 42 s behind its time server") and "a.yaml --sync-clocks`" in off
     assert "time server is unreachable" in unknown
 
 
@@ -31,14 +31,14 @@ def test_only_a_volume_that_is_nearly_full_is_named() -> None:
     own, chains = said_of(
         a=Troubles({"/var": 0.9}, 0.0), b=Troubles({"/var": 0.5, "/var/mnt/solana": 0.93}, 0.0)
     )
-    assert "`meshlab apply a.yaml --make-room a` empties it" in own
+    assert "`meshlab apply a.yaml --wipe-ephemeral a` wipes" in own
     assert chains.startswith("/var/mnt/solana of b is 93% full: what cannot write ends")
 
 
 def test_an_authority_is_named_in_its_last_year() -> None:
     ends = {"talos": "2020-01-01", "kubernetes": "2999-01-01"}
     (said,) = _how_to_rotate(ends, Path("a.yaml"), "embedded")
-    assert "`meshlab apply a.yaml --rotate-ca talos` replaces it" in said
+    assert "`meshlab apply a.yaml --rotate-ca talos`" in said
 
 
 @pytest.mark.parametrize(
