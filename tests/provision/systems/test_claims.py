@@ -5,12 +5,14 @@ from __future__ import annotations
 from contextlib import nullcontext
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import MagicMock
 
 import pytest
 
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Subject, versions_claim
 from meshlab.provision.systems.talos import claims
+from meshlab.provision.systems.vault import claims as vault_claims
 
 
 def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) -> Any:
@@ -43,6 +45,21 @@ def test_a_learner_is_no_voter(monkeypatch: pytest.MonkeyPatch) -> None:
     assert not etcd_claim(monkeypatch, ["a", "b", "c"], voters=2).holds
 
 
+@pytest.mark.parametrize(
+    ("replicas", "voters", "tolerance", "holds"),
+    [(1, 1, 0, True), (2, 2, 0, True), (2, 1, 0, False), (3, 3, 1, True), (3, 3, 0, False), (5, 5, 1, False)],
+)
+def test_vault_needs_the_failure_tolerance_that_its_replica_count_allows(
+    monkeypatch: pytest.MonkeyPatch, replicas: int, voters: int, tolerance: int, holds: bool
+) -> None:
+    pods = [f"vault-{n}" for n in range(replicas)]
+    state = SimpleNamespace(voters=pods[:voters], failure_tolerance=tolerance, healthy=True)
+    monkeypatch.setattr(vault_claims, "autopilot", lambda *_: state)
+    monkeypatch.setattr(vault_claims, "health", MagicMock())
+    checks = vault_claims.vault_group(MagicMock(), Subject([], {"vault": pods}))
+    assert next(one for one in checks if "tolerance" in one.claim).holds is holds
+
+
 def test_another_version_than_the_designs_is_named_with_its_place() -> None:
     claim = versions_claim("node", "Kubernetes", "v1.36.2", {"a": "v1.36.2", "b": "v1.36.3", "c": ""})
-    assert not claim.holds and claim.measured == "1 of 3; b v1.36.3, c does not say"
+    assert not claim.holds and claim.measured == "1 of 3; b v1.36.3, c unknown"

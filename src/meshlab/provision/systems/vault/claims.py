@@ -27,7 +27,7 @@ _NOBODYS = Secret("", name="no token")
 
 
 def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
-    """Vault has one unsealed voter per control-plane node."""
+    """Every Vault replica is an unsealed voter on a separate control-plane node."""
     if not subject.parts["vault"]:
         return
     states = {pod: health(context, pod) for pod in subject.parts["vault"]}
@@ -50,11 +50,11 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
     )
     if not keys.has_token(context.target, context.strongbox):
         return
-    state = autopilot(context, subject.parts["vault"])
+    state, spare = autopilot(context, subject.parts["vault"]), (len(states) - 1) // 2
     yield Claim(
-        f"Vault has {len(states)} voters and tolerates losing one",
+        f"all Vault replicas in the spec ({len(states)}) vote, with a failure tolerance of {spare}",
         f"voters {', '.join(state.voters)}; failure tolerance {state.failure_tolerance}",
-        len(state.voters) == len(states) and state.failure_tolerance >= 1 and state.healthy,
+        len(state.voters) == len(states) and state.failure_tolerance >= spare and state.healthy,
     )
     with active(context, subject.parts["vault"]) as client:
         devices = client.audit_devices()
