@@ -140,7 +140,7 @@ def test_a_plan_whose_machines_nobody_would_reach_is_refused() -> None:
     cluster = reference()
     plan = plan_bringup(cluster, Target.live(), looked=False)
     empty = replace(plan, actions={"aws/vpc": Action.CREATE})
-    with pytest.raises(CannotPlan, match="3 machines on AWS .* unreachable"):
+    with pytest.raises(CannotPlan, match=r"3 machines on AWS .* unreachable"):
         insist_on_a_way(Draft(cluster, Target.live()), empty)
     for by in ("private", "public"):
         target = replace(Target.live(), reach=(ReachRule("10.20.0.0/16", by),))

@@ -251,7 +251,7 @@ def test_a_run_tells_how_far_it_is_and_folds_what_was_there_already(world: World
         (ids[1], Kind.ADOPTED, "it is there already"),
         (ids[2], Kind.PROGRESS, "no answer yet"),
         (ids[2], Kind.PROGRESS, "no answer yet"),
-        (ids[2], Kind.PROGRESS, "holds: a claim (measured)"),
+        (ids[2], Kind.PROGRESS, "passed: a claim (measured)"),
         (ids[2], Kind.RESULT, ""),
         (ids[3], Kind.FAILED, "no"),
     )

@@ -123,7 +123,7 @@ def test_where_there_is_no_way_it_is_said_why(
 
 def test_no_keys_are_changed_between_two_seals(cluster: Topology, target: Target) -> None:
     context(target).strongbox.put(keys.SEAL_TO_COME, Secret("yes"))
-    with pytest.raises(CannotPlan, match="unfinished.*--reseal"):
+    with pytest.raises(CannotPlan, match=r"unfinished.*--migrate-seal"):
         plan_rekey(cluster, target, "3/5")
 
 

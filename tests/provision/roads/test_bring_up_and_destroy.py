@@ -181,7 +181,7 @@ def test_a_vault_pod_tells_its_status_and_signs_nobody_in_without_its_right_to_r
         insist(lambda: api.remove(may_review))
         until(lambda: "permission denied" in told(), "a sign-in that is refused")
         insist(lambda: api.apply(may_review))
-        until(lambda: told() == "policies chains, default", "a sign-in")
+        until(lambda: told() == "policies: chains, default", "a sign-in")
 
 
 def meshlab(target: Target, *words: str) -> subprocess.CompletedProcess[str]:

@@ -117,14 +117,14 @@ def test_what_is_left_of_a_sync_follows_from_its_pace_between_two_looks() -> Non
     assert found.behind == pytest.approx(9 * DAY, abs=60)
     # It gained a day between two looks, and is nine days behind: nine times that pause.
     assert found.left == pytest.approx(9 * BETWEEN_LOOKS_S, rel=0.01)
-    assert found.told() == "9 d behind its network, about 45 s left"
+    assert found.told() == "9 d behind the chain head, about 45 s left"
 
 
 def test_a_node_that_falls_back_has_no_estimate() -> None:
     api: Any = Api(behind=10 * DAY, gains=-DAY)
     found = following(api, {"tron-0": "tron"}, sleep=lambda _: None)["tron-0"]
     assert found.left is None
-    assert found.told() == "11 d behind its network, no estimate yet"
+    assert found.told() == "11 d behind the chain head, no estimate yet"
 
 
 def test_a_node_in_step_is_asked_once_and_a_silent_one_says_nothing() -> None:

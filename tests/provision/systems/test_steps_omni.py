@@ -364,7 +364,7 @@ def test_backups_are_not_asked_of_an_omni_that_has_nowhere_to_keep_them(
         asking = operation_for(with_settings(plan["omni/cluster"], backup_every=3600))
         with opened(at, "hybrid") as context:
             (reason,) = asking.unmet(context)
-            assert "nowhere to keep them (s3: not initialized)" in reason
+            assert "cannot store them (s3: not initialized)" in reason
             store = here.omni.store.spec(types.BACKUP_STORE, types.BACKUP_STORE_ID)
             store.configuration_error = ""
             here.omni.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, store)

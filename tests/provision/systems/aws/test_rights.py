@@ -147,7 +147,7 @@ def test_rights_without_a_dry_run_are_asked_of_iam_before_anything_is_made(
 
     assert account.carry(account.plan(whole(cluster))) is Outcome.FAILED
 
-    assert "these credentials may not iam:PassRole, route53:ChangeResourceRecordSets (" in account.said
+    assert "missing IAM permissions: iam:PassRole, route53:ChangeResourceRecordSets (" in account.said
     assert not any(entry.committed for entry in account.cloud.log)
 
 
@@ -196,7 +196,7 @@ def test_what_an_organisation_forbids_of_ec2_is_met_before_anything_is_made(
 ) -> None:
     account.cloud.caller.organisation = organisation("ec2:CreateVpc", Condition=in_region(REGION))
     assert account.carry(account.plan(cluster)) is Outcome.FAILED
-    assert "may not ec2:CreateVpc" in account.said
+    assert "missing IAM permissions: ec2:CreateVpc" in account.said
     assert not any(entry.committed for entry in account.cloud.log)
 
 

@@ -256,8 +256,8 @@ def test_a_rule_that_somebody_added_and_a_protection_that_was_lifted_are_drift_a
 
     assert [step.id for step in found.changes] == ["aws/security-group", "aws/master-1"]
     assert found.reasons["aws/master-1"] == "termination protection is off"
-    assert "lets in tcp 6443 from 0.0.0.0/0" in found.reasons["aws/security-group"]
-    assert diff(found, found["aws/security-group"])[2:] == ["- lets in: tcp 6443 from 0.0.0.0/0"]
+    assert "inbound rule not in the spec: tcp 6443 from 0.0.0.0/0" in found.reasons["aws/security-group"]
+    assert diff(found, found["aws/security-group"])[2:] == ["- inbound rule: tcp 6443 from 0.0.0.0/0"]
     assert account.carry(found) is Outcome.DONE
     assert account.compared(account.plan(cluster, serial=2)).empty
 
@@ -452,7 +452,7 @@ def test_zone_id_mismatch_does_not_block_a_zone_already_in_use(account: Account,
     in_use, unused = (cluster.with_component(replace(zone, zone_id="use1-az6")) for zone in cluster.zones[:2])
     assert account.compared(account.plan(in_use)).actions["aws/preflight"] is Action.UNCHANGED
     assert account.carry(account.plan(unused)) is Outcome.FAILED
-    assert "us-east-1b is use1-az2" in account.said
+    assert "us-east-1b has zone ID use1-az2" in account.said
 
 
 def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_is_said(
@@ -465,7 +465,7 @@ def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_i
     assert account.carry(account.plan(moved)) is Outcome.FAILED
     text = account.said
     assert "us-east-1a has zone ID use1-az1, but the spec has use1-az6, which is us-east-1c" in text
-    assert "these credentials may not ec2:CreateVpc, ec2:CreateInternetGateway" in text
+    assert "missing IAM permissions: ec2:CreateVpc, ec2:CreateInternetGateway" in text
     assert account.ours("vpc") == []
 
 

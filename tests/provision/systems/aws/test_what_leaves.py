@@ -62,16 +62,14 @@ def test_where_the_spec_says_nothing_a_closed_way_out_is_drift(account: Account,
 
     plan = account.compared(account.plan(cluster, only=GROUP, serial=1))
 
-    assert plan.reasons[GROUP] == "it does not let out everything to 0.0.0.0/0"
+    assert plan.reasons[GROUP] == "missing outbound rule: all traffic to 0.0.0.0/0"
     assert account.carry(plan) is Outcome.DONE
     assert goes_out(account) == {("-1", -1, ("0.0.0.0/0",))}
 
 
 def test_rules_without_which_no_master_comes_up_are_asked_for(cluster: Topology, target: Target) -> None:
     timed = replace(cluster, networks=replace(cluster.networks, time_servers=("time.example.net",)))
-    with pytest.raises(
-        CannotPlan, match=r"does not let out udp 51820 \(KubeSpan\), udp 123 \(the time servers\)"
-    ):
+    with pytest.raises(CannotPlan, match=r"blocks outbound udp 51820 \(KubeSpan\), udp 123 \(NTP\)"):
         steps(kept_in(timed, NEEDED[:1]), target, "bring-up")
 
 

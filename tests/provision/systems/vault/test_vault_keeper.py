@@ -171,7 +171,7 @@ def test_a_volume_more_for_a_vault_that_runs_is_refused_by_the_plan(
         plan_bringup(one, target, looked=False)["kubernetes/vault-statefulset"] for one in (bare, cluster)
     )
     api = SimpleNamespace(kubernetes=SimpleNamespace(read=lambda _: there.settings["manifest"]))
-    with pytest.raises(StepFailed, match="Kubernetes changes no volumes of a StatefulSet") as caught:
+    with pytest.raises(StepFailed, match="volumeClaimTemplates are immutable") as caught:
         operation_for(wanted).probe(context(target).within(connections=api))
     assert caught.value.reaction == "needs-you"
 

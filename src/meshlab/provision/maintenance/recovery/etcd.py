@@ -66,7 +66,7 @@ def plan_recovery(
         started may have what the others lack.
     snapshot
         A snapshot to found it from, in place of what the masters still hold: a file, or the name of a copy that
-        `--save etcd` made.
+        `--snapshot etcd` made.
 
     Raises
     ------

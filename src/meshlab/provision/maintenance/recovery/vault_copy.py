@@ -44,7 +44,7 @@ def plan_restore(topology: Topology, target: Target, snapshot: Path) -> Plan:
     Parameters
     ----------
     snapshot
-        A copy that `--save vault` made, by its name, or a file that ``raft snapshot save`` wrote.
+        A copy that `--snapshot vault` made, by its name, or a file that ``raft snapshot save`` wrote.
 
     Raises
     ------

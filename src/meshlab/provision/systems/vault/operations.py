@@ -33,7 +33,7 @@ from meshlab.provision.systems.vault.keys import INIT_REPLY
 if TYPE_CHECKING:
     from meshlab.live.vault import Autopilot, Health, VaultClient
 
-HALF_WAY = "a Vault seal migration is unfinished: complete it with `meshlab apply --reseal`"
+HALF_WAY = "a Vault seal migration is unfinished: complete it with `meshlab apply --migrate-seal`"
 # Read back from the journals of earlier releases: do not reword.
 _ANSWER_LOST = "the answer of an init was lost, and the keys with it: Vault begins anew"
 _NOT_OURS = (
@@ -201,7 +201,7 @@ class Init(OnVault):
         if there != (wanted := str(self.settings["seal"])):
             raise StepFailed(
                 f"Vault uses the {there} seal, but the spec has `seal: {wanted}`, which would leave restarted pods"
-                f" sealed. Nothing was changed: set `seal: {there}`, or migrate with `meshlab apply --reseal`",
+                f" sealed. Nothing was changed: set `seal: {there}`, or run `meshlab apply --migrate-seal`",
                 "needs-you",
             )
 
