@@ -43,7 +43,7 @@ def test_adding_a_voter_before_removing_the_dead_one_would_stop_a_group_of_three
     """etcd runtime reconfiguration: 4 members need 3, and 2 are up."""
     [etcd, _] = advise(reference(), {"master-2"})
     [addition] = [p for p in etcd.prohibitions if p.what.startswith("add a voter")]
-    assert "4 voters need 3; 2 are up" in addition.why
+    assert all(part in addition.why for part in ("4 voters", "quorum of 3", "2 are up"))
 
 
 def test_a_sealed_vault_is_exposed_longer_than_etcd_on_the_same_machine() -> None:

@@ -49,7 +49,7 @@ def only_machines_fail(topology: Topology, rate: float, repair: float) -> Topolo
 
 
 def down(topology: Topology, service: str) -> float:
-    return Measurer(200, 0)(topology).downtime[service].point
+    return Measurer(200, 0)._downtime(topology)[service].point
 
 
 def test_the_same_seed_gives_the_same_document_in_any_option_order(found: Exploration) -> None:

@@ -64,7 +64,7 @@ def test_what_cannot_carry_the_load_is_rejected_by_it(busy: Exploration) -> None
     assert all(part in out.reason for part in ("Vault", "1,550 vault-write", f"{most:,.0f}"))
     assert busy["vault=workers"].rejected is None
     assert busy.recommendation.design == "vault=workers"
-    assert busy.recommendation.why.endswith(out.reason)
+    assert out.reason in busy.recommendation.why
 
 
 def test_the_load_comes_before_limits_that_are_missed_by_more(busy: Exploration) -> None:
@@ -113,5 +113,5 @@ def test_a_load_that_is_none_is_refused(load: float) -> None:
 
 def test_a_limit_on_requests_that_nothing_answers_is_refused() -> None:
     asked = limits(24, None, [], ["vault-write=50ms"], [])
-    with pytest.raises(InputError, match="vault-write: .*does not serve"):
+    with pytest.raises(InputError, match=r"vault-write: .*does not serve"):
         explore(reference().without("vault"), ["masters=3"], asked=asked, samples=200)

@@ -186,7 +186,7 @@ def test_a_slow_disk_under_one_leader_shows_in_the_tail() -> None:
 
 
 def test_an_unknown_kind_is_an_error_with_the_known_ones() -> None:
-    with pytest.raises(NoSuchRequest, match="known: api-read"):
+    with pytest.raises(NoSuchRequest, match=r"'teleport'.*api-read"):
         latency(reference(), "teleport")
 
 

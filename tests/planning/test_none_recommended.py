@@ -64,7 +64,7 @@ def test_the_plans_answer_names_the_design_to_build_with_gain_and_price(found: A
     assert buys is not None
     mark, line = first_table(found, searched)["Which design?"]
     assert mark == "▲ another"
-    assert line.startswith("One spare worker (spare-workers=1), of 2 designs: 121 min (")
+    assert line.startswith("One spare worker (spare-workers=1), out of 2 designs: 121 min (")
     assert f"solana, ethereum, tron, for {buys.costs.mid:+,.0f} USD per month" in line
     stay = explore(reference(), ["masters=3,5"], asked=limits(12, None, [], [], []), samples=400)
     assert first_table(found, stay)["Which design?"][0] == "● as it is"

@@ -9,12 +9,19 @@ from meshlab.planning.tables import Document, documents
 _KEY = re.compile(r"\b[A-Z]\.[a-z0-9]+(?: [a-z0-9_]+)?")
 _ESTIMATE = "meshlab estimate"
 _TAGS = {"S": "documented", "D": "derived", "R": "unverified", "E": _ESTIMATE, "M": "measured", "T": "spec"}
-# Abbreviations in the released reference spec, and so in specs copied from it.
-_LEGACY = {
+# Spellings in the reference spec and its copies: old abbreviations, and titles that have a link.
+_ALIASES = {
     "facts 5.3: ": "",
     ", saas_outage_duration": "",
     ", az_outage_duration_model": ", outage duration",
     ", tor_repair_time": ", repair time",
+    "the Cloud Uptime Archive, EC2 events 2018-2020": "F.aws az_events_2018_2020",
+    "Besthub, Why upgrading EBS volumes boosted etcd write performance, 2023": "F.aws gp3_fdatasync_m6i_xlarge",
+    "Vishwanath and Nagappan, Characterizing cloud computing hardware reliability, SoCC 2010": "G.dc "
+    "server_annual_failure_prob",
+    "Gill, Jain and Nagappan, Understanding network failures in data centers, SIGCOMM 2011": "G.dc "
+    "tor_switch_annual_failure_prob",
+    "OpenBao documentation, integrated storage:": "C.vault performance_multiplier:",
 }
 
 
@@ -28,7 +35,7 @@ def describe(text: str, *, urls: bool = False) -> str:
 
 def pieces(text: str) -> tuple[str | Document, ...]:
     """Split a stored source into text and documents (keys of ``data/sources.csv``); tags become words."""
-    for old, new in _LEGACY.items():
+    for old, new in _ALIASES.items():
         text = text.replace(old, new)
     text = re.sub(rf"({_ESTIMATE}[^\[]*) \[E\]", r"\1", text)
     text = re.sub(r"(?:^|(?<=[;\]] ))\[([SDREMT])\] ?", lambda tag: f"{_TAGS[tag[1]]}: ", text)

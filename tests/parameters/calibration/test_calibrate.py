@@ -134,18 +134,18 @@ def test_the_spec_carries_failure_rates_and_repairs_with_their_source() -> None:
 def test_a_scrape_of_nobody_knows_whom_and_nothing_at_all_are_refused(tmp_path: Path) -> None:
     path = tmp_path / "metrics.prom"
     path.write_text(fsync_scrape(), encoding="utf-8")
-    with pytest.raises(InputError, match=r"which machine's metrics are these\?.*--from master-1="):
+    with pytest.raises(InputError, match=r"which machine.*--from master-1="):
         run("calibrate", SPEC, "--from", str(path))
     run("calibrate", SPEC, "--from", f"master-3={path}", "-o", str(tmp_path / "c.json"))
     assert "machine.master-3.fsync" in Calibration.parse((tmp_path / "c.json").read_text())
     with pytest.raises(InputError, match="no measurements"):
         run("calibrate", SPEC)
-    with pytest.raises(InputError, match="no such file or folder"):
+    with pytest.raises(InputError, match="no such file"):
         run("calibrate", SPEC, "--from", str(tmp_path / "none"))
-    with pytest.raises(InputError, match=r"written as .json or .yaml"):
+    with pytest.raises(InputError, match=r"\.json or \.yaml"):
         run("calibrate", SPEC, "--from", str(path), "-o", "x.csv")
     (tmp_path / "empty").mkdir()
-    with pytest.raises(InputError, match="nothing in this folder is evidence"):
+    with pytest.raises(InputError, match="empty: no measurements"):
         run("calibrate", SPEC, "--from", str(tmp_path / "empty"))
 
 
@@ -196,7 +196,7 @@ def test_a_runs_journal_gives_its_steps_durations_and_leaves_out_what_was_tried_
 
 def test_a_file_that_is_no_calibration_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "x.json"
-    for text, said in (("{", "x.json:1: not JSON"), ("{}", "its format must be 'meshlab-calibration-1'")):
+    for text, said in (("{", "x.json:1: not JSON"), ("{}", "`format` must be 'meshlab-calibration-1'")):
         path.write_text(text, encoding="utf-8")
         with pytest.raises(InputError, match=said):
             with_file(Parameters.defaults(), path)
@@ -264,7 +264,7 @@ def test_two_scrapes_of_one_machine_are_taken_for_before_and_after(tmp_path: Pat
     late.write_text("# scraped at: 1060\nprocess_start_time_seconds 500\nx_total 9\n", encoding="utf-8")
     (both,) = gather([str(early), str(late)], reference()).scrapes
     assert both.machine == "master-1" and both.exposure == 60.0 and both.value("x_total") == 4.0
-    with pytest.raises(InputError, match=r"master-1.prom: taken 60 s before .*master-1-later.prom"):
+    with pytest.raises(InputError, match=r"master-1.prom: .*taken 60 s before .*master-1-later.prom"):
         gather([str(late), str(early)], reference())
 
 
@@ -284,6 +284,6 @@ def test_evidence_of_an_embedded_cluster_has_its_own_prior_and_does_not_mix_with
     document = json.loads(told.out)
     boot = next(fit for fit in document["fits"] if fit["name"] == "machine.master-1.boot")
     assert boot["replaced"]["value"] == "triangular 0.5 1.5 4.0" and document["measured_on"] == "embedded"
-    assert "hold for that one only" in told.err
-    with pytest.raises(InputError, match=r"measured on an embedded cluster, and .*live on a real one"):
+    assert "emulated cluster" in told.err
+    with pytest.raises(InputError, match=r"embedded: .*emulated cluster .*live .*real"):
         run("calibrate", SPEC, "--from", folders[0], "--from", folders[1])

@@ -92,7 +92,7 @@ def test_gaps_without_a_leader_give_the_election_time(half: float) -> None:
 def test_a_gap_that_the_end_of_the_watch_cuts_off_is_said_to_be_none() -> None:
     intervals = (Interval("etcd", State.UP, 0, 50), Interval("etcd", State.NO_LEADER, 50, 60))
     found = learnt(Timeline("observed", 60.0, intervals, epoch=EPOCH))["raft.etcd.leaderless"]
-    assert isinstance(found, NotLearnt) and "boots finished" in found.reason
+    assert isinstance(found, NotLearnt) and "no leaderless periods finished" in found.reason
 
 
 def test_the_fall_of_a_chains_lag_gives_its_catch_up_rate() -> None:

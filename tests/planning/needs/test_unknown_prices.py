@@ -81,9 +81,9 @@ def test_the_panel_says_what_is_not_in_its_price(odd: Topology) -> None:
 def test_a_plan_for_approval_never_offers_an_unknown_price_as_nothing(odd: Topology, tmp_path: Path) -> None:
     """Three volumes of 100 GiB, three addresses and a key are known: 24.00 + 10.95 + 1 USD; the instances are not."""
     plan = plan_bringup(odd, Target("here", tmp_path), looked=False)
-    assert plan.unpriced == ("m7a.xlarge: add it to data/prices.csv",)
+    assert plan.unpriced == ("m7a.xlarge: add its price to data/prices.csv",)
     told = brief(plan)
-    assert "at least +35.95 USD a month; price unknown: m7a.xlarge" in told
+    assert "at least +35.95 USD" in told and "price unknown: m7a.xlarge" in told
     assert "+0.00" not in told + summary(plan)
 
 

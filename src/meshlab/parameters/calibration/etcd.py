@@ -118,10 +118,7 @@ def _way(
 
 
 def _round_trips(
-    name: str,
-    found: list[tuple[Scrape, Labels, Histogram]],
-    topology: Topology,
-    table: Parameters,
+    name: str, found: list[tuple[Scrape, Labels, Histogram]], topology: Topology, table: Parameters
 ) -> Iterator[Fit | NotLearnt]:
     """Fits the sum of the histograms of one way; half a round trip, less what the tunnel adds, is the latency."""
     evidence = tuple(

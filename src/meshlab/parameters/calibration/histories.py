@@ -187,7 +187,7 @@ def _duration(
     if not any(m.high < math.inf for m in measured):
         yield NotLearnt(
             name,
-            f"none of {len(measured)} {what} finished during the recording",
+            f"no {what} finished during the recording ({len(measured)} started)",
             str(_evidence(usable, what)[0]),
         )
         return

@@ -78,8 +78,6 @@ def _taken_by(topology: Topology, voter: str, down: frozenset[str]) -> str:
 
 
 def _holds(topology: Topology, name: str, voter: str) -> bool:
-    if topology[name].kind not in ("site", "zone", "machine", "group"):
-        return False
     return any(machine.name == voter for machine in topology.machines_in(name))
 
 
@@ -109,13 +107,9 @@ def _breakers(topology: Topology, group: RaftGroup, down: frozenset[str]) -> tup
 
 
 def _that_can_fail(topology: Topology, down: frozenset[str]) -> tuple[Component, ...]:
-    gone = {machine.name for name in down if name in topology for machine in _machines(topology, name)}
+    gone = {machine.name for name in down if name in topology for machine in topology.machines_in(name)}
     return tuple(
         c
         for c in topology
         if c.reliability and c.name not in down and c.name not in gone and c.kind != "raft-group"
     )
-
-
-def _machines(topology: Topology, name: str) -> tuple[Component, ...]:
-    return topology.machines_in(name) if topology[name].kind in ("site", "zone", "group", "machine") else ()

@@ -46,11 +46,7 @@ class CostItem:
 
 
 def monthly_cost(
-    topology: Topology,
-    *,
-    samples: int = WORLDS,
-    seed: int = 0,
-    live_prices: dict[str, Row] | None = None,
+    topology: Topology, *, samples: int = WORLDS, seed: int = 0, live_prices: dict[str, Row] | None = None
 ) -> tuple[CostItem, ...]:
     """Return the monthly cost items in USD, followed by their total.
 

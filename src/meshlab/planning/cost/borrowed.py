@@ -46,7 +46,4 @@ def borrowed(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
         f"no prices or failure rates are bundled for {name}; only those you supply are used"
         for name in sorted(clouds)
     ]
-    return (
-        *said,
-        *assumed(topology, "sizes (and therefore prices)", "instance-type", "cores"),
-    )
+    return (*said, *assumed(topology, "sizes (and therefore prices)", "instance-type", "cores"))

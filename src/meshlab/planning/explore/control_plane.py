@@ -5,16 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from ipaddress import ip_address, ip_network
 
-from meshlab.model import (
-    Firewall,
-    InputError,
-    Machine,
-    MachineGroup,
-    RaftGroup,
-    Service,
-    Topology,
-    Zone,
-)
+from meshlab.model import Firewall, InputError, Machine, MachineGroup, RaftGroup, Service, Topology, Zone
 from meshlab.planning.tables import explored
 
 

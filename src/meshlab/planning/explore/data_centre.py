@@ -6,15 +6,7 @@ import math
 from dataclasses import replace
 from functools import lru_cache
 
-from meshlab.model import (
-    Distribution,
-    InputError,
-    Machine,
-    MachineGroup,
-    Reliability,
-    Topology,
-    Workload,
-)
+from meshlab.model import Distribution, InputError, Machine, MachineGroup, Reliability, Topology, Workload
 from meshlab.model.units import parse
 from meshlab.parameters import Parameters
 from meshlab.planning.explore.control_plane import inserted, next_address, unused

@@ -196,8 +196,7 @@ def recommend(
     if missed is not None:
         harmless = [i for i in allowed if not losses[i]]
         chosen = min(
-            harmless or allowed,
-            key=lambda i: (round(measured[i].cost_mid), -options[i].saved_in_all.mid, i),
+            harmless or allowed, key=lambda i: (round(measured[i].cost_mid), -options[i].saved_in_all.mid, i)
         )
         rule, why = _CHEAPEST, f"the current design misses a limit: {missed.reason}"
         if not harmless:

@@ -140,7 +140,7 @@ def direct_delays(topology: Topology, down: frozenset[str]) -> tuple[tuple[str, 
     """Gives the machines that are up, and the median one-way delay of each pair's own way, with what is down."""
     import numpy as np
 
-    gone = {m.name for part in down for m in _inside(topology, part)}
+    gone = {m.name for part in down for m in topology.machines_in(part)}
     names = tuple(m.name for m in topology.machines if m.name not in gone)
     delay = np.full((len(names), len(names)), np.inf)
     known: dict[str, float] = {}
@@ -159,8 +159,3 @@ def direct_delays(topology: Topology, down: frozenset[str]) -> tuple[tuple[str, 
                 known[key] = (link.latency if link else NEIGHBOUR).quantile(0.5)
             delay[i, j] = known[key]
     return names, delay
-
-
-def _inside(topology: Topology, name: str) -> tuple[Any, ...]:
-    kinds = ("site", "zone", "machine", "group")
-    return topology.machines_in(name) if topology[name].kind in kinds else ()

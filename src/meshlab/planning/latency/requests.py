@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.model import Distribution, Machine, MeshlabError, RaftGroup, Topology
+from meshlab.model import Distribution, MeshlabError, RaftGroup, Topology
 from meshlab.planning.latency.commit import commit_at_rest, commit_under_load, leaders
 from meshlab.planning.latency.hops import Hop
 from meshlab.planning.latency.network import Ways
@@ -56,7 +56,10 @@ class Walk:
     def up(self, names: tuple[str, ...]) -> list[str]:
         """Gives those of these machines that have power."""
         gone = {
-            m.name for part in self.ways.down if part in self.topology for m in _machines(self.topology, part)
+            m.name
+            for part in self.ways.down
+            if part in self.topology
+            for m in self.topology.machines_in(part)
         }
         return [name for name in names if name not in gone]
 
@@ -90,11 +93,6 @@ class Walk:
             here = chosen == index
             found[here] = self.ways.round_trip(a, b, size)[here]
         return found
-
-
-def _machines(topology: Topology, name: str) -> tuple[Machine, ...]:
-    kinds = ("site", "zone", "machine", "group")
-    return topology.machines_in(name) if topology[name].kind in kinds else ()
 
 
 def _variation(spread: Distribution) -> float:

@@ -143,12 +143,7 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
         },
         "capacity": lambda: fits(topology, asked.day),
         "forecast": lambda: runouts(
-            topology,
-            horizon=asked.horizon,
-            growth=asked.growth,
-            samples=samples,
-            seed=seed,
-            day=asked.day,
+            topology, horizon=asked.horizon, growth=asked.growth, samples=samples, seed=seed, day=asked.day
         ),
         "recovery": lambda: recoveries(topology, samples=samples, seed=seed),
         "cost": lambda: monthly_cost(topology, samples=samples, seed=seed),

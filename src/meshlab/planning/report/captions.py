@@ -11,7 +11,7 @@ from meshlab.planning.report.document import Report, Table, plain
 _RELEASED = {
     "Key results; each number links": "Question by question; each number leads",
     "Highest priority first": "In this order",
-    "per year, with 90 % intervals": "in a year, with what is not known of the rates",
+    "per year, with p05 to p95 intervals": "in a year, with what is not known of the rates",
     "Minimal cut sets": "The smallest sets of failures that take each service, the likeliest first",
     "End-to-end request latency": "Each kind of request, from its client to its answer",
     "Commit latency of": "Commit of",

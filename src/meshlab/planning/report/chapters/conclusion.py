@@ -67,8 +67,7 @@ def conclusion(made: tuple[Proposal, ...], s: Sources) -> Section:
     if len(made) > MOST:
         caption = (*caption, "; ", Number(str(len(made) - MOST), counted), " more are in the sections below")
     return Section(
-        "Recommended changes",
-        (Table(caption, ("no.", "action", "reason", "USD per month"), rows),),
+        "Recommended changes", (Table(caption, ("no.", "action", "reason", "USD per month"), rows),)
     )
 
 
@@ -150,10 +149,7 @@ def _running_out(a: Answers, s: Sources) -> Iterator[Proposal]:
         if one.within_horizon > demand.LIKELY and one.fits:
             basis = demand.resource_basis(one, s)
             yield Proposal(
-                (
-                    f"Increase {one.subject}'s {one.resource} within ",
-                    Number(words.years(out.p10), basis),
-                ),
+                (f"Increase {one.subject}'s {one.resource} within ", Number(words.years(out.p10), basis)),
                 (
                     f"If it runs out, {one.consequence}. The probability within ",
                     Number(words.span(a.horizon), basis),

@@ -239,10 +239,7 @@ def fit_basis(machine: str, s: Sources) -> Basis:
 def resource_basis(one: Resource, s: Sources) -> Basis:
     """The rows of growth.csv that its users draw from, and where its limit is stated."""
     told = f"{one.source}; {one.growth_source}"
-    rows = [
-        *s.workloads(one.users, told, one.resource),
-        *s.said("traffic.csv", told, one.resource),
-    ]
+    rows = [*s.workloads(one.users, told, one.resource), *s.said("traffic.csv", told, one.resource)]
     # What the provenance of what is used names beside those rows is that of the limit.
     left = one.source
     for key in rows:
@@ -274,7 +271,7 @@ def recovery(a: Answers, s: Sources) -> Section | None:
         )
     table = Table(
         ("Time to catch up, from the end of an outage or the loss of a disk",),
-        ("workload", "after", "time (90 % interval)", "method", "risk that replay never catches up"),
+        ("workload", "after", "time (p05 to p95)", "method", "risk that replay never catches up"),
         tuple(rows),
     )
     return Section("Recovery time", (table,))

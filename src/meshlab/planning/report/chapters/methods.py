@@ -74,9 +74,6 @@ METHODS = {
         "Each rule checks the spec against documented vendor behaviour. An error means the design does not work or "
         "loses data; a warning means a foreseeable event will break it; info records a check that passed.",
     ),
-    "asked": Method(
-        "Input value",
-        "A setting of this plan, or a count taken from the spec.",
-    ),
+    "asked": Method("Input value", "A setting of this plan, or a count taken from the spec."),
 }
 """By key."""

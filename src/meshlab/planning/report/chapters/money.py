@@ -58,10 +58,7 @@ def _between(item: CostItem) -> str:
 
 def item_basis(item: CostItem, s: Sources) -> Basis:
     """The rows of prices, volumes and growth that an item's provenance names."""
-    rows = [
-        *s.said("prices.csv", item.source, item.item),
-        *s.said("traffic.csv", item.source, item.item),
-    ]
+    rows = [*s.said("prices.csv", item.source, item.item), *s.said("traffic.csv", item.source, item.item)]
     rows += s.said("growth.csv", item.source, item.item, s.rows_of(w.name for w in s.topology.workloads))
     return s.basis("cost", *rows) if rows else s.basis("cost", s.stated(item.item, "", item.source))
 

@@ -84,7 +84,7 @@ def availability(a: Answers, s: Sources) -> Section:
     blocks: list[Block] = [
         Figure("availability", ("Annual downtime of each service, by cause",)),
         Table(
-            ("Expected downtime of each service per year, with 90 % intervals",),
+            ("Expected downtime of each service per year, with p05 to p95 intervals",),
             ("service", "availability", "nines", "downtime per year", "outages per year", "main cause"),
             tuple(rows),
         ),
