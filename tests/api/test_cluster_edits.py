@@ -37,6 +37,21 @@ def test_an_added_control_plane_node_joins_etcd_and_its_firewall_but_not_vault()
     assert "w" not in CLUSTER.add_machine("w", like="master-1", role="worker")["etcd"].voters
 
 
+def test_an_address_chosen_outside_aws_is_assumed_even_with_an_instance_type():
+    assert not stated(CLUSTER.add_machine("cp", like="master-1", site="dc-1")["cp"], "address")
+    assert not stated(CLUSTER.update("master-3", site="dc-1")["master-3"], "address")
+    assert stated(CLUSTER.add_machine("cp", like="master-1")["cp"], "address")
+
+
+def test_a_new_role_changes_etcd_and_api_membership_but_not_vault():
+    demoted = CLUSTER.update("master-3", role="worker")
+    assert demoted["etcd"].voters == demoted["kubernetes-api"].members == ("master-1", "master-2")
+    assert demoted["vault"] == CLUSTER["vault"]
+    assert demoted.update("master-3", role="control-plane") == CLUSTER
+    promoted = CLUSTER.update("worker-1", role="control-plane", name="cp")
+    assert "cp" in promoted["etcd"].voters and "cp" not in promoted["workers"].machines
+
+
 def test_addresses_skip_the_endpoint_wrap_around_and_run_out():
     cluster = CLUSTER.update("dc-1", network="10.40.0.0/28").update(
         "networks", endpoint="https://10.40.0.14:6443"
@@ -57,6 +72,8 @@ def test_addresses_skip_the_endpoint_wrap_around_and_run_out():
         (lambda c: c.add_machine("w", memroy="1GiB"), "memory"),
         (lambda c: c.add_machine("w", memory=64), "unit"),
         (lambda c: c.add_machine("w", site="dc1"), "'dc-1'"),
+        (lambda c: c.add_machine("w", like=c.workers), "worker-1, worker-2"),
+        (lambda c: c.add_machine(["a", "b"]), "name"),
         (lambda c: c.add_machine("etcd"), "raft-group"),
         (lambda c: c.add_link("dc-1", "us-east-1", latency="1ms"), "us-east-1--dc-1"),
         (lambda c: c.add_site("dc-2").add_machine("w", site="dc-2"), "link"),

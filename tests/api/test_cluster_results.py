@@ -134,6 +134,12 @@ def test_unknown_inputs_give_nan_rather_than_perfection():
         (lambda c: c.explore(master=[3]), "'masters'"),
         (lambda c: c.to_networkx("netwrok"), "'network'"),
         (lambda c: c.status(), "bind"),
+        (lambda c: c.latency(c.workers, "master-1"), "worker-1, worker-2"),
+        (lambda c: c.simulate(fail="master-1", leaders="master-1"), "leaders"),
+        (lambda c: c.explore(min_availability=0.999), "min_availability"),
+        (lambda c: c.report(against=c), "against"),
+        (lambda c: c.review(upgrade={"talos": "1.14"}), "^upgrade"),
+        (lambda c: c.sweep("worker-1", "capacity", cores=[1]), "function"),
     ],
 )
 def test_a_wrong_call_suggests_the_right_one(call, named):

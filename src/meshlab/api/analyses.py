@@ -151,7 +151,9 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.availability import Availability
 
-        return Availability(self._valid, service, arguments.integer("seed", seed, 0))
+        return Availability(
+            self._valid, service and arguments.name(service), arguments.integer("seed", seed, 0)
+        )
 
     def latency(
         self,
@@ -193,7 +195,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.latency import Latencies
 
-        ends = [arguments.names(self, end)[0] for end in (a, b) if end is not None]
+        ends = [self[arguments.name(end)].name for end in (a, b) if end is not None]
         down, load = arguments.names(self, fail), arguments.number("load", load)
         return Latencies(self._valid, ends, request, load, down, **arguments.sampling(samples, seed))
 
@@ -349,9 +351,9 @@ class Analyses(Design):
         options = {"load": arguments.number("load", load), "service": service} | arguments.sampling(
             samples, seed
         )
-        return compare(
-            self._valid, dimensions, horizon, budget, min_availability or {}, max_latency or {}, options
-        )
+        min_availability = arguments.mapping("min_availability", min_availability, "{'etcd': 0.9999}")
+        max_latency = arguments.mapping("max_latency", max_latency, "{'api-write': '50ms'}")
+        return compare(self._valid, dimensions, horizon, budget, min_availability, max_latency, options)
 
     def dimensions(self) -> dict[str, tuple[str, ...]]:
         """Return what `explore` can vary in this cluster, with the possible values.
@@ -396,12 +398,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.designs import Sweep
 
-        return Sweep(
-            str(getattr(component, "name", component)),
-            lambda fields: self.update(component, **fields),
-            measure,
-            field,
-        )
+        return Sweep(arguments.name(component), lambda new: self.update(component, **new), measure, field)
 
     def report(
         self,
@@ -441,6 +438,5 @@ class Analyses(Design):
         from meshlab.api.analysis.report import CapacityReport
 
         ahead, found = arguments.seconds("horizon", horizon), comparison.exploration if comparison else None
-        return CapacityReport(
-            self._valid, files, ahead, against or {}, found, **arguments.sampling(samples, seed)
-        )
+        against = arguments.mapping("against", against, "{'bigger': other_cluster}")
+        return CapacityReport(self._valid, files, ahead, against, found, **arguments.sampling(samples, seed))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import date, timedelta
 from numbers import Integral, Real
@@ -65,7 +65,21 @@ def names(topology: Topology, *given: Names) -> tuple[str, ...]:
     found: list[object] = []
     for one in given:
         found += list(one) if isinstance(one, Iterable) and not isinstance(one, str) else [one]
-    return tuple(dict.fromkeys(topology[str(getattr(one, "name", one))].name for one in found))
+    return tuple(dict.fromkeys(topology[name(one)].name for one in found))
+
+
+def name(value: object) -> str:
+    """Return a component's name. Any other value becomes text, which a lookup then reports as unknown."""
+    if isinstance(value, (list, tuple)):
+        return ", ".join(map(name, value))
+    return str(getattr(value, "name", value))
+
+
+def mapping(argument: str, value: Any, example: str) -> Mapping[str, Any]:
+    """Check an optional dict argument."""
+    if value is not None and not isinstance(value, Mapping):
+        raise InputError.single(argument, f"must be a dict such as {example}, got {type(value).__name__}")
+    return value or {}
 
 
 @contextmanager

@@ -82,7 +82,7 @@ class Design(Topology):
         >>> bigger.machine("worker-4").address
         '10.40.0.14'
         """
-        model = self.topology.machine(*arguments.names(self, like)) if like else None
+        model = self.topology.machine(arguments.name(like)) if like else None
         return self._with(edits.add_machine(self.topology, name, model, fields))
 
     def add_site(self, name: str, **fields: Any) -> Self:
@@ -176,7 +176,7 @@ class Design(Topology):
         True
         """
         hosts, where = arguments.names(self, machines), f"add_workload({name!r})"
-        model = self[arguments.names(self, like)[0]] if like else None
+        model = self[arguments.name(like)] if like else None
         if model and model.kind not in ("workload", "application"):
             raise InputError.single(where, f"like={model.name!r} is a {model.kind}, not a workload")
         section = "workloads" if "role" in fields or (model and model.kind == "workload") else "applications"
@@ -192,7 +192,8 @@ class Design(Topology):
             Any component, the cluster's own name, or ``"versions"``, ``"networks"`` or ``"settings"``.
         **fields
             Spec keys with units; None resets one. ``name`` renames it everywhere. ``instance_type`` also sets
-            cores and memory. A workload's ``machines`` also set its replicas and Raft voters.
+            cores and memory. A workload's ``machines`` also set its replicas and Raft voters. A machine's
+            ``role`` also changes its etcd, service, group and load balancer memberships.
 
         Raises
         ------
@@ -207,7 +208,7 @@ class Design(Topology):
         >>> meshlab.reference().update("master-1", name="cp-1").raft_group("etcd").voters
         ('cp-1', 'master-2', 'master-3')
         """
-        return self._with(edits.update(self.topology, str(edits.plain(component)), fields))
+        return self._with(edits.update(self.topology, arguments.name(component), fields))
 
     def remove(self, *components: arguments.Names) -> Self:
         """Return a design without these components. Raft groups shrink; to model an outage, use `fail`.

@@ -5,11 +5,12 @@ from __future__ import annotations
 import copy
 import ipaddress
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import timedelta
 from itertools import chain
 from typing import Any
+from urllib.parse import urlsplit
 
 from meshlab.model import Component, InputError, Machine, Topology, UnknownComponent
 from meshlab.model.instances import of_instance
@@ -102,12 +103,12 @@ def add(topology: Topology, section: str, fields: Entry, like: str | None, where
 def add_machine(topology: Topology, name: str, like: Machine | None, fields: Entry) -> Topology:
     """Add a machine, with a free address and the memberships of its role."""
     where, spec = f"add_machine({name!r})", spec_of(topology)
-    if name in topology:
+    if str(name) in topology:
         raise InputError.single(where, f"the name is taken by a {topology[name].kind}", "choose another")
     entry = copy.deepcopy(_entry(spec, like.name)) if like else {"role": "worker"}
     for key in ("address", "other-addresses"):
         entry.pop(key, None)
-    set_fields(entry, plain(fields) | {"name": name})
+    set_fields(entry, plain(fields) | {"name": name or ""})
     peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
     if not {"site", "zone"} & entry.keys():
         places = {("zone" if m.zone else "site", m.place) for m in peers or topology.machines}
@@ -115,14 +116,7 @@ def add_machine(topology: Topology, name: str, like: Machine | None, fields: Ent
     if "address" not in fields:
         _assign_address(topology, entry, where)
     spec["machines"].append(entry)
-    place = str(entry.get("zone") or entry.get("site"))
-    site = getattr(topology[place], "site", place) if place in topology else ""
-    if entry.get("role") == "control-plane":
-        etcd = [group for group in spec.get("raft-groups", ()) if group["engine"] == "etcd"]
-        _join([*etcd, *spec.get("services", ())], peers, name)
-    models = [like] if like and like in peers else peers
-    _join(spec.get("load-balancers", ()), models, name)
-    _join([*spec.get("groups", ()), *spec.get("firewalls", ())], [m for m in models if m.site == site], name)
+    _join_peers(topology, spec, entry, like)
     return validated(spec, where, topology.origin)
 
 
@@ -147,6 +141,13 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
         entry["replicas"] = given.get("replicas", len(entry["machines"]))
         if str(entry.get("group")) in topology:
             _entry(spec, entry["group"])["voters"] = list(entry["machines"])
+    if isinstance(component, Machine) and entry.get("role") != component.role:
+        former = {machine.name for machine in topology.machines if machine.role == component.role}
+        for members in _member_lists(spec, "raft-groups", "services", "load-balancers", "groups"):
+            if {m.name for m in topology.machines_in(component.site)} & former <= set(members) <= former:
+                members.remove(name)
+        spec["groups"] = [group for group in spec.get("groups", ()) if group.get("machines")]
+        _join_peers(topology, spec, entry | {"name": name}, None)
     if given.get("name"):
         _rename(spec, name, given["name"])
     return validated(spec, where, topology.origin)
@@ -215,12 +216,26 @@ def _still_assumed(gap: str, entry: Entry, given: Entry) -> list[str]:
     return [f"{field}: assumed by the import" for field in covered if field not in given]
 
 
-def _join(entries: Iterable[Entry], models: list[Machine], name: str) -> None:
-    """Add a machine to each member list that has all of the model machines."""
-    for entry in entries:
-        for key in ("voters", "members", "machines", "targets"):
-            if models and {machine.name for machine in models} <= set(entry.get(key, ())):
-                entry[key].append(name)
+def _member_lists(spec: Entry, *sections: str) -> list[list[str]]:
+    """Return the machine lists of these sections, except Vault's voters, which follow its workload."""
+    entries = (e for section in sections for e in spec.get(section, ()) if e.get("engine", "etcd") == "etcd")
+    return [e[key] for e in entries for key in ("voters", "members", "machines", "targets") if key in e]
+
+
+def _join_peers(topology: Topology, spec: Entry, entry: Entry, like: Machine | None) -> None:
+    """Add a machine to each member list that has `like`, or all machines of its role."""
+    place = str(entry.get("zone") or entry.get("site"))
+    site = getattr(topology[place], "site", place) if place in topology else ""
+    peers = [machine for machine in topology.machines if machine.role == entry.get("role")]
+    models = [like] if like and like in peers else peers
+    for sections, required in (
+        (("raft-groups", "services"), peers if entry.get("role") == "control-plane" else []),
+        (("load-balancers",), models),
+        (("groups", "firewalls"), [machine for machine in models if machine.site == site]),
+    ):
+        for members in _member_lists(spec, *sections):
+            if required and all(m.name in members for m in required) and entry["name"] not in members:
+                members.append(entry["name"])
 
 
 def _rename(spec: Entry, old: str, new: str) -> None:
@@ -236,8 +251,6 @@ def _rename(spec: Entry, old: str, new: str) -> None:
 
 def _assign_address(topology: Topology, entry: Entry, where: str) -> None:
     """Use the first free address after the highest one in the zone or site; none if no range is known."""
-    from urllib.parse import urlsplit
-
     place = str(entry.get("zone") or entry.get("site"))
     if place not in topology:
         return
@@ -254,7 +267,7 @@ def _assign_address(topology: Topology, entry: Entry, where: str) -> None:
     for offset in chain(range(start, end), range(_AWS_RESERVED, min(start, end))):
         if str(subnet[offset]) not in taken:
             entry["address"] = str(subnet[offset])
-            if not entry.get("instance-type"):
+            if getattr(topology[getattr(topology[place], "site", place)], "place", "") != "aws-region":
                 # Nothing gives a physical machine this address: a real bring-up must not contact it unconfirmed.
                 gaps = [gap for gap in entry.get("gaps", ()) if not gap.startswith("address:")]
                 entry["gaps"] = [*gaps, "address: the next free address is assumed"]

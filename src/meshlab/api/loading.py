@@ -101,6 +101,8 @@ def import_design(
     from meshlab.model import exchange
 
     files = files if path is None else (path, *files)
+    if not files and not beside:
+        raise InputError.single("import_design", "pass at least one file")
     imported = exchange.import_design(*map(_expanded, files), said_as=said_as, beside=beside)
     return Cluster(**topology_fields(imported.topology), questions=imported.questions)
 

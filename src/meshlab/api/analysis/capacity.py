@@ -68,20 +68,8 @@ class Capacity(Result):
     def to_frame(self) -> pd.DataFrame:
         """Return one row per growing resource, soonest first. ``used`` and ``limit`` are in ``unit``."""
         rows = (
-            (
-                r.subject,
-                r.resource,
-                r.unit,
-                r.used.mid,
-                r.limit,
-                out.p10,
-                out.p50,
-                out.p90,
-                r.within_horizon,
-                r.rests_on,
-            )
-            for out in self._runouts
-            for r in (out.resource,)
+            (r.subject, r.resource, r.unit, r.used.mid, r.limit, *days, r.within_horizon, r.rests_on)
+            for r, *days in ((out.resource, out.p10, out.p50, out.p90) for out in self._runouts)
         )
         numbers = ("used", "limit", "runs_out_p10_days", "runs_out_p50_days", "runs_out_p90_days")
         numeric = dict.fromkeys((*numbers, "probability_within_horizon"), float)

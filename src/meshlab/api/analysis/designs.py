@@ -131,10 +131,9 @@ class Sweep(Table):
         import pandas as pd
 
         values = _values(next(iter(field.values()))) if len(field) == 1 else []
-        if not values:
-            raise InputError.single(
-                "sweep", "pass one field with its values", 'for example latency=["5ms", "45ms"]'
-            )
+        if not values or not callable(measure):
+            hint = 'for example sweep(link, lambda c: c.latency(), latency=["5ms", "45ms"])'
+            raise InputError.single("sweep", "pass a function and one field with its values", hint)
         [name] = field
         clusters = [change({name: value}) for value in values]
         self.results: list[Result] = []

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
@@ -54,7 +55,15 @@ def _stopped(topology: Topology, members: Sequence[tuple[str, str]]) -> dict[str
 
 
 class SteadyState(Result):
-    """The state of each service once the cluster has settled. Returned by `Cluster.fail`."""
+    """The state of each service once the cluster has settled. Returned by `Cluster.fail`.
+
+    Attributes
+    ----------
+    states
+        The `State` of each service.
+    down, stopped
+        The failed components, including observed ones; and by service, machines where it is stopped or sealed.
+    """
 
     def __init__(self, topology: Topology, down: Sequence[str], observed: Observed | None = None) -> None:
         self._topology, self._observed = topology, observed
@@ -112,7 +121,7 @@ def scenario_of(
     leaders: Mapping[str, str] | None,
 ) -> Scenario:
     """Build the scenario that the arguments of `Cluster.simulate` describe."""
-    names = failable(topology, fail)
+    names = failable(topology, () if fail is None else fail)
     if (scenario is None) == (not names):
         raise InputError.single("simulate", "pass either a scenario or fail=", "see cluster.scenarios()")
     if scenario is None:
@@ -133,9 +142,11 @@ def scenario_of(
             "simulate", f"{getattr(scenario, 'name', scenario)!r} is not a scenario", hint
         )
     elif not isinstance(scenario, Scenario):
-        scenario = load_scenario(scenario, topology)
+        scenario = load_scenario(os.path.expanduser(scenario), topology)  # noqa: PTH111 - keeps names as text
     end = scenario.horizon if horizon is None else arguments.seconds("horizon", horizon)
-    return replace(scenario, horizon=end, initial={**scenario.initial, **(leaders or {})})
+    given = arguments.mapping("leaders", leaders, "{'etcd': machine}")
+    initial = {**scenario.initial, **{group: arguments.name(leader) for group, leader in given.items()}}
+    return replace(scenario, horizon=end, initial=initial)
 
 
 class Simulation(Result):
@@ -235,7 +246,7 @@ class Simulation(Result):
         from meshlab.views.panels.scenarios import ScenarioPanel
 
         arguments.require_widgets()
-        files = sorted(Path(folder).glob("*.y*ml")) if folder else []
+        files = sorted(Path(folder).expanduser().glob("*.y*ml")) if folder else []
         choices: dict[str, Scenario | Path] = {
             **bundled_scenarios(self._topology),
             **{f.name: f for f in files},

@@ -35,8 +35,8 @@ class Latencies(Result):
     ) -> None:
         if ends and (len(ends) != 2 or request or load):
             raise InputError.single("latency", "pass either two machines, or request= and load=")
-        if request is not None and request not in REQUESTS:
-            raise UnknownComponent(request, REQUESTS, "request")
+        if request is not None and str(request) not in REQUESTS:
+            raise UnknownComponent(str(request), REQUESTS, "request")
         if ignored := [name for name in down if topology[name].kind not in _ON_THE_PATH]:
             message = f"the latency model does not cover the failure of {listed(ignored)}"
             raise InputError.single(
@@ -69,7 +69,7 @@ class Latencies(Result):
         return (*saturated, *assumed(self._topology, "Latency", "latency"))
 
     def to_frame(self) -> pd.DataFrame:
-        """Return quantiles in milliseconds of the requests that succeed; infinite if none does."""
+        """Return ``p50_ms``, ``p95_ms`` and ``p99_ms`` of the requests that succeed; infinite if none does."""
         rows = (
             (
                 one.request,

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.api.result import Table, frame_of
-from meshlab.model import Topology
+from meshlab.model import InputError, Topology
 from meshlab.model.review import Finding, review
 from meshlab.model.review.interface import ORDER
 from meshlab.model.review.upgrade import rehearse
@@ -20,22 +21,17 @@ class Review(Table):
     """Findings about a design or an upgrade. Returned by `Cluster.review`."""
 
     def __init__(self, topology: Topology, upgrade: str | None = None) -> None:
-        path = rehearse(topology, upgrade) if upgrade else None
+        try:
+            path = rehearse(topology, str(upgrade)) if upgrade else None
+        except InputError as error:
+            raise InputError(replace(problem, file="upgrade") for problem in error.problems) from None
         self.findings: tuple[Finding, ...] = path.findings if path else review(topology)
         counts = Counter(finding.severity for finding in self.findings)
         subject = f"Upgrade to {upgrade}" if upgrade else f"Review of {topology.name}"
         rows = (
-            (
-                f.rule,
-                f.severity,
-                f.message,
-                f.fix,
-                f.why,
-                f.evidence,
-                ", ".join(f.components),
-                len(f.components),
-            )
+            (f.rule, f.severity, f.message, f.fix, f.why, f.evidence, ", ".join(names), len(names))
             for f in self.findings
+            for names in (f.components,)
         )
         text = dict.fromkeys(("rule", "severity", "message", "fix", "why", "evidence", "components"), str)
         super().__init__(
