@@ -40,6 +40,7 @@ from meshlab.provision.cluster.bound import missing_clients, require_clients
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.preview import summary
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Fault, Scenario
 from own_time import PATIENCE_S
@@ -299,13 +300,33 @@ def test_ambient_credentials_are_not_used(
     assert server.requests == []
 
 
-@pytest.mark.parametrize("options", [{}, {"destroy": True}])
-def test_a_running_cluster_without_state_is_neither_brought_up_nor_destroyed(
-    server: Server, state: Path, options: dict[str, bool]
-) -> None:
+def test_a_running_cluster_without_state_is_not_destroyed(server: Server, state: Path) -> None:
     for clients in (server.clients, {"talos": Talosconfig("theirs", (server.url,))}):
         with pytest.raises(CannotPlan, match="state_dir="):
-            CLUSTER.bind(Target.for_loopback(state), **clients).plan(**options)
+            CLUSTER.bind(Target.for_loopback(state), **clients).plan(destroy=True)
+
+
+def test_the_plan_for_a_running_cluster_without_state_only_checks(
+    server: Server, state: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    writes: list[Handler] = []
+    for verb in ("POST", "PUT", "PATCH", "DELETE"):
+        monkeypatch.setattr(Handler, f"do_{verb}", lambda request: writes.append(request), raising=False)
+    target = Target.for_loopback(state)
+    live = CLUSTER.bind(target, **server.clients)
+    plan = live.plan()
+    assert dict(plan.to_frame().action) == {"kubernetes/api": "unchanged", "kubernetes/nodes": "unchanged"}
+    assert "state_dir=" in repr(plan) and "import --live" in repr(plan)
+    assert plan.apply(progress=False).state == "done"
+    assert not writes and not any("coordination" in path for path, _ in server.requests)
+    with Connections.read_only(target, CLUSTER.name) as connections:
+        assert not connections.strongbox.names()
+
+    server.nodes.pop()
+    failing = live.plan()
+    assert CLUSTER.machines[-1].name in failing.notes[-1] and "1 wait" in summary(failing.plan)
+    with pytest.raises(CannotPlan, match="kubernetes="):
+        CLUSTER.bind(target, vault=server.clients["vault"]).plan()
 
 
 def test_a_plan_is_checked_for_clients_and_node_names(server: Server, state: Path) -> None:

@@ -151,7 +151,7 @@ def test_a_lost_reply_under_a_token_is_repeated_and_makes_one(lab: Lab) -> None:
 
 
 def test_a_create_without_the_token_it_could_take_is_refused_by_us(lab: Lab) -> None:
-    with pytest.raises(ValueError, match="client token"):
+    with pytest.raises(ValueError, match="requires ClientToken"):
         session(lab).call("ec2", "create_route_table", VpcId="vpc-00000000000000000")
     assert len(lab.cloud.log) == 0
 
@@ -317,7 +317,7 @@ def test_the_embedded_cloud_never_sees_real_credentials_or_proxies(
     "url", ["http://10.20.1.11:5000", "https://ec2.us-east-1.amazonaws.com", "http://example.org"]
 )
 def test_an_endpoint_off_this_machine_is_refused(url: str) -> None:
-    with pytest.raises(NotLoopback, match="not on this machine"):
+    with pytest.raises(NotLoopback, match="not local"):
         AwsSession("us-east-1", endpoint_url=url)
 
 

@@ -21,7 +21,7 @@ def test_a_pair_longer_than_any_pipe_is_taken_whole() -> None:
 def test_a_key_of_another_certificate_is_refused_and_holds_nobody_up() -> None:
     authority = pki.authority()
     one, other = authority.issue("one", ()), authority.issue("other", ())
-    with pytest.raises(ValueError, match="no pair"):
+    with pytest.raises(ValueError, match="does not match"):
         load_pair(ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), one.certificate, other.key + b"\n" * 1_000_000)
 
 

@@ -215,9 +215,7 @@ def test_the_official_client_asks_with_the_same_credentials(api: KubernetesApi) 
 
 
 def test_wait_for_says_what_it_waited_for(api: KubernetesApi) -> None:
-    with pytest.raises(
-        KubernetesError, match=r"waited 0\.3 s in vain for the pod to run \(0 Pod seen\)"
-    ) as caught:
+    with pytest.raises(KubernetesError, match=r"0\.3 s .* the pod to run \(0 Pod found\)") as caught:
         api.wait_for(
             bool, 0.3, api_version="v1", kind="Pod", namespace="default", what="the pod to run", every_s=0.05
         )
@@ -317,14 +315,14 @@ def test_a_client_of_the_api_shows_nothing_and_writes_no_file(
 
 @pytest.mark.parametrize("text", ["[]", "{", "clusters: []", ""])
 def test_text_that_is_no_kubeconfig_is_refused(text: str) -> None:
-    with pytest.raises(KubernetesError, match="this is no kubeconfig"):
+    with pytest.raises(KubernetesError, match="invalid kubeconfig"):
         connect(Secret(text))
 
 
 def test_a_kubeconfig_without_credentials_in_it_is_refused(servers: Servers) -> None:
     config = servers.kubeconfig()
     config["users"][0]["user"] = {"exec": {"command": "some-program"}}
-    with pytest.raises(KubernetesError, match="neither a certificate nor a token"):
+    with pytest.raises(KubernetesError, match="certificate nor a token"):
         connect(Secret(json.dumps(config)))
 
 

@@ -54,7 +54,7 @@ def test_a_query_over_a_time_goes_out_as_prometheus_wants_it(port: int) -> None:
 def test_a_refusal_is_told_from_silence_and_neither_tells_the_password(port: int) -> None:
     with pytest.raises(MetricsError, match=r"HTTP 400.*parse error") as refused:
         list(query_range(f"http://me:horse@127.0.0.1:{port}", "up{", 0.0, 1.0, 1.0))
-    with pytest.raises(MetricsError, match="does not answer") as nobody:
+    with pytest.raises(MetricsError, match="unreachable") as nobody:
         list(query_range("http://me:horse@127.0.0.1:9", "up", 0.0, 1.0, 1.0))
     assert (refused.value.silent, nobody.value.silent) == (False, True)
     assert "horse" not in f"{refused.value} {nobody.value}"

@@ -59,12 +59,12 @@ def test_a_link_to_a_folder_is_replaced_too(tmp_path: Path) -> None:
 
 def test_a_pipe_is_refused_and_not_waited_for(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "pipe")
-    with pytest.raises(InputError, match="no ordinary file"):
+    with pytest.raises(InputError, match="not a regular file"):
         private_file.write(tmp_path / "pipe", "x")
 
 
 def test_what_cannot_be_written_is_said_with_its_place(tmp_path: Path) -> None:
-    with pytest.raises(InputError, match="nowhere/secret: this cannot be written: No such file"):
+    with pytest.raises(InputError, match="nowhere/secret: cannot be written: No such file"):
         private_file.write(tmp_path / "nowhere" / "secret", "x")
 
 

@@ -59,8 +59,8 @@ def test_a_fingerprint_is_one_and_belongs_to_an_address(tmp_path: Path) -> None:
     assert Target.load(written(tmp_path, fingerprints=named)).fingerprints == named
     for wrong, said in (
         ({"worker-1": "A" * 43 + "="}, "'worker-1' is none"),
-        ({"10.40.0.11": "AA:BB"}, r"10\.40\.0\.11 is no SHA-256 in base64"),
-        (["A"], "is a map from addresses"),
+        ({"10.40.0.11": "AA:BB"}, r"10\.40\.0\.11 .* SHA-256"),
+        (["A"], "`fingerprints` must map"),
     ):
         with pytest.raises(InputError, match=said):
             Target.load(written(tmp_path, fingerprints=wrong))
@@ -79,7 +79,7 @@ def test_a_fingerprint_is_one_and_belongs_to_an_address(tmp_path: Path) -> None:
     ids=str,
 )
 def test_what_is_not_on_this_machine_is_never_called_embedded(change: dict[str, Any], tmp_path: Path) -> None:
-    with pytest.raises(InputError, match="says that it is not real"):
+    with pytest.raises(InputError, match="`real` is false"):
         Target.load(written(tmp_path, **change))
 
 
@@ -87,7 +87,7 @@ def test_the_embedded_cluster_never_leads_beyond_this_machine(tmp_path: Path) ->
     target = Target.for_loopback(tmp_path)
     assert target.dial("10.20.1.11") == "127.20.1.11"
     for beyond in ("192.168.1.4", "omni.example"):
-        with pytest.raises(NoTarget, match="nothing beyond this machine"):
+        with pytest.raises(NoTarget, match="outside the embedded"):
             target.dial(beyond)
 
 
@@ -244,7 +244,7 @@ def test_a_host_that_is_silent_is_waited_for_once_and_not_for_each_machine(
     rule = ReachRule("10.0.0.0/8", "jump", "bastion")
     with closing(Jump(rule, Target.for_loopback(tmp_path), "hybrid", clock.now)) as way:
         for number in (11, 12, 13, 11):
-            with pytest.raises(NoWay, match="no way through bastion: Connection timed out"):
+            with pytest.raises(NoWay, match="jump host bastion: Connection timed out"):
                 way.address(f"{network(9)}.1.{number}")
         assert len(tried()) == 1
         clock.sleep(AGAIN_S + 1)

@@ -197,7 +197,7 @@ def test_who_shows_another_certificate_is_told_nothing(stranger: tuple[int, str,
                 made.sendall(b"every key")
             until(lambda n=heard: told and told[-1] == n, "he was told what he may know")  # type: ignore[misc]
         assert one.refused == (meant != his)
-        assert (f"it shows the certificate {his}, not {meant}" in one.problem) == one.refused
+        assert (f"fingerprint is {his}, not {meant}" in one.problem) == one.refused
         one.close()
 
 

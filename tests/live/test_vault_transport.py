@@ -79,7 +79,7 @@ def dial(server: Server, name: str) -> Dial:
 def test_a_server_that_is_not_trusted_says_how_it_is_and_sees_no_token(server: Server) -> None:
     with VaultClient("https://vault-1:8200", token=TOKEN, dial=dial(server, "vault-1")) as client:
         assert client.health().active
-        with pytest.raises(VaultError, match="nothing secret is sent to it") as caught:
+        with pytest.raises(VaultError, match="no secret was sent") as caught:
             client.read("sys/mounts")
     assert (server.tokens, caught.value.kind) == ([None], "unreachable")
 

@@ -11,6 +11,7 @@ import pytest
 from typer.testing import CliRunner
 
 import own_time
+from meshlab.api.live.binding import bind
 from meshlab.cli import app
 from meshlab.live.secret import Secret
 from meshlab.live.talos.errors import TalosError
@@ -75,7 +76,7 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
         renewed(load(spec), where, words)
         found = running(config, Target.load(where))
         other = replace(found, secrets=replace(found.secrets, cluster_id="another's"))
-        with pytest.raises(InputError, match="are here already"):
+        with pytest.raises(InputError, match="already holds secrets"):
             keep(other, load(spec), Target.load(where))
 
     def renewed(topology: Topology, where: Path, words: list[str]) -> None:
@@ -106,7 +107,10 @@ def test_a_running_cluster_is_imported_and_worked_on_but_not_made_anew(
                 assert "kubelet" in client.service_list()
         assert len(plan_reboot(topology, target, ["worker-1"]))
         own_time.until(lambda: plan_bringup(topology, target).empty, "an empty plan")
-        with pytest.raises(CannotPlan, match="was adopted: whoever made it takes it away too"):
+        elsewhere = replace(target, directory=tmp_path / "no-state")
+        checks = plan_bringup(topology, bind(topology, elsewhere, talos=tmp_path / "talosconfig").target)
+        assert checks.actions == {"talos/etcd-voters": "unchanged"}
+        with pytest.raises(CannotPlan, match="was imported"):
             destroy(topology, target)
 
     asyncio.run(story())
@@ -117,7 +121,7 @@ def test_who_cannot_tell_enough_is_named(target: Target) -> None:
     with pytest.raises(InputError, match="cannot connect"):
         running(config, target)
     omni = Talosconfig("theirs", ("https://omni.example",), identity="ana", cluster="theirs")
-    with pytest.raises(InputError, match="leads through Omni"):
+    with pytest.raises(InputError, match="through Omni"):
         running(omni, target)
     with pytest.raises(SecretsBundleError, match="is missing"):
         SecretsBundle.from_configuration(Secret("machine: {token: a.b}\ncluster: {id: a}", name="a worker's"))

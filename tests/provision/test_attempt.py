@@ -122,7 +122,9 @@ def test_what_was_not_done_after_all_is_written_down_as_such_and_done(bench: Ben
         is Outcome.DONE
     )
     assert bench.told() == [Kind.INTENT, Kind.FAILED, Kind.NEVER_HAPPENED, Kind.INTENT, Kind.RESULT]
-    assert {"cannot look yet: dark", "cannot look yet: busy"} <= {row.text for row in bench.journal.records()}
+    assert {"cannot check the current state yet: dark", "cannot check the current state yet: busy"} <= {
+        row.text for row in bench.journal.records()
+    }
 
 
 @pytest.mark.parametrize(
@@ -192,7 +194,7 @@ def test_a_failure_ends_what_needs_it_and_nothing_else_and_all_failures_are_name
     plan = plan_of(*steps, bench.step("c", below, "a"), bench.step("d", beside))
     assert bench.run(plan) is Outcome.FAILED
     assert (len(below.tokens), len(beside.tokens)) == (0, 1)
-    assert bench.said in ("no; failed too: a", "no; failed too: b")
+    assert bench.said in ("no; also failed: a", "no; also failed: b")
 
 
 @pytest.mark.parametrize(("look", "taken"), [(Found({"id": "it"}), True), (Absent(), False)])
@@ -212,7 +214,7 @@ def test_an_error_that_no_step_foresaw_is_in_the_journal_in_our_own_words_only(
     assert bench.run(plan_of(bench.step("a", Script(calls=[trouble])))) is Outcome.FAILED
     assert bench.told() == [Kind.INTENT, Kind.FAILED]
     own = isinstance(trouble, LiveError)
-    assert (str(trouble) in bench.said, "an unforeseen ValueError at test_attempt.py" in bench.said) == (
+    assert (str(trouble) in bench.said, "unexpected ValueError at test_attempt.py" in bench.said) == (
         own,
         not own,
     )
@@ -223,7 +225,7 @@ def test_each_failed_call_is_written_down_and_said_before_it_is_tried_again(benc
     assert bench.run(plan_of(bench.step("a", script))) is Outcome.DONE
     rows = [(row.kind, row.text, row.request_id) for row in bench.journal.records() if row.step == "a"]
     assert rows == [
-        (Kind.PROGRESS, "cannot look yet: slow", ""),
+        (Kind.PROGRESS, "cannot check the current state yet: slow", ""),
         (Kind.INTENT, "Make a", ""),
         (Kind.FAILED, "busy", "request-1"),
         (Kind.PROGRESS, "busy", ""),
@@ -246,10 +248,10 @@ def test_what_may_be_repeated_is_sent_again_only_by_the_run_whose_token_it_had(
     ("look", "intent", "kind", "text"),
     [
         (Absent("it is not listed"), "ensure", Kind.NEVER_HAPPENED, "it is not listed"),
-        (Absent(), "ensure", Kind.NEVER_HAPPENED, "it is not there, and reads have had time to show it"),
+        (Absent(), "ensure", Kind.NEVER_HAPPENED, "not found, even after waiting for eventual consistency"),
         (Found(), "ensure", Kind.ADOPTED, "found by name a"),
-        (Found(), "remove", Kind.NEVER_HAPPENED, "it is still there"),
-        (Absent(), "remove", Kind.ADOPTED, "it is gone"),
+        (Found(), "remove", Kind.NEVER_HAPPENED, "the resource still exists"),
+        (Absent(), "remove", Kind.ADOPTED, "the resource was removed"),
     ],
 )
 def test_the_journal_says_what_became_of_an_earlier_runs_call_and_how_that_is_known(

@@ -141,7 +141,7 @@ def test_an_irreversible_step_that_nothing_shows_is_left_to_a_person(
     again = start_or_attach(plan, cluster, target, runner=fake_runner)
 
     assert again.wait() is Outcome.NEEDS_YOU
-    assert "may have happened" in again.text
+    assert "outcome is unknown" in again.text
     assert world.created("init") == 1
 
 

@@ -99,7 +99,7 @@ def test_an_irreversible_step_that_a_record_says_was_done_is_refused(world: Worl
     assert carry(second, target) is Outcome.NEEDS_YOU
     with journal_of(target) as journal:
         text = journal.runs()[-1].text
-    assert "cannot be done twice" in text
+    assert "cannot be repeated" in text
     assert world.created("boot") == 1
 
 
@@ -137,7 +137,7 @@ def test_no_secret_reaches_plan_journal_log_or_exception(
         approval = approve(plan, phrase(plan), journal)
     run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
     assert run.wait() is Outcome.FAILED
-    assert "unforeseen ValueError" in run.text
+    assert "unexpected ValueError" in run.text
     again = start_or_attach(plan, cluster, target, runner=fake_runner)
     assert again.wait() is Outcome.DONE
     shown = repr(again.records()) + again.text + repr(again.results())
@@ -176,7 +176,7 @@ def test_an_approval_is_for_one_plan_once_and_not_for_ever(
         old = approve(plan, phrase(plan), journal, lifetime_s=-1)
         with pytest.raises(NotApproved, match="another plan"):
             start_or_attach(other, cluster, target, approval)
-        with pytest.raises(NotApproved, match="too old"):
+        with pytest.raises(NotApproved, match="expired"):
             start_or_attach(plan, cluster, target, old)
         assert journal.use_approval(approval.nonce, plan.hash, "apply", "r")
         assert not journal.use_approval(approval.nonce, plan.hash, "apply", "r")

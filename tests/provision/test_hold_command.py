@@ -57,7 +57,7 @@ def test_a_run_that_waits_for_what_never_comes_is_ended_and_another_plan_may_run
 
     waiting = begin(plan_of(step(world.path, "gate", "slow")))
     until(lambda: any(row.kind is Kind.PROGRESS for row in waiting.records()), "it waits")
-    with pytest.raises(RunStillOpen, match="--end"):
+    with pytest.raises(RunStillOpen, match="--stop"):
         begin(small_plan(world.path))
     hold(data_file("reference.yaml"), where, end=True)
     other = begin(small_plan(world.path))

@@ -44,7 +44,7 @@ class Contradiction(Named):
 def test_who_does_not_answer_is_neither_there_nor_to_be_created(world: World, target: Target) -> None:
     plan = compare(plan_of(step(world.path, "machine", "silent")), context(target))
     assert plan.actions == {"machine": Action.UNREACHABLE}
-    assert plan.reasons == {"machine": "not looked at (no answer from 10.0.0.1)"}
+    assert plan.reasons == {"machine": "not checked (no answer from 10.0.0.1)"}
     assert [s.id for s in plan.unseen] == ["machine"]
 
 
@@ -101,8 +101,8 @@ def test_secrets_are_compared_and_never_shown() -> None:
         text(CONFIG.format(token="canary3", key="canary4")),
     )
     assert list(map(str, found)) == [
-        "machine.ca.key is another (not shown)",
-        "machine.token is another (not shown)",
+        "machine.ca.key differs (value hidden)",
+        "machine.token differs (value hidden)",
     ]
 
 
@@ -111,7 +111,7 @@ def test_a_document_more_or_less_is_named_and_what_the_plan_does_not_set_is_not_
     live = CONFIG.format(token="t", key="k").replace("type: worker", "type: worker, env: {PASS: canary}")
     assert list(map(str, config_drift(text(wanted), text(live)))) == [
         "config document HostnameConfig is missing",
-        "machine.env is set, which the plan does not do",
+        "machine.env is set, but is not in the plan",
     ]
 
 

@@ -214,7 +214,8 @@ class Cluster(Analyses):
     def plan(self, **options: Any) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
 
-        On an unbound cluster the plan is a preview that cannot be applied.
+        On an unbound cluster the plan is a preview that cannot be applied. On a running cluster without
+        meshlab state, the default plan only runs checks.
 
         Parameters
         ----------

@@ -29,7 +29,7 @@ def load_pair(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
     except OSError as error:
         # Where the texts are at fault, ssl raises its own kind, or tells that nobody can seek in a pipe.
         if isinstance(error, ssl.SSLError) or error.errno == errno.ESPIPE:
-            raise ValueError("this certificate and this key are no pair") from None
+            raise ValueError("the certificate does not match the private key") from None
         raise
 
 

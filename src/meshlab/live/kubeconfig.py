@@ -57,9 +57,9 @@ class Kubeconfig:
                 Secret(str(user.get("token", "")), name="token"),
             )
         except (KeyError, TypeError, ValueError, AttributeError) as error:
-            raise ValueError(f"this is no kubeconfig ({type(error).__name__})") from None
+            raise ValueError(f"invalid kubeconfig ({type(error).__name__})") from None
         if not found.token and not (found.certificate and found.key):
-            raise ValueError("this kubeconfig has neither a certificate nor a token in it")
+            raise ValueError("the kubeconfig has neither a client certificate nor a token")
         return found
 
     @property
@@ -83,7 +83,7 @@ class Kubeconfig:
         try:
             context = ssl.create_default_context(cadata=self.authority or None)
         except ssl.SSLError:
-            raise ValueError("the authority of this kubeconfig is none") from None
+            raise ValueError("the kubeconfig has an invalid CA certificate") from None
         if self.certificate:
             load_pair(context, self.certificate.encode(), self.key.reveal_bytes())
         return context

@@ -261,7 +261,7 @@ class KubernetesApi(Transport):
             return int(answer.status) == 200
         except ValueError:
             known = ", ".join(self._hosts)
-            raise KubernetesError(f"{host} is none of this cluster's API servers ({known})") from None
+            raise KubernetesError(f"{host} is not one of this cluster's API servers ({known})") from None
         except (LiveError, urllib3.exceptions.HTTPError):
             return False
 
@@ -421,7 +421,7 @@ class KubernetesApi(Transport):
         while True:
             try:
                 items = self.list(api_version, kind, namespace, labels=labels, fields=fields)
-                trouble = f"{len(items)} {kind} seen"
+                trouble = f"{len(items)} {kind} found"
                 if predicate(items):
                     return items
             except KubernetesError as error:
@@ -431,7 +431,7 @@ class KubernetesApi(Transport):
             if time.monotonic() + every_s > end:
                 wanted = what or f"{kind} {name or labels or 'as wanted'}"
                 raise KubernetesError(
-                    f"waited {deadline_s:g} s in vain for {wanted} ({trouble})", 0, "Timeout"
+                    f"timed out after {deadline_s:g} s waiting for {wanted} ({trouble})", 0, "Timeout"
                 )
             time.sleep(every_s)
 

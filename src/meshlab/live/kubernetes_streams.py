@@ -48,7 +48,7 @@ def run(api: KubernetesApi, namespace: str, pod: str, container: str, command: S
     ended = json.loads(written[_STATUS] or "{}")
     if ended.get("status") != "Success":
         said = written[_ERRORS].decode(errors="replace").strip()
-        why = said or ended.get("message") or "the connection ended before the command did"
+        why = said or ended.get("message") or "the connection closed before the command finished"
         raise KubernetesError(f"{command[0]} in {pod}: {why}", 400, str(ended.get("reason", "")))
     return written[_OUT]
 

@@ -229,7 +229,7 @@ class Transport:
         if query:
             path += "?" + urlencode(query)
         data = None if body is None else json.dumps(body).encode()
-        failure = KubernetesError(f"no Kubernetes API server finished its answer to {method} {path}")
+        failure = KubernetesError(f"no Kubernetes API server sent a complete response to {method} {path}")
         for _ in range(len(self._servers)):
             status, response = self._open(method, path, data, content_type, None)
             try:

@@ -61,10 +61,10 @@ def etcd_metrics(
             preload_content=False,
         )
         if answer.status != 200:
-            raise MetricsError(f"etcd on {address} answers with HTTP {answer.status}")
+            raise MetricsError(f"etcd on {address} returned HTTP {answer.status}")
         yield from answer.stream(_PART)
     except urllib3.exceptions.HTTPError as error:
-        raise MetricsError(f"etcd on {address} gives no metrics: {_cause(error)}", silent=True) from None
+        raise MetricsError(f"cannot read etcd metrics on {address}: {_cause(error)}", silent=True) from None
     finally:
         pool.clear()
 
@@ -88,10 +88,10 @@ def query_range(
             f"{url.rstrip('/')}/api/v1/query_range", params=asked, timeout=timeout_s, stream=True
         ) as answer:
             if answer.status_code != 200:
-                raise MetricsError(f"Prometheus answers with HTTP {answer.status_code}: {answer.text[:200]}")
+                raise MetricsError(f"Prometheus returned HTTP {answer.status_code}: {answer.text[:200]}")
             yield from answer.iter_content(_PART)
     except requests.RequestException as error:
-        raise MetricsError(f"Prometheus does not answer: {_cause(error)}", silent=True) from None
+        raise MetricsError(f"Prometheus is unreachable: {_cause(error)}", silent=True) from None
 
 
 def _cause(error: Exception) -> str:

@@ -19,8 +19,8 @@ def write(path: Path, text: str) -> None:
         There is a folder or another thing that is no file, or it cannot be written; nothing is changed then.
     """
     if not path.is_symlink() and path.exists() and not path.is_file():
-        what = "a folder" if path.is_dir() else "no ordinary file"
-        raise InputError.single(path, f"this is {what}, and a file is to be written", "name a file in it")
+        what = "a directory" if path.is_dir() else "not a regular file"
+        raise InputError.single(path, f"the output path is {what}", "specify a file path")
     fresh = path.with_name(f".{path.name}.{secrets.token_hex(4)}")
     flags = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW | os.O_CLOEXEC
     try:
@@ -30,4 +30,4 @@ def write(path: Path, text: str) -> None:
     except OSError as error:
         with contextlib.suppress(OSError):
             fresh.unlink()
-        raise InputError.single(path, f"this cannot be written: {error.strerror or error}") from None
+        raise InputError.single(path, f"cannot be written: {error.strerror or error}") from None

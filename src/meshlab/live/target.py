@@ -19,11 +19,11 @@ from meshlab.model.reading import read_json
 
 
 class NoTarget(MeshlabError):
-    """The target that was named is not there, or none was chosen."""
+    """The target does not exist, or none was chosen."""
 
 
 class NotRunning(LiveError):
-    """The embedded cluster that was named is there, but what ran it has ended."""
+    """The embedded cluster's supervisor has exited."""
 
 
 _RUNNING = "running"
@@ -162,13 +162,15 @@ class Patience:
             A name is unknown, or a time is no number of seconds over zero.
         """
         if not isinstance(data, Mapping):
-            raise ValueError(f"patience is a map of seconds, not {str(data)[:60]!r}")
+            raise ValueError(f"`patience` must map timeout names to seconds, got {str(data)[:60]!r}")
         known = {f.name for f in fields(cls)}
         for name, value in data.items():
             if name not in known:
-                raise ValueError(f"there is no patience {name[:40]!r}; there are {', '.join(sorted(known))}")
+                raise ValueError(
+                    f"unknown `patience` timeout {name[:40]!r}; known: {', '.join(sorted(known))}"
+                )
             if isinstance(value, bool) or not isinstance(value, (int, float)) or not 0 < value < 1e9:
-                raise ValueError(f"patience {name} is no number of seconds: {str(value)[:40]!r}")
+                raise ValueError(f"timeout patience.{name} must be seconds above 0, got {str(value)[:40]!r}")
         return replace(cls(), **{name: float(value) for name, value in data.items()})
 
 
@@ -184,26 +186,29 @@ _INFERRED: Any = _Inferred()
 
 @dataclass(frozen=True)
 class Target:
-    """Where the live systems are and how to reach them; holds no secret.
+    """The location of the live systems and how to connect to them. Contains no secrets.
 
     Parameters
     ----------
     name
         ``embedded``, ``live`` or the stem of a file.
     directory
-        Where this target keeps its clusters' journals and strongboxes.
+        Directory for each cluster's journal and secret store.
+    region, aws_profile, aws_endpoint, omni_endpoint
+        AWS region and profile, the URL of an AWS emulator, and Omni's URL.
+    dial_rules, patience
+        Address translations between networks; polling intervals and timeouts in seconds.
     real
-        Whether work on it costs money and touches machines of others. Only the embedded cluster is not, and it lies on
-        this machine: everything that such a target leads to is a loopback address, whatever its file says.
+        Whether this is real infrastructure. If False, only loopback addresses are contacted.
         If omitted, the target is real unless it has the embedded cluster's name, dial rule and loopback endpoints.
     reach
-        How machines are reached, by network, the first that fits; what none is about is reached at its own address.
+        Access method per network. The first matching rule applies; other machines are contacted directly.
     mode
-        How clusters are brought up there where nobody says: ``omni`` or ``direct``; empty: as their spec has it.
+        Default bring-up mode, ``omni`` or ``direct``. If empty, the spec decides.
     fingerprints
-        Of machines without a configuration, by address, as their consoles name them; who shows another gets none.
+        Console certificate fingerprints by address. A machine in maintenance mode that differs is not configured.
     kubeconfig, vault_token_file
-        Files with credentials that may do less than those of the strongbox, and are used in their place.
+        Files with restricted credentials, used instead of those in the secret store.
     clients
         The user's own client objects, used instead of clients built from this target. They exist only in this
         process: they are not saved, shown or compared.
@@ -230,39 +235,23 @@ class Target:
             object.__setattr__(self, "real", not _is_embedded(self))
 
     def dial(self, address: str) -> str:
-        """Gives the address to connect to for one of a machine, as the rules translate it.
-
-        Raises
-        ------
-        NoTarget
-            The target is the embedded cluster, and this address is none of it.
-        """
+        """Return a machine's address after `dial_rules`; raise `NoTarget` if it leaves an embedded cluster."""
         found = next((to for rule in self.dial_rules if (to := rule.apply(address)) is not None), address)
         if not self.real and not _on_this_machine(found):
-            raise NoTarget(
-                f"{address} is no address of the embedded cluster: nothing beyond this machine is touched"
-            )
+            raise NoTarget(f"refusing to connect to {address}: outside the embedded cluster")
         return found
 
     def way_to(self, address: str) -> ReachRule:
-        """Gives how a machine is reached."""
+        """Return the `reach` rule for an address."""
         return next((rule for rule in self.reach if rule.holds_for(address)), ReachRule("0.0.0.0/0"))
 
     def cluster_directory(self, cluster: str) -> Path:
-        """Gives the directory of one cluster's journal, strongbox and runs on this target."""
+        """Return the directory of a cluster's journal, secret store and runs on this target."""
         return self.directory / "clusters" / cluster
 
     @classmethod
     def embedded(cls, state_dir: str | Path | None = None) -> Target:
-        """Gives the embedded cluster that runs on this machine.
-
-        Reads ``target.json`` in its state directory, which its supervisor writes once everything listens.
-
-        Raises
-        ------
-        NoTarget
-            No embedded cluster is up there.
-        """
+        """Return the embedded cluster's target from ``target.json`` in `state_dir`; raise `NoTarget` if absent."""
         directory = Path(state_dir) if state_dir else state_root() / "embedded"
         path = directory / "target.json"
         if not path.exists():
@@ -271,51 +260,48 @@ class Target:
 
     @classmethod
     def live(cls, *, region: str = "us-east-1", profile: str = "") -> Target:
-        """Gives the real systems: AWS through the credentials of `profile`, every address as it is.
-
-        Never a default: whoever means the real thing says so.
-        """
+        """Return a target for real infrastructure, using the AWS `profile` and untranslated addresses."""
         return cls(name="live", directory=state_root() / "live", region=region, aws_profile=profile)
 
     @classmethod
     def named(cls, name: str, *, region: str = "us-east-1") -> Target:
-        """Gives the target that a person named on the command line: ``embedded``, ``live`` (there) or a file."""
+        """Return the target for a ``--target`` value: ``embedded``, ``live`` (in `region`) or a file path."""
         if name == "embedded":
             return cls.embedded()
         if name == "live":
             return cls.live(region=region)
         path = Path(name)
         if not path.exists():
-            raise NoTarget(f"{name!r} is no target: say `embedded`, `live`, or the path of a target file")
+            raise NoTarget(f"unknown target {name!r}: use `embedded`, `live`, or the path of a target file")
         return cls.load(path)
 
     @classmethod
     def load(cls, path: str | Path) -> Target:
-        """Gives the target written in a JSON file.
+        """Read a target from a JSON file.
 
         Raises
         ------
         InputError
-            It is none; says what in it makes no sense.
+            The file is not a valid target.
         NotRunning
-            It is an embedded cluster whose supervisor has ended, so that nothing of it would answer.
+            The file describes an embedded cluster whose supervisor has exited.
         """
         found = cls._read(Path(path))
         if not found.real and ended(found.directory):
             raise NotRunning(
-                f"the embedded cluster of {found.directory} is not running: its supervisor ended without taking it "
-                "down; `meshlab emulate up` begins a new one, `meshlab emulate down` removes what is left"
+                f"the embedded cluster in {found.directory} is not running: its supervisor exited unexpectedly; run"
+                " `meshlab emulate up` to start a new one, or `meshlab emulate down` to clean up"
             )
         return found
 
     @classmethod
     def _read(cls, path: Path) -> Target:
-        hint = "it is written by `meshlab emulate up`"
+        hint = "see docs/reference/target.md; `meshlab emulate up` writes an example"
         data = read_json(path, hint)
         version = check_document("target", data, path)
         try:
             if not isinstance(data, dict):
-                raise ValueError("a target is an object with a name")
+                raise ValueError("expected a JSON object with a `name` key")
             if "format" in data and version is None:
                 raise ValueError(f"unknown format {str(data['format'])[:40]!r}")
             known = [*(f.name for f in fields(cls) if f.name != "clients"), "format"]
@@ -344,7 +330,7 @@ class Target:
             raise InputError.single(path, f"not a target file: {error}", hint) from None
 
     def save(self, path: str | Path) -> None:
-        """Writes the target as JSON, whole or not at all."""
+        """Write the target to a JSON file atomically."""
         path = Path(path)
         data = asdict(replace(self, clients=None)) | {"directory": str(self.directory)}
         del data["clients"]
@@ -355,7 +341,7 @@ class Target:
 
     @classmethod
     def for_loopback(cls, directory: Path, **settings: Any) -> Target:
-        """Gives an embedded target by hand: addresses of 10/8 are dialled in 127/8, waits are short."""
+        """Return an embedded target with short timeouts that maps 10.0.0.0/8 to 127.0.0.0/8."""
         given: dict[str, Any] = {
             "name": "embedded",
             "dial_rules": (DialRule("10.0.0.0/8", "127.0.0.0/8"),),
@@ -382,9 +368,9 @@ _SSH_HOST = re.compile(r"|(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?[A-Za-z0-9][A-Za-z0-
 def _text(data: Mapping[str, Any], key: str, form: re.Pattern[str], default: str | None = None) -> str:
     value = data.get(key, default)
     if value is None:
-        raise ValueError(f"it has no {key}")
+        raise ValueError(f"missing key {key}")
     if not isinstance(value, str) or not form.fullmatch(value):
-        raise ValueError(f"{key} is {str(value)[:60]!r}")
+        raise ValueError(f"invalid {key}: {str(value)[:60]!r}")
     return value
 
 
@@ -397,59 +383,53 @@ def _file(data: Mapping[str, Any], key: str, beside: Path) -> str:
 def _flag(data: Mapping[str, Any], key: str, default: bool) -> bool:
     value = data.get(key, default)
     if not isinstance(value, bool):
-        raise ValueError(f"{key} is true or false, not {str(value)[:60]!r}")
+        raise ValueError(f"{key} must be true or false, got {str(value)[:60]!r}")
     return value
 
 
 def _listed(data: Mapping[str, Any], key: str) -> list[Any]:
     value = data.get(key, [])
     if not isinstance(value, list):
-        raise ValueError(f"{key} is no list: {str(value)[:60]!r}")
+        raise ValueError(f"{key} must be a list, got {str(value)[:60]!r}")
     return value
 
 
 def _rule(value: Any) -> DialRule:
     if not isinstance(value, dict) or set(value) != {"source", "to"}:
-        raise ValueError(f"a dial rule has `source` and `to`: {str(value)[:60]!r}")
+        raise ValueError(f"each of `dial_rules` needs exactly `source` and `to`, got {str(value)[:60]!r}")
     source, to = (ipaddress.ip_network(str(value[key])) for key in ("source", "to"))
     if source.version != to.version or source.num_addresses > to.num_addresses:
-        raise ValueError(f"{to} has no room for every address of {source}")
+        raise ValueError(f"network {to} cannot hold every address of {source}")
     return DialRule(str(value["source"]), str(value["to"]))
 
 
 def _reach_rule(value: Any) -> ReachRule:
     if not isinstance(value, dict) or not {"source", "by"} <= set(value) <= {"source", "by", "through"}:
         raise ValueError(
-            f"a rule of reach has `source`, `by` and, for a jump host or endpoints, `through`: {str(value)[:60]!r}"
+            f"a `reach` rule needs `source`, `by` and, for a jump host or endpoints, `through`; got {str(value)[:60]!r}"
         )
     rule = ReachRule(
         str(ipaddress.ip_network(str(value["source"]))), str(value["by"]), str(value.get("through", ""))
     )
     if rule.by not in ("private", "public", "jump", "endpoint"):
-        raise ValueError(
-            f"machines are reached by `private`, `public`, `jump` or `endpoint`, not {rule.by[:40]!r}"
-        )
+        raise ValueError(f"reach.by must be private, public, jump or endpoint, got {rule.by[:40]!r}")
     if rule.by == "endpoint":
         if not all(map(_HOST.fullmatch, rule.through.split(","))):
-            raise ValueError(
-                "`endpoint` goes `through` addresses or names of control planes, separated by commas"
-            )
+            raise ValueError("`by: endpoint` needs comma-separated control-plane hosts in `through`")
     elif (rule.by == "jump") != bool(rule.through) or not _SSH_HOST.fullmatch(rule.through):
-        raise ValueError(
-            "`jump`, and only that, needs the SSH host to go `through`: user@host or user@host:port"
-        )
+        raise ValueError("`by: jump` needs `through: user@host[:port]`; private and public take no `through`")
     return rule
 
 
 def _fingerprints(value: Any) -> dict[str, str]:
     if not isinstance(value, dict):
-        raise ValueError(f"fingerprints is a map from addresses to fingerprints, not {str(value)[:60]!r}")
+        raise ValueError(f"`fingerprints` must map IP addresses to fingerprints, got {str(value)[:60]!r}")
     for address, named in value.items():
         if not _is_address(address):
-            raise ValueError(f"fingerprints goes by the machines' addresses; {address[:40]!r} is none")
+            raise ValueError(f"`fingerprints` key {address[:40]!r} is not an IP address")
         if not isinstance(named, str) or not _FINGERPRINT.fullmatch(named):
             raise ValueError(
-                f"the fingerprint of {address} is no SHA-256 in base64, as its console names it: {str(named)[:60]!r}"
+                f"the fingerprint of {address} must be the base64 SHA-256 from its console, got {str(named)[:60]!r}"
             )
     return value
 
@@ -496,6 +476,6 @@ def _insist_on_this_machine(target: Target) -> None:
     ]
     beyond = [place for place in places if not _on_this_machine(place)]
     if beyond:
-        raise ValueError(f"it says that it is not real, but leads to {beyond[0]}, which is not this machine")
+        raise ValueError(f"`real` is false, but {beyond[0]} is not a loopback address")
     if not target.aws_endpoint:
-        raise ValueError("it says that it is not real, but has no aws_endpoint: it would use a real account")
+        raise ValueError("`real` is false, but without aws_endpoint a real AWS account would be used")

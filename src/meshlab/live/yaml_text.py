@@ -64,7 +64,7 @@ def load_all(text: str) -> list[Any]:
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         where = f"line {mark.line + 1}, column {mark.column + 1}: " if mark else ""
-        twice = "a key stands twice in one map" if isinstance(error, DuplicateKeyError) else None
+        twice = "duplicate key in a mapping" if isinstance(error, DuplicateKeyError) else None
         raise ValueError(f"{where}{twice or error.problem or 'not YAML'}") from None
     except YAMLError as error:
         raise ValueError(f"not YAML: {type(error).__name__}") from None

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import ExitStack, closing
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from ipaddress import ip_address
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -19,8 +19,11 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import ReachRule, Target, state_root
 from meshlab.model import InputError, LiveError, Machine, Topology
 from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.compare import only_checks, waits
+from meshlab.provision.notices import NO_STATE
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
+from meshlab.provision.run.attach import begun
 from meshlab.provision.systems.session import opened
 
 if TYPE_CHECKING:
@@ -68,8 +71,8 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
     if talosconfig.through_omni:
         raise InputError.single(
             "--live",
-            "this talosconfig leads through Omni, which gives nobody the keys of a cluster",
-            "import what `omnictl cluster template export` writes",
+            "this talosconfig connects through Omni, which does not expose cluster secrets",
+            "import the output of `omnictl cluster template export` instead",
         )
     with ExitStack() as stack:
         ways = stack.enter_context(closing(Ways(target, talosconfig.context)))
@@ -91,7 +94,7 @@ def running(talosconfig: Talosconfig, target: Target) -> Running:
             objects = _objects(kubeconfig, ways, masters)
             stated.insert(0, stated_in(json.dumps(objects), "cluster.json"))
         except LiveError as error:
-            silent.append(f"what runs on Kubernetes: {error}")
+            silent.append(f"Kubernetes workloads: {error}")
     return Running((*stated, Stated(members)), secrets, kubeconfig, tuple(silent))
 
 
@@ -107,7 +110,7 @@ def _members(
     """Gives the first machine that answers, and the members of the cluster as it knows them."""
     from meshlab.live.talos.resources import MEMBER
 
-    why = "it names no endpoint"
+    why = "the talosconfig has no endpoints"
     for address in dict.fromkeys(addresses):
         try:
             client = talos(address)
@@ -117,10 +120,8 @@ def _members(
             continue
         if specs:
             return client, tuple(map(_member, specs))
-        why = f"{address} knows no members: discovery is off there"
-    raise InputError.single(
-        "--live", why, "name a talosconfig of the role os:admin whose endpoints answer from here"
-    )
+        why = f"{address} lists no cluster members: Talos discovery is disabled"
+    raise InputError.single("--live", why, "use an os:admin talosconfig with reachable endpoints")
 
 
 def _member(spec: Any) -> Part:
@@ -129,19 +130,19 @@ def _member(spec: Any) -> Part:
     addresses = [str(ip_address(one.ip)) for one in spec.addresses]
     role = "control-plane" if spec.machine_type in _CONTROL_PLANE else "worker"
     said = {"address": addresses[0], "role": role}
-    return Part(Machine, spec.hostname.partition(".")[0], said, "the members of the cluster")
+    return Part(Machine, spec.hostname.partition(".")[0], said, "Talos cluster discovery")
 
 
 def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
     from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError
 
-    why = "no machine showed its configuration"
+    why = "no machine returned its Talos configuration"
     for text in configurations:
         try:
             return SecretsBundle.from_configuration(text)
         except SecretsBundleError as error:  # a worker has no keys
             why = str(error)
-    raise InputError.single("--live", why, "name a talosconfig of the role os:admin")
+    raise InputError.single("--live", why, "use a talosconfig with the os:admin role")
 
 
 def _objects(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> dict[str, Any]:
@@ -174,8 +175,8 @@ def keep(found: Running, topology: Topology, target: Target) -> None:
         if box.names() and not ours:
             raise InputError.single(
                 "--live",
-                f"the keys of a cluster {topology.name} are here already, in {target.directory}",
-                "give this one another name in the spec, or another target",
+                f"{target.directory} already holds secrets for a cluster named {topology.name}",
+                "rename this cluster in the spec, or use another target",
             )
         box.change(
             {
@@ -188,37 +189,21 @@ def keep(found: Running, topology: Topology, target: Target) -> None:
 
 
 def adopted(topology: Topology, target: Target) -> bool:
-    """Says whether others made a cluster that is worked on from here.
-
-    Raises
-    ------
-    CannotPlan
-        The user's clients belong to a running cluster that was neither created nor imported here. A bring-up would
-        replace its secrets, and a destroy would wipe machines that meshlab does not own.
-    """
+    """Return whether meshlab did not create the cluster: it was imported, or is bound without stored state."""
     with opened(target, topology.name) as context:
-        if context.connections.foreign:
-            raise CannotPlan(
-                f"the bound clients belong to a running cluster that has no state in {target.directory}, so meshlab"
-                " will not bring it up or destroy it. To create a new cluster, bind only aws= and omni=. If meshlab"
-                " created or imported this one, also pass its target or state_dir= to bind()"
-            )
-        return ADOPTED in context.strongbox
+        return context.connections.foreign or ADOPTED in context.strongbox
 
 
 def insist_on_our_own(topology: Topology, target: Target) -> None:
-    """Refuses to take a cluster away that others made.
-
-    Raises
-    ------
-    CannotPlan
-        It was adopted.
-    """
+    """Raise `CannotPlan` instead of destroying a cluster that meshlab did not create."""
+    with opened(target, topology.name) as context:
+        if context.connections.foreign:
+            raise CannotPlan(f"refusing to destroy {topology.name}: {NO_STATE}")
     if adopted(topology, target):
         raise CannotPlan(
-            f"{topology.name} was adopted: whoever made it takes it away too. What is done to a running cluster works:"
-            " --upgrade, --reboot, --retire, --rotate-ca, --save, --defragment, --mend-members, --mend-clocks,"
-            " --make-room, --recover"
+            f"{topology.name} was imported: destroy it with the tool that created it. Supported operations: --upgrade,"
+            " --reboot, --retire, --rotate-ca, --snapshot, --defragment, --repair-members, --sync-clocks,"
+            " --wipe-ephemeral, --recover"
         )
 
 
@@ -231,16 +216,16 @@ def look_after(draft: Draft) -> None:
     credentials = draft.add(
         "strongbox/talosconfig",
         "strongbox.talosconfig",
-        "See that our own credentials for the machines are good",
-        "They end after a year; new ones are issued here, without asking anybody.",
+        "Check meshlab's talosconfig and renew it if needed",
+        "The client certificate expires after a year and is reissued locally.",
         LOOK,
         settings={"endpoints": masters},
     )
     draft.add(
         "talos/etcd-voters",
         "talos.etcd-voters",
-        f"See that etcd has {len(masters)} voter{'s' if len(masters) > 1 else ''}",
-        "As many as the spec has masters.",
+        f"Check that etcd has {len(masters)} voter{'s' if len(masters) > 1 else ''}",
+        "Each control-plane node in the spec must be an etcd voter.",
         LOOK,
         credentials,
         settings={"control_plane": masters},
@@ -248,8 +233,8 @@ def look_after(draft: Draft) -> None:
     kubeconfig = draft.add(
         "talos/kubeconfig",
         "talos.kubeconfig",
-        "See that our own credentials for Kubernetes are good",
-        "They end after a year; a master issues new ones.",
+        "Check meshlab's kubeconfig and renew it if needed",
+        "The client certificate expires after a year; a control-plane node issues a new one.",
         LOOK,
         credentials,
         settings={"node": masters[0]},
@@ -257,8 +242,8 @@ def look_after(draft: Draft) -> None:
     api = draft.add(
         "kubernetes/api",
         "kubernetes.api",
-        "See that the Kubernetes API answers on every master",
-        "One that answers alone would be a single point of failure unseen.",
+        "Check that the Kubernetes API is ready",
+        "Every API server is checked, unless it is behind a shared endpoint or a bound client.",
         LOOK,
         kubeconfig,
         settings={"control_plane": masters},
@@ -266,9 +251,22 @@ def look_after(draft: Draft) -> None:
     draft.add(
         "kubernetes/nodes",
         "kubernetes.nodes",
-        "See that all machines are nodes that are Ready",
-        "Whoever made the cluster adds what the spec has more.",
+        "Check that every machine is a Ready node",
+        "Add missing nodes with the tool that created the cluster.",
         LOOK,
         api,
         settings={"machines": [machine.name for machine in topology.machines]},
     )
+
+
+def check_only(draft: Draft) -> None:
+    """Add the checks of `look_after` that the bound clients can run, without the steps that issue credentials."""
+    if other := begun(draft.target, draft.topology.name, lambda plan: not only_checks(plan)):
+        raise CannotPlan(f"applying checks here would abandon the unfinished run {other.run}, and {NO_STATE}")
+    look_after(draft)
+    bound = draft.target.clients.systems if draft.target.clients else ()
+    addresses = {"addresses": {machine.name: machine.address for machine in draft.topology.machines}}
+    checks = [step for step in draft.steps if waits(step) and step.system in bound]
+    draft.steps[:] = [replace(step, needs=(), settings={**step.settings, **addresses}) for step in checks]
+    if not draft.steps:
+        raise CannotPlan(f"nothing to check without talos= or kubernetes=, and {NO_STATE}")

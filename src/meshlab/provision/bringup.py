@@ -9,7 +9,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.meeting import stranded
 from meshlab.model.review.interface import names, stated
-from meshlab.provision.adopt import adopted, insist_on_our_own, look_after
+from meshlab.provision.adopt import adopted, check_only, insist_on_our_own, look_after
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
 from meshlab.provision.plan.plan import CHANGING, Action, Plan
 from meshlab.provision.plan.step import Step
@@ -49,8 +49,8 @@ class Drift:
         return bool(self.differences or self.unseen)
 
 
-_STRANGER = "it is no machine of the spec: `apply --retire` takes it out, with a spec that still has it"
-_MEMBER = "it is no master of the spec: `apply --mend-members` takes it out"
+_STRANGER = "not in the spec: to remove the node, run `apply --retire` with a spec that includes it"
+_MEMBER = "not a control-plane node in the spec: `apply --repair-members` removes it from etcd"
 
 
 def plan_bringup(
@@ -80,9 +80,9 @@ def plan_bringup(
     """
     ours = not adopted(topology, target)
 
-    def write(draft: Draft, _: Situation) -> None:
+    def write(draft: Draft, situation: Situation) -> None:
         if not ours:
-            return look_after(draft)
+            return check_only(draft) if situation.context.connections.foreign else look_after(draft)
         draft.revoke_root = revoke_root
         _need_ways(topology)
         _need_addresses(draft)
@@ -102,8 +102,8 @@ def _need_ways(topology: Topology) -> None:
     for machine in topology.machines:
         if stranded(topology, machine):
             raise CannotPlan(
-                f"{machine.name} has no way to any control-plane machine: there is no overlay, or both are behind NAT; "
-                "`meshlab review` says what would join them"
+                f"{machine.name} has no route to any control-plane node (no overlay, or both are behind NAT); run"
+                " `meshlab review` for fixes"
             )
 
 
@@ -112,8 +112,8 @@ def _need_addresses(draft: Draft) -> None:
     made_up = [m.name for m in draft.topology.machines if m not in draft.cloud and not stated(m, "address")]
     if draft.target.real and draft.mode == "direct" and made_up:
         raise CannotPlan(
-            f"the addresses of {names(made_up)} are assumed, not stated, and other machines may have them: say them in "
-            "the spec (machines: address) and delete their gap"
+            f"the addresses of {names(made_up)} were assumed on import and may belong to other hosts: set each"
+            " machine's `address` in the spec and delete its `gap` note"
         )
 
 
@@ -126,7 +126,7 @@ def destroy(
     fresh: bool = False,
     looked: bool = True,
 ) -> Plan:
-    """Gives the plan that leaves nothing of the cluster: in the order of facts live-bringup 1.10, proof included.
+    """Gives the plan that leaves nothing of the cluster: dependents first, then checks that it is gone.
 
     Parameters
     ----------
@@ -170,20 +170,20 @@ def drift(topology: Topology, target: Target, mode: Mode | None = None) -> Drift
         return Difference(step.id, step.title, str(plan.actions[step.id]), text)
 
     hidden = [
-        of(s, f"not looked at: it needs {plan.below[s.id]}, which is not there")
+        of(s, f"not checked: depends on {plan.below[s.id]}, which does not exist")
         for s in differs
         if s.id in plan.below
     ]
     return Drift(
         (
             *(
-                of(s, ": ".join(filter(None, (plan.reasons.get(s.id) or "it is not there", by.get(s.id)))))
+                of(s, ": ".join(filter(None, (plan.reasons.get(s.id) or "does not exist", by.get(s.id)))))
                 for s in differs
                 if s.id not in plan.below
             ),
-            *(Difference("kubernetes/nodes", f"The node {name}", "extra", _STRANGER) for name in extra),
+            *(Difference("kubernetes/nodes", f"Node {name}", "extra", _STRANGER) for name in extra),
             *(
-                Difference("talos/etcd-voters", f"The member {one.name} of etcd", "extra", _MEMBER)
+                Difference("talos/etcd-voters", f"etcd member {one.name}", "extra", _MEMBER)
                 for one in (roll.strangers if roll else ())
             ),
         ),

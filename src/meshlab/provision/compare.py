@@ -98,14 +98,9 @@ def _looked(plan: Plan, context: Context) -> dict[str, Look]:
                 looks[name] = look = future.result()
                 if isinstance(look, Found):
                     results[name] = look.result
-                elif isinstance(look, Absent) or (isinstance(look, Below) and _sure(look, absent)):
+                elif isinstance(look, Absent) or (isinstance(look, Below) and look.missing in absent):
                     absent.add(name)
     return looks
-
-
-def _sure(look: Below, absent: Collection[str]) -> bool:
-    """Whether what is below something missing cannot be there either: not where that was merely not seen."""
-    return look.missing in absent
 
 
 def _look(step: Step, context: Context) -> Look:
@@ -125,7 +120,7 @@ def _asked(step: Step, context: Context) -> Look:
     except StrongboxError:
         if step.intent == "remove":
             raise
-        return Below("the strongbox' credentials")
+        return Below("a credential in the secret store")
     except StepFailed as error:
         if error.silent or error.reaction == "retry":
             return Unreachable(str(error))
@@ -143,20 +138,20 @@ def _action(
             return Action.DELETE, look.reason
         raise StepFailed(f"{step.title}: {look.reason}", "needs-you")
     if isinstance(look, Unreachable):
-        return Action.UNREACHABLE, f"not looked at ({look.reason})"
+        return Action.UNREACHABLE, f"not checked ({look.reason})"
     if step.intent == "remove":
         there = isinstance(look, Found)
-        return (Action.DELETE, "") if there else (Action.UNCHANGED, "gone already")
+        return (Action.DELETE, "") if there else (Action.UNCHANGED, "already removed")
     if isinstance(look, Found):
         return (Action.CHANGE if look.differs else Action.UNCHANGED), look.reason
     if isinstance(look, Below):
         if before.get(look.missing) is Action.UNREACHABLE or (step.irreversible and step.id in ours):
-            return Action.UNREACHABLE, f"not looked at (it needs {look.missing}, which was not seen)"
+            return Action.UNREACHABLE, f"not checked (depends on {look.missing}, whose state is unknown)"
         return (Action.WAIT if waits(step) else Action.CREATE), ""
     if step.irreversible and step.id in ours:
         raise StepFailed(
-            f"{step.title}: the journal says that it was done in this life of the cluster, but nothing shows it"
-            f"{f' ({look.reason})' if look.reason else ''}. It cannot be done twice: restore what was lost from a"
+            f"{step.title}: the journal records this step as done, but its result is"
+            f" missing{f' ({look.reason})' if look.reason else ''}. The step cannot be repeated: restore from a"
             " snapshot, or destroy the cluster first",
             "needs-you",
         )
@@ -166,13 +161,18 @@ def _action(
         return Action.CREATE, look.reason
     unseen = next((name for name, action in before.items() if action is Action.UNREACHABLE), None)
     if unseen:
-        return Action.UNREACHABLE, f"{look.reason} (below {unseen}, which was not looked at)"
+        return Action.UNREACHABLE, f"{look.reason} (depends on {unseen}, which was not checked)"
     return Action.WAIT, look.reason
 
 
 def waits(step: Step) -> bool:
     """Says whether a step's operation has no effect of its own, but waits for something."""
     return isinstance(operation_for(step), Waiting)
+
+
+def only_checks(plan: Plan) -> bool:
+    """Return whether a bring-up plan has no step that could write, as for a bound cluster without stored state."""
+    return plan.purpose == "bring-up" and all(map(waits, plan))
 
 
 def _settled_in_this_life(journal: Journal) -> frozenset[str]:

@@ -11,19 +11,23 @@ if TYPE_CHECKING:
     from meshlab.provision.plan.plan import Plan
 
 MOST_REASONS = 5
+NO_STATE = (
+    "meshlab has no state for the bound cluster. If meshlab created or imported it, pass its target or state_dir= to"
+    " bind(). To import it, run `meshlab import --live TALOSCONFIG`. To create a new cluster, bind only aws= and omni="
+)
 
 
 def left_out(made: Plan, names: Sequence[str]) -> list[str]:
     """Says which machines a destroy does not wipe, and which dead ones it would wait for."""
     lines = []
     if names:
-        lines.append(f"left as they are, with the cluster's keys on their disks: {', '.join(names)}")
+        lines.append(f"not wiped, so cluster secrets remain on their disks: {', '.join(names)}")
     wiped = "remove/talos/"
     silent = [s.id.removeprefix(wiped) for s in made.unseen if s.id.startswith(wiped)]
     if silent:
         also = "".join(f" --leave-out {name}" for name in silent)
         lines.append(
-            f"{', '.join(silent)}: no answer, and nothing on AWS goes before it is wiped; a dead one can be left:{also}"
+            f"{', '.join(silent)}: unreachable, but must be wiped before AWS resources are deleted; to skip, use{also}"
         )
     return lines
 
@@ -31,18 +35,25 @@ def left_out(made: Plan, names: Sequence[str]) -> list[str]:
 def passed_over(plan: Plan, topology: Topology) -> list[str]:
     """Says what the spec has and a bring-up goes past: who approves it may think otherwise."""
     from meshlab.model.components import LoadBalancer
+    from meshlab.provision.compare import only_checks
     from meshlab.provision.systems.aws.variants import scaling_groups
     from meshlab.provision.systems.chains.anew import begun_anew
 
+    if only_checks(plan):
+        failed = [step for step in plan if plan.actions.get(step.id) == "wait"]
+        return [
+            *f"This plan only runs checks and changes nothing, because {NO_STATE}".split(". "),
+            *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed),
+        ]
     if plan.purpose != "bring-up" or not plan.changes:
         return []
     lines = [
-        f"{balancer.name} is not made by this plan: who reaches the API through it waits until it is there"
+        f"this plan does not create load balancer {balancer.name}: create it before using it to reach the API"
         for balancer in topology.of(LoadBalancer)
     ]
     clouds = {site.name for site in topology.sites if site.place == "aws-region"}
     lines += [
-        f"{machine.name}: {disk.name} will be a gp3 volume, and not {disk.medium} as it was reckoned with"
+        f"{machine.name}: {disk.name} will be a gp3 volume, but the spec and estimates assume {disk.medium}"
         for machine in topology.machines
         for disk in machine.disks
         if machine.site in clouds and disk.system and disk.medium not in ("gp3", "io2")
@@ -50,30 +61,27 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
     for vault in (one for one in topology.workloads if one.role == "vault"):
         if not vault.audit_storage:
             lines.append(
-                f"{vault.name} is audited on standard output only; `audit-storage` gives it a volume for that"
+                f"{vault.name} writes its audit log only to stdout; set `audit-storage` to add a volume"
             )
         if not vault.snapshot_storage:
             lines.append(
-                f"{vault.name} saves no snapshots by itself; `snapshot-storage` and `snapshot-every` make it"
+                f"{vault.name} has no automatic snapshots; set `snapshot-storage` and `snapshot-every`"
             )
     manager = topology.orchestrator
     if manager is not None and plan.mode == "direct":
-        plain = ", and disks that are not encrypted" if manager.disk_encryption else ""
-        plain += ", and no backups of etcd" if manager.backup_every else ""
-        plain += ", and no extensions" if manager.extensions else ""
-        lines.append(
-            f"{manager.name} is not asked, and machines get their configuration directly{plain}; --mode omni goes"
-            " through it"
-        )
+        plain = ", without disk encryption" if manager.disk_encryption else ""
+        plain += ", without etcd backups" if manager.backup_every else ""
+        plain += ", without system extensions" if manager.extensions else ""
+        lines.append(f"machines are configured directly{plain}; use --mode omni to go through {manager.name}")
     if topology.versions.cni != "flannel":
         lines.append(
-            f"the network plugin (cni: {topology.versions.cni}) is not installed by this plan: once the Kubernetes API"
-            " answers, the run waits until you have done that"
+            f"this plan does not install the CNI ({topology.versions.cni}): once the Kubernetes API is up, the run"
+            " waits for you to install it"
         )
     if topology.workloads and not topology.versions.keeps_policies:
-        lines.append(f"no network policies are made: {topology.versions.without_policies}")
+        lines.append(f"no NetworkPolicies are created: {topology.versions.without_policies}")
     lines += [
-        f"{name} will be single instances: an Auto Scaling group would end voters at any time"
+        f"{name} will be standalone instances: an Auto Scaling group could terminate voters at any time"
         for name in scaling_groups(topology)
     ]
     return [*lines, *begun_anew(plan, topology)]

@@ -57,9 +57,9 @@ class Situation:
         """
         begun, target = self._begun(), self.context.target
         if begun and asked and asked != begun:
-            own = "managed by Omni" if begun == "omni" else "configured by meshlab itself"
+            own = "managed by Omni" if begun == "omni" else "configured directly by meshlab"
             raise CannotPlan(
-                f"the machines of {self.topology.name} are {own}, from the start: leave out --mode {asked}"
+                f"{self.topology.name} is already {own} and cannot change mode: omit --mode {asked}"
             )
         by_spec = "omni" if self.topology.orchestrator is not None and target.real else "direct"
         return "omni" if (begun or asked or target.mode or by_spec) == "omni" else "direct"
@@ -116,12 +116,12 @@ class Situation:
         """
 
         def ask() -> dict[str, Any] | None:
-            with kubernetes_errors(f"looking at {name}"):
+            with kubernetes_errors(f"reading pod {name}"):
                 return self.context.connections.kubernetes.find("v1", "Pod", name, NAMESPACE)
 
         there = insisted(ask)
         if there is None or not there["spec"].get("nodeName"):
-            raise CannotPlan(f"{name} is on no machine now: bring its master back first")
+            raise CannotPlan(f"pod {name} is not scheduled: restore its control-plane node first")
         return there["spec"]["nodeName"], there["spec"]["containers"][0]["image"]
 
     def vault(self, pods: Sequence[str]) -> dict[str, VaultPod]:

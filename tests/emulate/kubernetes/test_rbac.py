@@ -133,7 +133,7 @@ def test_who_may_not_take_the_turn_does_not_work_without_it(office: Office, tmp_
 
     taken(set(keepers.RIGHTS))
     for one in keepers.RIGHTS:
-        with pytest.raises(Busy, match=f"nobody can tell .* cannot {one.verb} resource"):
+        with pytest.raises(Busy, match=f"cannot check whether .* cannot {one.verb} resource"):
             taken(set(keepers.RIGHTS - {one}))
 
 

@@ -42,7 +42,7 @@ def test_a_copy_that_was_cut_off_or_altered_does_not_open(copies: Copies, target
         if spoiled.startswith(whole):  # what stands behind the end is not read
             assert b"".join(copies.read("etcd-1")) == b"".join(PIECES)
             continue
-        with pytest.raises(CopyDamaged, match="the copy etcd-1 is damaged after piece"):
+        with pytest.raises(CopyDamaged, match="etcd-1 is damaged after chunk"):
             list(copies.read("etcd-1"))
 
 
@@ -70,9 +70,9 @@ def test_a_snapshot_is_told_from_a_bare_database_by_its_hash(size: int) -> None:
     snapshot = DATABASE + hashlib.sha256(DATABASE).digest()
     assert passed(snapshot, size).kind == "snapshot"
     assert passed(DATABASE, size).kind == "database"
-    with pytest.raises(NotEtcd, match="cut off or altered"):
+    with pytest.raises(NotEtcd, match="hash mismatch"):
         _ = passed(snapshot[:-1], size).kind
-    with pytest.raises(NotEtcd, match="cut off or altered"):
+    with pytest.raises(NotEtcd, match="hash mismatch"):
         _ = passed(DATABASE + bytes(32), size).kind
-    with pytest.raises(NotEtcd, match="no copy of etcd"):
+    with pytest.raises(NotEtcd, match="not an etcd snapshot"):
         _ = passed(b"apiVersion: v1\n", size).kind

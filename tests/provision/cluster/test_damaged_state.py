@@ -31,7 +31,7 @@ def test_a_strongbox_or_key_that_is_no_file_is_refused_and_not_waited_for(tmp_pa
         Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").names()
     (tmp_path / "strongbox.bin").unlink()
     os.mkfifo(tmp_path / "strongbox.key", 0o600)
-    with pytest.raises(StrongboxError, match="no regular file"):
+    with pytest.raises(StrongboxError, match="not a regular file"):
         Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key").put("a", Secret(b"x"))
 
 
@@ -42,7 +42,7 @@ def test_a_journal_whose_state_says_nonsense_is_called_damaged(name: str, value:
     with Journal(tmp_path / "journal.sqlite") as journal:
         with journal._transaction() as db:
             journal._write(db, name, value)
-        with pytest.raises(JournalDamaged, match=f"says of its {name}"):
+        with pytest.raises(JournalDamaged, match=f"invalid {name}"):
             journal.life() if name == "life" else journal.lease_until
 
 
@@ -59,7 +59,7 @@ def test_a_journal_with_an_unknown_outcome_is_called_damaged(tmp_path: Path) -> 
 
 def test_a_journal_that_is_no_file_is_refused(tmp_path: Path) -> None:
     os.mkfifo(tmp_path / "journal.sqlite")
-    with pytest.raises(JournalError, match="no regular file"):
+    with pytest.raises(JournalError, match="not a regular file"):
         Journal(tmp_path / "journal.sqlite")
 
 

@@ -334,13 +334,13 @@ def test_a_journal_is_its_owners_alone_waits_for_the_disk_and_is_not_made_by_who
     assert begun.path.stat().st_mode & 0o777 == 0o600
     asked = ("journal_mode", "synchronous", "fullfsync")
     assert [begun._rows(f"PRAGMA {name}", ())[0][0] for name in asked] == ["wal", 2, 1]
-    with pytest.raises(JournalError, match="nothing was ever run here"):
+    with pytest.raises(JournalError, match="does not exist"):
         Journal(tmp_path / "none.sqlite", read_only=True)
 
 
 def test_a_row_whose_checksum_fits_and_that_is_none_is_called_damaged() -> None:
     values = ("r", "a", "nonsense", 0, 0, "", "", "", 1.0, 0, "", "{}")
-    with pytest.raises(JournalDamaged, match=r"row 7 of the journal is none.*`meshlab journal mend`"):
+    with pytest.raises(JournalDamaged, match=r"row 7 of the journal is invalid.*`meshlab journal repair`"):
         read_record((7, *values, checksum(*values[:8], repr(values[8]), *values[9:])))
 
 

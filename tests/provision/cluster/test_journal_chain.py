@@ -106,7 +106,7 @@ def test_a_journal_that_was_cut_back_with_its_chain_does_not_fit_its_seal(writte
     db.close()
     with Journal(written) as journal:
         journal.check()
-        with pytest.raises(JournalDamaged, match="sealed"):
+        with pytest.raises(JournalDamaged, match="hash saved"):
             journal.check(sealed)
 
 
@@ -123,9 +123,9 @@ def test_a_journal_that_does_not_continue_its_seal_is_not_sealed_anew(written: P
         written_again.close()
         journal.begin("third", "hash", "bring-up", 2)
         for _ in range(2):  # what was refused once is refused again: the older seal stays
-            with pytest.raises(JournalDamaged, match=f"entry {last} is not the one that was sealed"):
+            with pytest.raises(JournalDamaged, match=f"entry {last} does not match the hash"):
                 seal(journal, box)
-        with pytest.raises(JournalDamaged, match="sealed"):
+        with pytest.raises(JournalDamaged, match="hash saved"):
             verify(journal, box)
 
 
@@ -166,7 +166,7 @@ def test_a_damaged_journal_has_a_way_on(
         raw = workspace.journal.read_bytes()
         half = len(raw) // 2
         workspace.journal.write_bytes(raw[:half] if damage == "half" else bytes(len(raw)))
-    with pytest.raises(CheckFailed, match="journal mend"):
+    with pytest.raises(CheckFailed, match="journal repair"):
         command("verify", SPEC, where)
 
     command("mend", SPEC, where, as_json=True)

@@ -91,10 +91,10 @@ def test_a_strongbox_that_is_gone_is_asked_for_and_comes_back_from_its_backup(
     workspace = Workspace.of(target, "hybrid")
     workspace.strongbox.unlink()
     workspace.strongbox_key.unlink()
-    with pytest.raises(StrongboxError, match="is gone, but the cluster"), opened(target, "hybrid"):
+    with pytest.raises(StrongboxError, match="is missing, but its cluster"), opened(target, "hybrid"):
         pass
     words.write_text("other words than these")
-    with pytest.raises(StrongboxError, match="does not open"):
+    with pytest.raises(StrongboxError, match="cannot decrypt"):
         restore(SPEC, sealed, real, passphrase_file=words)
     words.write_text("five plain words in line")
     restore(SPEC, sealed, real, passphrase_file=words)
@@ -140,7 +140,7 @@ def test_a_copied_folder_of_a_real_cluster_opens_nothing(real: str, tmp_path: Pa
     key = workspace.strongbox_key.read_bytes()
     assert all(key not in file.read_bytes() for file in workspace.directory.rglob("*") if file.is_file())
     workspace.strongbox_key.unlink()
-    with pytest.raises(StrongboxError, match="is gone"):
+    with pytest.raises(StrongboxError, match="is missing"):
         Strongbox.of(workspace).names()
 
 

@@ -57,7 +57,7 @@ def test_two_writers_lose_nothing(box: Strongbox, tmp_path: Path, monkeypatch: p
 def test_another_key_does_not_open_it(box: Strongbox, tmp_path: Path) -> None:
     box.put("a", Secret("b"))
     (tmp_path / "strongbox.key").write_bytes(b"x" * 32)
-    with pytest.raises(StrongboxError, match="does not open"):
+    with pytest.raises(StrongboxError, match="cannot decrypt"):
         box.get("a")
 
 
@@ -81,13 +81,13 @@ def test_a_key_file_that_others_can_read_is_refused(box: Strongbox, tmp_path: Pa
 def test_a_lost_key_file_is_not_replaced_by_a_new_one(box: Strongbox, tmp_path: Path) -> None:
     box.put("a", Secret("b"))
     (tmp_path / "strongbox.key").unlink()
-    with pytest.raises(StrongboxError, match="is gone"):
+    with pytest.raises(StrongboxError, match="is missing"):
         box.put("c", Secret("d"))
 
 
 def test_a_name_that_is_taken_is_not_overwritten(box: Strongbox) -> None:
     box.put("unseal keys", Secret("first"))
-    with pytest.raises(StrongboxError, match="not overwritten"):
+    with pytest.raises(StrongboxError, match="refusing to overwrite"):
         box.put("unseal keys", Secret("second"))
     assert box.need("unseal keys").reveal() == b"first"
 
@@ -102,7 +102,7 @@ def test_secrets_of_a_cluster_that_is_gone_are_moved_not_lost(box: Strongbox) ->
 def test_a_passphrase_opens_it_too(tmp_path: Path) -> None:
     Strongbox(tmp_path / "box", passphrase=Secret("correct horse")).put("a", Secret("b"))
     assert Strongbox(tmp_path / "box", passphrase=Secret("correct horse")).need("a").reveal() == b"b"
-    with pytest.raises(StrongboxError, match="does not open"):
+    with pytest.raises(StrongboxError, match="cannot decrypt"):
         Strongbox(tmp_path / "box", passphrase=Secret("wrong")).get("a")
 
 

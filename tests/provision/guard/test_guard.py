@@ -42,7 +42,7 @@ def test_taking_master_2_down_while_master_1_is_down_is_refused_with_the_reason(
     guard = Guard(cluster, lambda: ["master-1"])
     refusal = guard.judge(reboot(world.path, "master-2"))
     assert refusal is not None
-    assert "master-2 down while master-1 is down already" in refusal.reason
+    assert "master-2 down while master-1 is already down" in refusal.reason
     assert "no quorum" in refusal.reason
 
 
@@ -61,7 +61,7 @@ def test_two_of_five_at_once_are_refused_because_one_after_the_other_is_gentler(
 ) -> None:
     guard = Guard(five_masters(cluster))
     refusal = guard.judge(reboot(world.path, "master-1", "master-2"))
-    assert refusal and "one after the other" in refusal.reason
+    assert refusal and "one at a time" in refusal.reason
     assert guard.judge(reboot(world.path, "master-1")) is None
 
 

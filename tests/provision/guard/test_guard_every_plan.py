@@ -59,7 +59,7 @@ def test_a_repair_that_reboots_a_master_is_refused_while_another_is_dark(
     assert Guard(cluster).refusals(plan) == ()
     (refusal,) = Guard(cluster, lambda: ["master-1"]).refusals(plan)
     assert refusal.step == "talos/master-2-config"
-    assert "while master-1 is down already" in refusal.reason
+    assert "while master-1 is already down" in refusal.reason
 
 
 def test_bringing_a_lost_master_back_is_never_refused(first: Plan, cluster: Topology) -> None:
@@ -76,7 +76,7 @@ def test_a_destroy_of_everything_is_declared_and_shows_which_steps_may_take_a_qu
     verdicts = {v.step: v for v in Guard(cluster, never).verdicts(plan)}
     assert given_up(plan, cluster) == {"etcd", "vault"}
     assert {v.ruling for v in verdicts.values()} == {"untouched", "declared"}
-    lost = [name for name, v in verdicts.items() if "its quorum is gone" in v.text]
+    lost = [name for name, v in verdicts.items() if "loses quorum" in v.text]
     assert lost == ["remove/aws/master-1", "remove/aws/master-2", "remove/aws/master-3"]
 
 
@@ -95,7 +95,7 @@ def test_a_master_that_is_up_but_sealed_counts_for_vault_alone(cluster: Topology
 
     (refusal,) = Guard(cluster, members=sealed).refusals(plan_reboot(cluster, target, ["master-2"]))
     assert refusal.group == "vault"
-    assert "master-1 is up but without a part in vault" in refusal.reason
+    assert "master-1 is up but not participating in vault" in refusal.reason
 
 
 def test_the_next_master_waits_for_etcd_and_vault_to_be_whole(cluster: Topology, target: Target) -> None:

@@ -15,7 +15,7 @@ from meshlab.provision.guard.rule import joined
 from meshlab.provision.plan.step import Effect
 
 THREE = frozenset(("master-1", "master-2", "master-3"))
-TAKES = "refused: it takes master-3 down while "
+TAKES = "refused: the step takes master-3 down while "
 
 
 def said(cluster: Topology, members: Members, *down: str) -> str:
@@ -34,32 +34,32 @@ def said(cluster: Topology, members: Members, *down: str) -> str:
         (
             Members(THREE, alarms=("NOSPACE",)),
             (),
-            "safe: etcd keeps 2 of 3 voters, needs 2, and complains of NOSPACE;",
+            "safe: etcd keeps 2 of 3 voters, needs 2, active alarms: NOSPACE;",
         ),
         (
             Members(THREE),
             ("master-1",),
-            TAKES + "master-1 is down already: etcd would have 1 of 3 voters and needs 2",
+            TAKES + "master-1 is already down: etcd would have 1 of 3 voters and needs 2",
         ),
         (
             Members(THREE),
             ("master-1", "master-2"),
-            TAKES + "master-1 and master-2 are down already: etcd has none now,",
+            TAKES + "master-1 and master-2 are already down: etcd has already lost quorum",
         ),
         (
             Members(THREE, frozenset({"master-2"})),
             (),
-            TAKES + "master-2 is up but without a part in etcd: etcd would",
+            TAKES + "master-2 is up but not participating in etcd: etcd would",
         ),
         (
             Members(THREE - {"master-1"}),
             (),
-            TAKES + "master-1 is no voter of etcd: etcd would have 1 of 2 voters",
+            TAKES + "master-1 is not voting in etcd: etcd would have 1 of 2 voters",
         ),
         (
             Members(THREE, strangers=frozenset({"old"})),
             (),
-            TAKES + "etcd counts old, which is no machine of the spec:",
+            TAKES + "etcd includes old, which is not in the spec:",
         ),
     ],
 )
@@ -70,16 +70,14 @@ def test_a_verdict_names_who_is_away_and_in_what_way(
 
 
 def test_a_lost_quorum_is_told_with_the_services_that_go_with_it_and_no_others(cluster: Topology) -> None:
-    out = set(said(cluster, Members(THREE), "master-1").partition("then out of service: ")[2].split(", "))
+    out = set(said(cluster, Members(THREE), "master-1").partition("would be unavailable: ")[2].split(", "))
     assert {"etcd", "vault", "kubernetes-api"} <= out and out.isdisjoint({"solana", "master-1", "master-3"})
 
 
 def test_a_margin_that_can_be_kept_is_told_with_the_way_to_keep_it(cluster: Topology) -> None:
     five = five_masters(cluster)
     told = said(five, Members.as_planned(five.raft_groups[0]), "master-1")
-    assert told.endswith(
-        "one loss away from losing its quorum, which can be avoided: bring back master-1 first"
-    )
+    assert told.endswith("one failure away from losing quorum; bring back master-1 first")
 
 
 def test_a_destroy_says_from_which_step_on_the_quorum_is_gone(cluster: Topology) -> None:
@@ -87,7 +85,7 @@ def test_a_destroy_says_from_which_step_on_the_quorum_is_gone(cluster: Topology)
     for number, name in enumerate(names):
         ends.append(step(Path(), name, "named", *names[:number], effects=(Effect(name, after=State.DOWN),)))
     verdicts = Guard(cluster).verdicts(plan_of(*ends, purpose="destroy"))
-    assert [(one.ruling, "its quorum is gone" in one.text) for one in verdicts] == [
+    assert [(one.ruling, "loses quorum" in one.text) for one in verdicts] == [
         ("declared", gone) for gone in (False, True, True)
     ]
     assert [one["meanwhile"] for one in verdicts[1].to_dict()["margins"]] == [-1, -1]

@@ -71,5 +71,5 @@ def test_a_verdict_has_the_margins_before_and_meanwhile_and_the_risk(world: Worl
     assert verdict.ruling == "safe"
     assert [(m.group, m.before, m.meanwhile) for m in verdict.margins] == [("etcd", 1, 0), ("vault", 1, 0)]
     assert all(1e-7 < m.risk < 1e-5 for m in verdict.margins)
-    assert "can lose 1 more voters now, 0 meanwhile; 1 in" in str(verdict.margins[0])
+    assert "can lose 1 more voters now, 0 mid-step; risk of" in str(verdict.margins[0])
     assert verdict.to_dict()["margins"][0]["meanwhile"] == 0

@@ -64,12 +64,12 @@ def test_a_run_stands_at_so_many_steps_and_says_who_holds_it(begun: Plan, target
     now = standing(target, "hybrid")
     assert now is not None and now.open
     assert now.place == f"2 of {len(begun)}"
-    assert now.sentence() == f"the run {begun.run} was interrupted at {now.place}; no runner is at work"
+    assert now.sentence() == f"run {begun.run} was interrupted at {now.place}; no runner is active"
     with Journal(Workspace.of(target, "hybrid").journal) as journal:
         journal.hold(True, by="ada")
         now = standing(target, "hybrid")
         assert now is not None
-        assert now.sentence() == f"the run {begun.run} is held at {now.place} by ada; no runner is at work"
+        assert now.sentence() == f"run {begun.run} is paused at {now.place} by ada; no runner is active"
         journal.hold(False)
         assert journal.held_by == ""
 
@@ -96,7 +96,7 @@ def test_hold_and_status_say_the_same(
     capsys.readouterr()
     status.status(data_file("reference.yaml"), where)
     told = capsys.readouterr().out
-    assert f"is held at 2 of {len(begun)} by ada" in told
+    assert f"is paused at 2 of {len(begun)} by ada" in told
     assert "cannot be resumed here" in told and "no credentials" in told
     status.status(data_file("reference.yaml"), where, as_json=True)
     run = json.loads(capsys.readouterr().out)["run"]
@@ -196,7 +196,7 @@ def test_a_plan_shows_what_cannot_be_undone_and_explains_the_guard(world: World)
 
 
 def test_a_destroy_says_that_it_is_for_good(world: World) -> None:
-    assert "does not come back" in brief(replace(small_plan(world.path), purpose="destroy"))
+    assert "cannot be recovered" in brief(replace(small_plan(world.path), purpose="destroy"))
 
 
 def test_approval_is_asked_for_below_the_plan(
@@ -281,10 +281,10 @@ def test_what_was_done_before_and_lies_below_something_missing_is_no_sure_change
     assert again.unlooked == ("gateway", "instance")
     assert {again.actions[name] for name in again.unlooked} == {Action.CREATE}
     sure = len(again.changes) - len(again.unlooked)
-    assert f"{sure} change" in brief(
+    assert f"{sure} change" in brief(again) and f"{len(again.unlooked)} more that cannot be checked" in brief(
         again
-    ) and f"{len(again.unlooked)} more that cannot be looked at" in brief(again)
-    assert f"{len(again.unlooked)} not looked at" in summary(again)
+    )
+    assert f"{len(again.unlooked)} not checked" in summary(again)
     assert Plan.from_dict(again.to_dict()) == again and again.hash != fresh.hash
     assert "unlooked" not in fresh.to_dict()
 
@@ -292,14 +292,14 @@ def test_what_was_done_before_and_lies_below_something_missing_is_no_sure_change
 def test_drift_counts_true_differences_and_names_the_rest_in_one_line(
     where: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    below = tuple(Difference(f"vault/{n}", "t", "create", "not looked at: it needs x") for n in "abcdefgh")
+    below = tuple(Difference(f"vault/{n}", "t", "create", "not checked: it needs x") for n in "abcdefgh")
     found = Drift((Difference("vault/unseal-vault-1", "Unseal vault-1", "create", "sealed"),), (), below)
     monkeypatch.setattr("meshlab.provision.bringup.drift", lambda *_: found)
     with pytest.raises(Exception) as left:
         plans.drift(data_file("reference.yaml"), where)
     assert getattr(left.value, "exit_code", None) == 1
     told_ = capsys.readouterr().out
-    assert told_.startswith("1 difference\n") and told_.count("not looked at") == 0
+    assert told_.startswith("1 difference\n") and told_.count("not checked") == 0
     assert "8 dependent steps could not be checked: vault/a, vault/b, vault/c, vault/d …" in told_
 
 

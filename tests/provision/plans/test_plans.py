@@ -51,10 +51,10 @@ def test_bootstrap_waits_for_every_master_and_vault_for_its_voters(plan: Plan) -
 def test_who_approves_a_direct_plan_is_told_that_it_goes_past_omni(
     plan: Plan, cluster: Topology, target: Target
 ) -> None:
-    assert "omni is not asked" in passed_over(plan, cluster)[0]
+    assert "--mode omni" in passed_over(plan, cluster)[0]
     assert cluster.orchestrator is not None
     locked = cluster.with_component(replace(cluster.orchestrator, disk_encryption=True))
-    assert "disks that are not encrypted" in passed_over(plan, locked)[0]
+    assert "without disk encryption" in passed_over(plan, locked)[0]
     assert passed_over(destroy(cluster, target, looked=False), cluster) == []
 
 
@@ -62,7 +62,7 @@ def test_who_approves_a_plan_is_told_which_load_balancer_it_does_not_make(
     plan: Plan, cluster: Topology
 ) -> None:
     front = replace(cluster, components=(*cluster.components, LoadBalancer(name="front")))
-    assert passed_over(plan, front)[0].startswith("front is not made by this plan")
+    assert passed_over(plan, front)[0].startswith("this plan does not create load balancer front")
 
 
 def test_the_same_topology_gives_the_same_plan(plan: Plan, cluster: Topology, target: Target) -> None:
@@ -163,7 +163,7 @@ def test_no_target_is_chosen_by_itself(tmp_path: Path, monkeypatch: pytest.Monke
     monkeypatch.setenv("MESHLAB_STATE", str(tmp_path))
     with pytest.raises(NoTarget, match="emulate up"):
         Target.named("embedded")
-    with pytest.raises(NoTarget, match="no target"):
+    with pytest.raises(NoTarget, match="unknown target"):
         Target.named("production")
     assert Target.live().real
 
@@ -194,7 +194,7 @@ def test_a_real_target_is_planned_without_credentials_and_what_was_not_seen_is_s
     plan_command(data_file("reference.yaml"), "live")
     told = " ".join(capsys.readouterr().out.split())
     assert "(no AWS credentials found: run `aws sso login`" in told
-    assert "+0.00 USD a month, and up to 456" in told
+    assert "+0.00 USD per month, and up to 456" in told
     assert "--target live --approve" in told
 
 

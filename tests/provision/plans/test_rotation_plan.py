@@ -46,7 +46,7 @@ def test_vault_and_the_systems_pods_know_the_new_authority_before_the_old_one_go
 
 
 def test_an_omni_that_cannot_be_asked_gives_no_plan(cluster: Topology, target: Target) -> None:
-    with pytest.raises(CannotPlan, match=r"current CA: .* where Omni is"):
+    with pytest.raises(CannotPlan, match=r"current CA: .* omni_endpoint"):
         plan_rotation(cluster, replace(target, mode="omni"), "talos")
 
 

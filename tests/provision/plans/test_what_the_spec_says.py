@@ -185,7 +185,7 @@ def test_no_pod_is_made_before_a_plugin_that_talos_does_not_bring(cluster: Topol
     plan = plan_bringup(cluster, target, looked=False)
     sets = [step.id for step in plan if step.id.endswith("statefulset")]
     assert sets and all("kubernetes/pod-network" in plan.ancestors(one) for one in sets)
-    assert any("is not installed by this plan" in line for line in passed_over(plan, cluster))
+    assert any("does not install the CNI" in line for line in passed_over(plan, cluster))
 
 
 def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_that_nobody_does(
@@ -196,7 +196,7 @@ def test_pods_are_fenced_off_where_the_cni_enforces_it_and_else_the_plan_says_th
     assert any("flannel does not enforce" in line for line in passed_over(plan, cluster))
     cluster = replace(cluster, versions=replace(cluster.versions, cni="calico"))
     plan = plan_bringup(cluster, target, looked=False)
-    assert not any("network polic" in line for line in passed_over(plan, cluster))
+    assert not any("NetworkPolic" in line for line in passed_over(plan, cluster))
     made = {
         step.settings["manifest"]["metadata"]["name"]: step for step in plan if "network-policy" in step.id
     }
@@ -278,6 +278,6 @@ def test_masters_behind_a_nat_or_in_scaling_groups_by_zone_are_refused_and_can_s
             plan_bringup(cluster.with_component(other), target, looked=False)
         assert destroy(cluster.with_component(other), target, looked=False).steps
     assert (
-        "control-plane will be single instances"
+        "control-plane will be standalone instances"
         in passed_over(plan_bringup(cluster, target, looked=False), cluster)[-1]
     )

@@ -157,7 +157,7 @@ def test_no_token_goes_to_a_pod_that_does_not_prove_who_it_is(
                     assert client.health().initialized, "that much anybody may say"
                     client.policies()
             except LiveError as error:  # in bad weather it may be another
-                return "nothing secret is sent to it" in str(error)
+                return "no secret was sent" in str(error)
             pytest.fail("the token was sent")
 
         until(refused, "a pod that is not trusted")
@@ -250,7 +250,7 @@ def test_a_changed_machine_configuration_is_a_drift(moved: Topology, embedded: T
     assert len(configs) == 1, found
     (difference,) = configs
     assert difference.step == "talos/worker-2-config"
-    assert "machine.sysctls is set, which the plan does not do" in difference.text
+    assert "machine.sysctls is set, but is not in the plan" in difference.text
 
 
 def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
@@ -272,7 +272,7 @@ def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
     plan = plan_reboot(moved, embedded, ["master-2"])
     refused = meshlab(embedded, "apply", spec, *reboot, "--approve", phrase(plan))
     assert refused.returncode == 2
-    assert "it takes master-2 down while master-1 is down already" in refused.stderr
+    assert "master-2 down while master-1 is already down" in refused.stderr
     assert f"override {plan.short}" in refused.stderr
     control.call("/fault", {"fault": "heal", "component": "master-1"})
 

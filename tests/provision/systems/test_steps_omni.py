@@ -313,7 +313,7 @@ def test_a_cluster_stays_with_who_configured_its_machines(cluster: Topology, tar
         own = Talosconfig.issue(SecretsBundle.generate(), cluster.name)
         context.strongbox.put(TALOSCONFIG, own.to_yaml())
     assert mode_of(cluster, replace(target, mode="omni")) == "direct"
-    with pytest.raises(CannotPlan, match="leave out --mode omni"):
+    with pytest.raises(CannotPlan, match="omit --mode omni"):
         plan_bringup(cluster, target, mode="omni", looked=False)
 
 

@@ -137,7 +137,7 @@ def test_the_keys_go_only_to_the_machine_whose_fingerprint_was_named(
             machine = site.machine("master-2", 21, installed=True, platform="aws")
             await machine.power_on()
             await machine.wait_for("maintenance", PATIENCE_S)
-            with pytest.raises(StepFailed, match="not the machine that was meant: it shows"):
+            with pytest.raises(StepFailed, match=r"not the expected machine: .* fingerprint"):
                 await configured(site, "A" * 43 + "=")
             assert machine.config is None
             await configured(site, on_console("".join(machine.kernel.lines)))
@@ -185,7 +185,7 @@ def test_a_changed_configuration_differs_until_it_is_applied_again(
         documents[0]["cluster"]["etcd"]["extraArgs"] = {"heartbeat-interval": "200"}
         await call(client.apply_configuration, Secret(yaml_text.dump_all(documents), name="changed"))
         probe = await looked(step, context, Found, lambda found: found.differs)
-        assert probe.reason.endswith("machine.sysctls is set, which the plan does not do")
+        assert probe.reason.endswith("machine.sysctls is set, but is not in the plan")
         done = await call(operation_for(step).perform, context)
         assert "--reboot" in done["said"]
         assert (await looked(step, context, Found)).differs == ()

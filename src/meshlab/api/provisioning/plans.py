@@ -71,11 +71,12 @@ def plan(
     reboot
         Machines to reboot, one at a time.
     destroy
-        Delete the cluster; ``leave_out=`` names unreachable machines that are not wiped.
+        Delete the cluster and all its data; ``leave_out=`` names unreachable machines that are not wiped.
     **other
         ``retire=machines``, ``recover="etcd"|"vault"`` (with ``lost=machines``, ``snapshot=path``),
-        ``save="etcd"|"vault"``, ``rotate_ca="talos"|"kubernetes"``, ``rekey="3/5"``, ``make_room=machine``, or True
-        for ``reseal``, ``rotate_jwt``, ``defragment``, ``mend_members`` or ``mend_clocks``, as in ``meshlab plan``.
+        ``snapshot="etcd"|"vault"`` (takes one), ``rotate_ca="talos"|"kubernetes"``, ``rekey="3/5"``,
+        ``wipe_ephemeral=machine`` (erases its EPHEMERAL volume, including etcd data, and reboots it), or True for
+        ``migrate_seal``, ``rotate_jwt``, ``defragment``, ``repair_members`` or ``sync_clocks``.
 
     Raises
     ------

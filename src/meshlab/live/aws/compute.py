@@ -123,7 +123,7 @@ def talos_image(aws: AwsSession, version: str, arch: str = "amd64") -> Image:
     if len(rows) != 1:
         kind = ErrorKind.INVALID if rows else ErrorKind.NOT_FOUND
         raise AwsError(
-            kind, "TalosImage", f"{len(rows)} images are named {name} (owner {TALOS_OWNER}), not one"
+            kind, "TalosImage", f"expected one AMI named {name} (owner {TALOS_OWNER}), found {len(rows)}"
         )
     return Image(rows[0]["ImageId"], rows[0]["Name"], rows[0]["Architecture"], rows[0]["OwnerId"])
 
@@ -264,7 +264,8 @@ def run_instance(
         raw = user_data.reveal() if isinstance(user_data, Secret) else user_data
         if len(raw) > USER_DATA_LIMIT:
             raise ValueError(
-                f"user data is {len(raw)} bytes, EC2 takes {USER_DATA_LIMIT}: make the config without docs"
+                f"user data is {len(raw)} bytes, over EC2's limit of {USER_DATA_LIMIT}: generate the config without"
+                " docs"
             )
         params["UserData"] = raw
     answer = aws.call(
@@ -285,9 +286,7 @@ def instance(aws: AwsSession, instance_id: str) -> Instance:
     """One instance as it is now."""
     found = _instances(aws, InstanceIds=[instance_id])
     if not found:
-        raise AwsError(
-            ErrorKind.NOT_FOUND, "InvalidInstanceID.NotFound", f"there is no instance {instance_id}"
-        )
+        raise AwsError(ErrorKind.NOT_FOUND, "InvalidInstanceID.NotFound", f"instance {instance_id} not found")
     return found[0]
 
 
@@ -318,7 +317,7 @@ def wait_for_state(
         if now.state == state:
             return now
         if state not in _ENDS.get(now.state, (state,)):
-            reason = now.state_reason or "AWS gives no reason"
+            reason = now.state_reason or "AWS reported no reason"
             raise StateNotReached(f"{instance_id} is {now.state} and will not become {state}: {reason}")
         if time.monotonic() > deadline:
             raise StateNotReached(f"{instance_id} is still {now.state}, not {state}, after {timeout_s:g} s")

@@ -44,7 +44,7 @@ class Credentials:
         except FileNotFoundError:
             return None
         except (OSError, ValueError, KeyError, TypeError) as error:
-            raise LiveError(f"{path} holds no access key of the embedded cloud: {error}") from None
+            raise LiveError(f"cannot read the AWS emulator's access key from {path}: {error}") from None
 
 
 NOBODY = Credentials("meshlab-embedded", Secret("not-a-secret", name="AWS secret key"))

@@ -29,7 +29,7 @@ def read(aws: AwsSession, name: str) -> tuple[str, int]:
     while version:
         expected, _, text = value.partition(" ")
         if not expected.isdecimal():
-            raise Foreign(f"the parameter {name} holds what meshlab did not write: delete it")
+            raise Foreign(f"SSM parameter {name} has a value that meshlab did not write: delete it")
         if int(expected) == version:
             return text, latest
         value, version = _got(aws, f"{name}:{version - 1}") if version > 1 else ("", 0)

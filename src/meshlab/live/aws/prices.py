@@ -63,7 +63,7 @@ def _one(session: AwsSession, service: str, filters: dict[str, str], unit: str, 
         asked = ", ".join(f"{name} {value}" for name, value in filters.items())
         known = "no price" if not prices else f"{len(prices)} different prices"
         raise LiveError(
-            f"the AWS Pricing API knows {known} for {asked}; leave --live-prices out to use the table"
+            f"the AWS Pricing API returned {known} for {asked}; omit --live-prices to use bundled prices"
         )
     price = prices.pop()
     return Row(price, price, price, unit, source)

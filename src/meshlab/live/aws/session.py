@@ -112,7 +112,7 @@ class AwsSession:
     ) -> None:
         if endpoint_url is not None and not _is_loopback(endpoint_url):
             raise NotLoopback(
-                f"the AWS endpoint {endpoint_url} is not on this machine; an endpoint is only for the embedded cluster"
+                f"the AWS endpoint {endpoint_url} is not local; custom endpoints are only for the embedded cluster"
             )
         if profile and credentials:
             raise ValueError("give either a profile or credentials, not both")
@@ -280,7 +280,10 @@ class AwsSession:
                 return False
             raise
         raise AwsError(
-            ErrorKind.INVALID, "DryRunIgnored", "the call was carried out", operation=f"{service}.{operation}"
+            ErrorKind.INVALID,
+            "DryRunIgnored",
+            "the call ran despite DryRun",
+            operation=f"{service}.{operation}",
         )
 
     def rows(self, service: str, operation: str, key: str, **params: Any) -> list[dict[str, Any]]:
@@ -432,9 +435,7 @@ def _require_token(client: Any, operation: str, params: dict[str, Any]) -> None:
     shape = client.meta.service_model.operation_model(name).input_shape
     token = shape.members.get("ClientToken") if shape is not None else None
     if token is not None and token.metadata.get("idempotencyToken"):
-        raise ValueError(
-            f"{operation} takes a client token; pass ClientToken, or a restart may make a second object"
-        )
+        raise ValueError(f"{operation} requires ClientToken, or a retry could create a duplicate resource")
 
 
 def _texts(value: Any) -> Iterator[str]:

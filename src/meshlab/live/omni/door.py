@@ -65,7 +65,7 @@ class OmniDoor(Channel):
         message = error.details() or code.replace("_", " ").lower()
         silent = code in ("UNAVAILABLE", "DEADLINE_EXCEEDED")
         if silent and not self._omni_answers():
-            return NoWay(f"Omni does not answer, so nothing is known of {node or self.host}")
+            return NoWay(f"Omni does not answer, so the state of {node or self.host} is unknown")
         distrust = code == "UNAUTHENTICATED"
         return TalosError(code, message, node or self.host, method, silent=silent, distrust=distrust)
 

@@ -44,7 +44,7 @@ def account_for(target: Target) -> ServiceAccount:
     if found is None and target.clients is not None:
         raise NoWay(not_bound("omni"))
     if found is None:
-        raise NoWay(f"there is no key for Omni: set {VARIABLE} to that of a service account")
+        raise NoWay(f"no Omni credentials: set {VARIABLE} to a service account key")
     return found
 
 

@@ -70,10 +70,10 @@ def _problems(documents: list[Any]) -> Iterator[str]:
     kinds = [str(document.get("kind")) for document in documents]
     for document, kind in zip(documents, kinds, strict=True):
         if kind not in ALLOWED:
-            yield f"unknown kind {kind!r} (there are {', '.join(ALLOWED)})"
+            yield f"unknown kind {kind!r} (supported: {', '.join(ALLOWED)})"
             continue
         for key in sorted(set(document) - set(ALLOWED[kind].split())):
-            yield f"{kind}: {key} is not known or not supported here"
+            yield f"{kind}: unknown or unsupported key {key}"
     for kind in ("Cluster", "ControlPlane"):
         if kinds.count(kind) != 1:
             yield f"exactly one {kind} is needed, {kinds.count(kind)} found"
@@ -102,14 +102,14 @@ def _machine_problems(documents: list[Any]) -> Iterator[str]:
         if "machineClass" in document:
             size = str((document["machineClass"] or {}).get("size"))
             if document.get("machines") or not (size.isdecimal() or size.lower() == "unlimited"):
-                yield f"{where}: a machineClass has a size (a number, or unlimited), and no machines beside it"
+                yield f"{where}: machineClass needs a size (a number or unlimited) and cannot be combined with machines"
         for machine in document.get("machines") or []:
             if machine in owners:
                 yield f"machine {machine} is in {owners[machine]} and in {where}"
             owners[machine] = where
     for document in documents:
         if document.get("kind") == "Machine" and document.get("name") not in owners:
-            yield f"Machine {document.get('name')}: no machine set has it"
+            yield f"Machine {document.get('name')} is not in any machine set"
 
 
 def _resources(documents: list[Any]) -> Iterator[Wanted]:
@@ -169,7 +169,7 @@ def _seconds(duration: object) -> int:
     found = go_duration(str(duration or "0"))
     if found is None or (found and found < 1):
         raise TemplateError(
-            [f"Cluster: the backup's interval {str(duration)[:40]!r} is no duration as 1h or 90m"]
+            [f"Cluster: backup interval {str(duration)[:40]!r} is not a duration such as 1h or 90m"]
         )
     return round(found)
 

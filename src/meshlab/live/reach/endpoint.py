@@ -42,7 +42,7 @@ class Endpoint:
             if self._clock() - since > FRESH_S:
                 host = next(filter(self._open, self.hosts), "")
                 if not host:
-                    raise NoWay(f"no endpoint takes connections on port {PORT}: {', '.join(self.hosts)}")
+                    raise NoWay(f"no endpoint accepts connections on port {PORT}: {', '.join(self.hosts)}")
                 self._good = (host, self._clock())
             return host
 

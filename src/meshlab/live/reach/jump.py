@@ -62,7 +62,7 @@ class Jump:
 
     def _opened(self, machine: str) -> str:
         if self._closed.is_set():
-            raise NoWay(f"the way through {self._host} was closed")
+            raise NoWay(f"the SSH tunnel through {self._host} was closed")
         if self._clock() - self._failed_at < AGAIN_S:
             raise NoWay(self._failure)
         if machine in self._open:
@@ -104,14 +104,14 @@ class Jump:
                 process_group=0,
             )
         except OSError as error:
-            raise NoWay(f"no ssh can be started to go through {self._host}: {error.strerror}") from None
+            raise NoWay(f"cannot start ssh for jump host {self._host}: {error.strerror}") from None
         ready = False
         try:
             ready = self._carries(process, here)
         finally:
             said = "" if ready else _end(process)
         if not ready:
-            raise NoWay(f"no way through {self._host}: {said or 'it does not answer'}")
+            raise NoWay(f"cannot connect through jump host {self._host}: {said or 'no response'}")
         return process
 
     def _carries(self, process: subprocess.Popen[bytes], here: str) -> bool:
@@ -145,7 +145,7 @@ def _own_address(machine: str) -> str:
         address = str(_LOOPBACK[(number + turn * 0x10000) % (_LOOPBACK.num_addresses - 2) + 1])
         if all(_free(address, port) for port in PORTS):
             return address
-    raise NoWay("no loopback address of this machine has its ports free")
+    raise NoWay("no loopback address has free ports for the SSH tunnel")
 
 
 def _free(address: str, port: int) -> bool:

@@ -45,7 +45,7 @@ class Ways:
             rule = ReachRule(rule.source, "endpoint", ",".join(endpoints))
         with self._lock:
             if self._closed:  # a question still open then would open one that nobody closes
-                raise NoWay(f"the ways to {self._cluster} were closed")
+                raise NoWay(f"the connections to {self._cluster} were closed")
             if rule not in self._open:
                 self._open[rule] = WAYS[rule.by](rule, self._target, self._cluster)
             return self._open[rule]
@@ -79,9 +79,7 @@ class Ways:
         way = self._way(machine, credentials.endpoints if credentials and bound else ())
         if isinstance(way, Endpoint):
             if credentials is None:
-                raise NoWay(
-                    f"{machine} has no configuration yet: endpoints pass no calls on to such a machine"
-                )
+                raise NoWay(f"{machine} is in maintenance mode, so Talos endpoints cannot proxy calls to it")
             own = machine in way.hosts
             host, node = (machine, None) if own else (way.host(), machine)
             return TalosClient(host, credentials, node=node, timeout_s=timeout_s, dial=self._target.dial)

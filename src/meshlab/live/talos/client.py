@@ -344,7 +344,7 @@ class TalosClient:
                 messages.append(str(item.progress.message))
             elif item.progress.exit_code != 0:
                 raise TalosError(
-                    "ABORTED", f"installer ended with {item.progress.exit_code}", self.name, "Upgrade"
+                    "ABORTED", f"installer exited with code {item.progress.exit_code}", self.name, "Upgrade"
                 )
         return messages
 
@@ -376,7 +376,7 @@ class TalosClient:
             first = archive.next()  # Talos does not end the archive: whoever looks for a second file fails
             file = archive.extractfile(first) if first is not None else None
             if file is None:
-                raise TalosError("INTERNAL", "the reply holds no kubeconfig", self.name, "Kubeconfig")
+                raise TalosError("INTERNAL", "the response contains no kubeconfig", self.name, "Kubeconfig")
             return Secret(file.read().decode(), name="kubeconfig")
 
     # --- etcd
@@ -517,7 +517,7 @@ def _change(cosi: Any, event: Any) -> Change:
 def _type_and_namespace(kind: ResourceType | str, namespace: str | None) -> tuple[str, str]:
     known = known_type(kind) if isinstance(kind, str) else kind
     if known is None and namespace is None:
-        raise ValueError(f"resource type {kind!r} is not known here; give its namespace too")
+        raise ValueError(f"unknown resource type {kind!r}; specify its namespace")
     return (known.name if known else str(kind)), namespace or (known.namespace if known else "")
 
 

@@ -49,9 +49,9 @@ class Examined:
             It is neither, or a snapshot whose hash is another.
         """
         if self._head[16:20] != _BOLT:
-            raise NotEtcd("this is no copy of etcd: `talosctl etcd snapshot` writes one")
+            raise NotEtcd("not an etcd snapshot: create one with `talosctl etcd snapshot`")
         if self.size % _PAGE == 0:
             return "database"
         if self.size % _PAGE != _HASH or self._digest.digest() != self._tail:
-            raise NotEtcd("this snapshot of etcd was cut off or altered: its hash is another")
+            raise NotEtcd("the etcd snapshot is truncated or altered: hash mismatch")
         return "snapshot"

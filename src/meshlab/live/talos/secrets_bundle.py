@@ -169,7 +169,7 @@ class SecretsBundle:
             )
         if _at(document, "secrets.aescbcencryptionsecret", required=False):
             raise SecretsBundleError(
-                "secrets bundle: secrets.aescbcencryptionsecret is of an old contract; this version needs secretbox"
+                "secrets bundle: the legacy secrets.aescbcencryptionsecret is not supported; use secretbox"
             )
         return cls(
             cluster_id=_at(document, "cluster.id"),
@@ -226,7 +226,7 @@ def _decoded(document: Mapping[str, Any], path: str) -> str:
     try:
         return base64.b64decode(_at(document, path), validate=True).decode()
     except (binascii.Error, UnicodeDecodeError):
-        raise SecretsBundleError(f"secrets bundle: {path} is not base64 of a PEM text") from None
+        raise SecretsBundleError(f"secrets bundle: {path} is not base64-encoded PEM") from None
 
 
 def _key_at(document: Mapping[str, Any], path: str) -> Secret[str]:
@@ -268,7 +268,7 @@ def turned(bundle: SecretsBundle, which: Authority, turn: Turn) -> SecretsBundle
         The turn before it was not made.
     """
     if TURNS.index(turn) != (TURNS.index(turn_of(bundle, which)) + 1) % len(TURNS):
-        raise ValueError(f"the new authority cannot be {turn}: it is {turn_of(bundle, which)} now")
+        raise ValueError(f"CA rotation cannot move from stage {turn_of(bundle, which)} to {turn}")
     beside = dict(bundle.beside)
     present = beside.pop(which, None)
     if turn == "accepted":

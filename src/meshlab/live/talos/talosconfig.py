@@ -95,7 +95,7 @@ class Talosconfig:
         entry = document["contexts"].get(name)
         if not isinstance(entry, Mapping):
             raise TalosconfigError(
-                f"talosconfig: no context {name!r}; there are {sorted(map(str, document['contexts']))}"
+                f"talosconfig: no context {name!r}; available: {sorted(map(str, document['contexts']))}"
             )
         for key in ("endpoints", "nodes"):
             hosts = entry.get(key) or []
@@ -129,5 +129,5 @@ def _pem(entry: Mapping[str, object], context: str, field: str) -> str:
         return base64.b64decode(value, validate=True).decode()
     except (binascii.Error, UnicodeDecodeError):
         raise TalosconfigError(
-            f"talosconfig: {field} of context {context!r} is not base64 of a PEM text"
+            f"talosconfig: {field} of context {context!r} is not base64-encoded PEM"
         ) from None

@@ -233,7 +233,7 @@ def _another(state: _State, tls: ssl.SSLObject) -> str:
     if shown == state.fingerprint:
         return ""
     return (
-        f"{state.host}:{state.port} is not the machine that was meant: it shows the certificate {shown}, not"
+        f"{state.host}:{state.port} is not the expected machine: its certificate fingerprint is {shown}, not"
         f" {state.fingerprint}"
     )
 

@@ -55,14 +55,14 @@ def examined(pieces: Iterable[bytes]) -> Snapshot:
                 if member.name == "SHA256SUMS":
                     told = start
     except (tarfile.TarError, EOFError, OSError, zlib.error, ValueError, KeyError, TypeError) as error:
-        raise NotASnapshot(f"this is no snapshot of Vault ({error})") from None
+        raise NotASnapshot(f"not a Vault snapshot ({error})") from None
     lines = [line.split() for line in told.decode(errors="replace").splitlines()]
     listed = {words[-1]: words[0] for words in lines if words}
     if not {"meta.json", "state.bin"} <= listed.keys():
-        raise NotASnapshot("this is no snapshot of Vault, or it was cut off")
+        raise NotASnapshot("not a Vault snapshot, or truncated")
     for name, wanted in listed.items():
         if sums.get(name) != wanted:
-            raise NotASnapshot(f"the snapshot is damaged: {name} is not as it was written")
+            raise NotASnapshot(f"the snapshot is damaged: checksum mismatch for {name}")
     return Snapshot(index, made)
 
 

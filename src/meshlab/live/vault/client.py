@@ -131,7 +131,7 @@ class InitKeys:
                 int(data.get("migrations", 0)),
             )
         except (ValueError, KeyError, TypeError, AttributeError):
-            raise VaultError("invalid", "the reply of init that was kept cannot be read") from None
+            raise VaultError("invalid", "the stored Vault init response cannot be read") from None
 
 
 INIT_TIMEOUT_S = 180.0
@@ -228,7 +228,9 @@ class VaultClient:
         if code == 500 and "errors" in data:  # its own error: it is there
             raise VaultError("failed", "; ".join(map(str, data["errors"] or ()))[:300], self.name)
         if "initialized" not in data:
-            raise VaultError("unreachable", f"no Vault answers there (HTTP {code})", self.name)
+            raise VaultError(
+                "unreachable", f"the response is not from a Vault server (HTTP {code})", self.name
+            )
         return Health(
             code,
             bool(data["initialized"]),
@@ -485,7 +487,7 @@ class VaultClient:
         except NotDialled as error:
             raise VaultError("unreachable", str(error), self.name) from None
         except requests.exceptions.ConnectTimeout:
-            raise VaultError("unreachable", "no connection within the time-out", self.name) from None
+            raise VaultError("unreachable", "connection timed out", self.name) from None
         except requests.exceptions.SSLError as error:
             begun = changing and self._dial is not None  # a dialled connection has its handshake behind it
             raise VaultError(

@@ -84,7 +84,7 @@ class Rekeying:
             told = self._ask("POST", "update", {"key": key.reveal(), "nonce": nonce})
             if told.get("complete"):
                 return tuple(Secret(str(made), name="Vault unseal key") for made in told["keys_base64"])
-        raise VaultError("invalid", "these are too few keys", self._client.name)
+        raise VaultError("invalid", "too few unseal keys to authorize the rekey", self._client.name)
 
     def show(self, keys: Iterable[Secret[str]]) -> None:
         """Shows the new keys until they are enough: with the last one they are good, and the old ones no longer.
@@ -98,7 +98,7 @@ class Rekeying:
         for key in keys:
             if self._ask("POST", "verify", {"key": key.reveal(), "nonce": nonce}).get("complete"):
                 return
-        raise VaultError("invalid", "these are too few keys", self._client.name)
+        raise VaultError("invalid", "too few new keys to verify the rekey", self._client.name)
 
     def cancel(self) -> None:
         """Gives it up; the keys that were good before stay good. HashiCorp Vault wants to be told which one."""

@@ -74,7 +74,7 @@ class Transport:
                 time.sleep(pause_s)
             return self._dial(self._proven)
         except ssl.SSLCertVerificationError as error:
-            raise NotTrusted(f"TLS: {error.verify_message}; nothing secret is sent to it") from None
+            raise NotTrusted(f"TLS: {error.verify_message}; no secret was sent to the server") from None
         except KubernetesError as error:
             raise (NotLetThrough if error.code == 403 else NotDialled)(str(error)) from None
 

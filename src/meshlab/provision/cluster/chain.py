@@ -65,23 +65,23 @@ def _breaks(db: sqlite3.Connection, sealed: str) -> Iterator[tuple[int, str]]:
         if seq != expected:
             yield expected, f"entry {expected} is missing"
         elif link != _hash(previous, part, name, digest):
-            yield seq, f"entry {seq} ({_called(part, name)}) is not what was written, or not at its place"
+            yield seq, f"entry {seq} ({_called(part, name)}) was modified or reordered"
         previous, expected = link, int(seq) + 1
         links[int(seq)] = str(link)
         latest[str(part), str(name)] = int(seq), str(digest)
     written = db.execute("SELECT seq FROM sqlite_sequence WHERE name = 'chain'").fetchone()
     if written and written[0] != expected - 1:
-        yield expected, f"entry {expected} is missing, and all after it"
+        yield expected, f"entry {expected} and all later entries are missing"
     number, _, link = sealed.partition(" ")
     if sealed and links.get(int(number)) != link:
         yield (
             int(number),
-            f"entry {number} is not the one that was sealed at the last approval or end of a run",
+            f"entry {number} does not match the hash saved at the last approval or end of a run",
         )
     for part, name, digest in _rows(db):
         seq, known = latest.pop((part, str(name)), (expected, ""))
         if not known:
-            yield seq, f"{_called(part, name)} was added by another hand"
+            yield seq, f"{_called(part, name)} was added outside meshlab"
         elif known != digest:
             yield seq, f"entry {seq} ({_called(part, name)}) was altered"
     for (part, name), (seq, _) in latest.items():

@@ -46,7 +46,7 @@ def _named(kubeconfig: str) -> Secret[bytes]:
     from meshlab.model.errors import InputError
     from meshlab.model.reading import read_bytes
 
-    hint = "the target names it as its kubeconfig; `meshlab plan --policy` says what that must be allowed"
+    hint = "check `kubeconfig` in the target file; `meshlab plan --policy` lists the required permissions"
     try:
         return Secret(read_bytes(kubeconfig, hint=hint), name="kubeconfig")
     except InputError as error:
@@ -179,7 +179,7 @@ class Connections:
         if self.target.clients is not None and self._bound.omni is None:
             raise NoWay(not_bound("omni"))
         if not self.target.omni_endpoint:
-            raise NoWay("the target does not say where Omni is (omni_endpoint)")
+            raise NoWay("the target has no Omni URL: set omni_endpoint")
         account = account_for(self.target)
         timeout = self.target.patience.call if timeout_s is None else timeout_s
         with OmniClient(self.target.omni_endpoint, account, timeout_s=timeout) as client:
@@ -380,7 +380,7 @@ class Connections:
                 return secured(api, NAMESPACE, pod, PORT, None)
             kept = self.strongbox.get(VAULT_AUTHORITY)
             if kept is None:
-                raise NotTrusted("Vault's authority is not in the strongbox")
+                raise NotTrusted("the Vault CA certificate is not in the secret store")
             return secured(api, NAMESPACE, pod, PORT, (kept.reveal_text().partition("\0")[0], host(pod)))
 
         url, patience = f"https://{host(pod)}:{PORT}", self.target.patience.call

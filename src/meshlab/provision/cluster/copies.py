@@ -85,7 +85,9 @@ class Copies:
                     try:
                         cipher.decrypt(at, sealed, _END)
                     except (InvalidTag, ValueError):
-                        raise CopyDamaged(f"the copy {name} is damaged after piece {number - 1}") from None
+                        raise CopyDamaged(
+                            f"the snapshot {name} is damaged after chunk {number - 1}"
+                        ) from None
                     return
                 yield piece
 

@@ -56,7 +56,7 @@ class JournalDamaged(JournalError):
     """The journal is not as it was written."""
 
     def __init__(self, message: str) -> None:
-        super().__init__(f"{message}; `meshlab journal mend` goes on with what is whole")
+        super().__init__(f"{message}; run `meshlab journal repair` to keep the intact records")
 
 
 class Fenced(LiveError):
@@ -99,9 +99,9 @@ class Journal:
         self._lock = threading.RLock()
         try:
             if read_only and not path.exists():
-                raise JournalError(f"there is no journal {path.name} yet: nothing was ever run here")
+                raise JournalError(f"the journal {path.name} does not exist: no plan has been applied yet")
             if path.exists() and not path.is_file():
-                raise JournalError(f"the journal {path.name} is no regular file")
+                raise JournalError(f"the journal {path.name} is not a regular file")
             self._db = sqlite3.connect(
                 path, timeout=PATIENCE_S, isolation_level=None, check_same_thread=False
             )
@@ -252,7 +252,7 @@ class Journal:
         try:
             return [Run(r[0], r[1], r[2], r[3], Outcome(r[4]), r[5], r[6], r[7]) for r in rows]
         except ValueError as error:
-            raise JournalDamaged(f"the journal {self.path.name} tells of a run: {error}") from None
+            raise JournalDamaged(f"the journal {self.path.name} has an invalid run record: {error}") from None
 
     def run(self, run: str) -> Run | None:
         """Gives one run; None where there is none of that name."""
@@ -342,7 +342,9 @@ class Journal:
         try:
             return float(json.loads(text)["until"])
         except (ValueError, KeyError, TypeError, RecursionError):
-            raise JournalDamaged(f"the journal {self.path.name} says of its lease: {text[:60]!r}") from None
+            raise JournalDamaged(
+                f"the journal {self.path.name} has an invalid lease: {text[:60]!r}"
+            ) from None
 
     def drop_lease(self) -> None:
         """Ends this writer's lease, where it is still its own."""
@@ -403,7 +405,7 @@ class Journal:
                     raise
             except sqlite3.Error as error:
                 raise JournalError(
-                    f"the journal {self.path.name} cannot be written ({error}); nothing was done after its last row"
+                    f"the journal {self.path.name} cannot be written ({error}); no step ran after its last record"
                 ) from error
 
     def _begin(self) -> None:
@@ -418,7 +420,7 @@ class Journal:
         current = self._number("fence")
         if self.fence != current:
             raise Fenced(
-                f"another runner (fence {current}) has taken over from this one (fence {self.fence})"
+                f"another runner has taken over (fencing token {current}; this runner has {self.fence})"
             )
 
     def _rows(self, sql: str, values: tuple[Any, ...]) -> list[tuple[Any, ...]]:
@@ -431,7 +433,7 @@ class Journal:
     def _number(self, name: str) -> int:
         text = self._get(name, "0")
         if not (text.isascii() and text.isdigit() and len(text) < 19):
-            raise JournalDamaged(f"the journal {self.path.name} says of its {name}: {text[:60]!r}")
+            raise JournalDamaged(f"the journal {self.path.name} has an invalid {name} value: {text[:60]!r}")
         return int(text)
 
     def _get(self, name: str, default: str) -> str:
@@ -488,7 +490,7 @@ def read_record(row: tuple[Any, ...]) -> Record:
             json.loads(row[12]),
         )  # fmt: skip
     except (ValueError, TypeError, RecursionError) as error:
-        raise JournalDamaged(f"row {row[0]} of the journal is none: {error}") from None
+        raise JournalDamaged(f"row {row[0]} of the journal is invalid: {error}") from None
 
 
 def _write_ahead(db: sqlite3.Connection) -> None:

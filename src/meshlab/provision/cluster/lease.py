@@ -72,7 +72,7 @@ class Lease:
             left = stands_until - self._clock()
             if left > 0:
                 raise Busy(
-                    f"another runner is at work on this cluster (its lease has {left:.0f} s left): attach to it instead"
+                    f"another runner is active on this cluster (its lease has {left:.0f} s left): attach to it instead"
                 )
             own = path.with_suffix(".new")
             self._lock = os.open(own, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
@@ -105,7 +105,7 @@ class Lease:
             if self._until - self._clock() >= self._lease_s / 2:
                 return
             self._renew()
-        raise Fenced("another runner has taken over from this one: it does nothing more")
+        raise Fenced("another runner has taken over the lease; this runner is stopping")
 
     def _renew(self) -> None:
         until = self._clock() + self._lease_s
@@ -146,7 +146,7 @@ def no_runner(workspace: Workspace) -> Iterator[None]:
     descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         if not _try_lock(descriptor, 0.0):
-            raise Busy("a runner is at work on this cluster: hold it, and wait until it ends")
+            raise Busy("a runner is active on this cluster: stop it with `meshlab pause SPEC --stop`")
         yield
     finally:
         os.close(descriptor)

@@ -50,7 +50,7 @@ class Strongbox:
         self, path: Path, key_file: Path | None = None, passphrase: Secret[str] | None = None
     ) -> None:
         if (key_file is None) == (passphrase is None):
-            raise ValueError("a strongbox needs either a key file or a passphrase")
+            raise ValueError("a secret store needs either a key file or a passphrase")
         self._path = path
         self._key_file = key_file
         self._passphrase = passphrase
@@ -75,9 +75,9 @@ class Strongbox:
                 ]
             if kept:
                 raise StrongboxError(
-                    f"the strongbox {workspace.strongbox} is gone, but the cluster that its keys are of was made"
-                    f" ({kept[-1].run}): put it back, with its key file, or `meshlab restore` a backup;"
-                    " if there is none, `meshlab restore --lost` says what is left to do"
+                    f"the secret store {workspace.strongbox} is missing, but its cluster was created (run"
+                    f" {kept[-1].run}): put it back with its key file, or `meshlab restore` a backup; without a backup,"
+                    " `meshlab restore --lost` lists your options"
                 )
         return cls(workspace.strongbox, workspace.strongbox_key)
 
@@ -106,7 +106,7 @@ class Strongbox:
         found = self.get(name)
         if found is None:
             raise StrongboxError(
-                f"the strongbox {self._path.name} holds no {name!r}; the step that makes it has not run"
+                f"the secret store {self._path.name} has no {name!r}: the step that creates it has not run"
             )
         return found
 
@@ -116,7 +116,7 @@ class Strongbox:
             content = self._read()
             value = secret.reveal_bytes()
             if name in content and not replace and content[name] != value:
-                raise StrongboxError(f"the strongbox already holds {name!r}; it is not overwritten")
+                raise StrongboxError(f"the secret store already holds {name!r}; refusing to overwrite it")
             content[name] = value
             self._write(content)
 
@@ -159,7 +159,7 @@ class Strongbox:
             content[".proof"] = mark
             self._write(content)
             if self._read().get(".proof") != mark:
-                raise StrongboxError(f"the strongbox {self._path.name} did not keep what was written to it")
+                raise StrongboxError(f"the secret store {self._path.name} failed verification after a write")
             del content[".proof"]
             self._write(content)
 
@@ -185,7 +185,9 @@ class Strongbox:
             try:
                 descriptor = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             except OSError as error:
-                raise StrongboxError(f"the strongbox {self._path.name} cannot be written: {error}") from error
+                raise StrongboxError(
+                    f"the secret store {self._path.name} cannot be written: {error}"
+                ) from error
             try:
                 fcntl.flock(descriptor, fcntl.LOCK_EX)
                 yield
@@ -201,25 +203,24 @@ class Strongbox:
         try:
             raw = read_bytes(self._path)
         except InputError as error:
-            raise StrongboxError(f"the strongbox cannot be read: {error}") from error
+            raise StrongboxError(f"the secret store cannot be read: {error}") from error
         check_format("strongbox", raw[:40].partition(b"\n")[0], self._path)
         if not raw.startswith(_MAGIC):
-            raise StrongboxError(f"{self._path.name} is not a strongbox of this version")
+            raise StrongboxError(f"{self._path.name} is not a secret store in a supported format")
         head = len(_MAGIC) + 16
         salt, nonce, sealed = raw[len(_MAGIC) : head], raw[head : head + _NONCE], raw[head + _NONCE :]
         if len(sealed) < _TAG:
-            raise StrongboxError(f"the strongbox {self._path.name} is cut off: restore it from a copy")
+            raise StrongboxError(f"the secret store {self._path.name} is truncated: restore it from a backup")
         try:
             content = json.loads(AESGCM(self._key(salt)).decrypt(nonce, sealed, _MAGIC))
             return {name: base64.b64decode(value, validate=True) for name, value in content.items()}
         except InvalidTag:
             raise StrongboxError(
-                f"the strongbox {self._path.name} does not open with this key:"
-                " the key is another one, or the file is damaged"
+                f"cannot decrypt the secret store {self._path.name}: wrong key or damaged file"
             ) from None
         except (ValueError, AttributeError, TypeError):
             raise StrongboxError(
-                f"the strongbox {self._path.name} opens, but what is in it is none"
+                f"the secret store {self._path.name} was decrypted, but its content is invalid"
             ) from None
 
     def _write(self, content: dict[str, bytes]) -> None:
@@ -233,7 +234,7 @@ class Strongbox:
         try:
             replace_durably(self._path, sealed)
         except OSError as error:
-            raise StrongboxError(f"the strongbox {self._path.name} cannot be written: {error}") from error
+            raise StrongboxError(f"the secret store {self._path.name} cannot be written: {error}") from error
 
     def _key(self, salt: bytes) -> bytes:
         if self._passphrase is not None:
@@ -244,18 +245,18 @@ class Strongbox:
         if not self._key_file.exists():
             if self._path.exists():
                 raise StrongboxError(
-                    f"the key file {self._key_file} of the strongbox is gone; without it the box stays shut"
+                    f"the key file {self._key_file} is missing; the secret store cannot be decrypted without it"
                 )
             replace_durably(self._key_file, os.urandom(32))
         if not self._key_file.is_file():
-            raise StrongboxError(f"the key file {self._key_file.name} is no regular file")
+            raise StrongboxError(f"the key file {self._key_file.name} is not a regular file")
         mode = self._key_file.stat().st_mode & 0o077
         if mode:
             raise StrongboxError(f"the key file {self._key_file.name} can be read by others: chmod 600 it")
         try:
             key = read_bytes(self._key_file)
         except InputError as error:
-            raise StrongboxError(f"the key of the strongbox cannot be read: {error}") from error
+            raise StrongboxError(f"the secret store key cannot be read: {error}") from error
         if len(key) != 32:
             raise StrongboxError(f"the key file {self._key_file.name} does not hold a key of 32 bytes")
         return key

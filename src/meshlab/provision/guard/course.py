@@ -140,7 +140,7 @@ class Course:
         there = self._there(step)
         if not there:
             names = joined(sorted(group.name for group in groups))
-            return Verdict(step.id, "not-founded", f"not founded yet: {names} cannot lose a quorum")
+            return Verdict(step.id, "not-founded", f"not bootstrapped yet: {names} cannot lose quorum")
         down = self._down(step).union(*(disturbed(other) for other in self._beside(step)))
         turns = self._turns(step)
         judged = [self._by_then(step, self._case(turn, down, group)) for group in there for turn in turns]
@@ -174,6 +174,6 @@ class Course:
 
 def _count(case: Case) -> str:
     left, members = len(case.left), case.members
-    lost = ", its quorum is gone" if left < members.quorum else ""
-    alarm = f", and complains of {', '.join(members.alarms)}" if members.alarms else ""
+    lost = ", loses quorum" if left < members.quorum else ""
+    alarm = f", active alarms: {', '.join(members.alarms)}" if members.alarms else ""
     return f"{case.group.name} keeps {left} of {members.size} voters, needs {members.quorum}{lost}{alarm}"

@@ -64,7 +64,7 @@ class Gate:
             said = False
             while self._in_danger(step):
                 if not said:
-                    say("waits for its turn: with what is in flight, or just ended, it would cost a quorum")
+                    say("waiting for other steps to settle: running now would break quorum")
                     said = True
                 self._turn.wait(TURN_S)
                 if stop.is_set():

@@ -95,7 +95,7 @@ class Guard:
         refusals = self.refusals(plan)
         if refusals:
             reasons = "\n".join(f"  {refusal.step}: {refusal.reason}" for refusal in refusals)
-            raise Refused(f"refused:\n{reasons}\nto do it all the same, type: override {plan.short}")
+            raise Refused(f"refused:\n{reasons}\nto proceed despite the risk, type: override {plan.short}")
 
     def _refusal(self, step: Step, down: Collection[str], groups: Iterable[RaftGroup]) -> Refusal | None:
         found = (refusal(self._case(turn, down, group)) for group in groups for turn in step.turns)

@@ -54,7 +54,7 @@ class Observed:
             return self._fresh("machines", lambda: frozenset(self._connections.machines_down(self._topology)))
         except NoWay as error:
             raise StepFailed(
-                f"nobody can tell which machines are up: {error}", "retry", silent=True
+                f"the quorum guard cannot tell which machines are up: {error}", "retry", silent=True
             ) from None
 
     def members(self, group: RaftGroup) -> Members:
@@ -153,7 +153,9 @@ class Observed:
                 break
             except KubernetesError as error:
                 if error.status == 403:
-                    raise StepFailed(f"the guard may not look at Vault: {error}", "needs-you") from None
+                    raise StepFailed(
+                        f"the quorum guard was denied access to Vault: {error}", "needs-you"
+                    ) from None
             if time.monotonic() > until:
                 break
         return None

@@ -34,11 +34,11 @@ class Margin:
 
     def __str__(self) -> str:
         margin = (
-            f"{self.group} can lose {max(0, self.before)} more voters now, {max(0, self.meanwhile)} meanwhile"
+            f"{self.group} can lose {max(0, self.before)} more voters now, {max(0, self.meanwhile)} mid-step"
         )
         if not 0 < self.risk < 1:
             return margin
-        return f"{margin}; 1 in {_round(1 / self.risk):,} that it loses its quorum then"
+        return f"{margin}; risk of losing quorum during the step: 1 in {_round(1 / self.risk):,}"
 
     def to_dict(self) -> dict[str, float | str]:
         return {"group": self.group, "before": self.before, "meanwhile": self.meanwhile, "risk": self.risk}

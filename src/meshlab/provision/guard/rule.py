@@ -66,18 +66,18 @@ def _danger(case: Case) -> str:
         return _no_quorum(case, lost)
     if case.wiped and left < members.quorum:
         return (
-            f"it takes away the data of {joined(sorted(case.wiped))} while {case.group.name} has no quorum"
-            f" ({left} of {members.size} voters, needs {members.quorum}): what it needs to come back may be there"
+            f"the step wipes {joined(sorted(case.wiped))} while {case.group.name} has no quorum ({left} of"
+            f" {members.size} voters, needs {members.quorum}): recovery may need that data"
         )
     taken = case.holders - case.membership.up(case.holders, disturbed(case.step))
     if taken and taken == case.holders:
-        return f"{joined(sorted(taken))} is the last machine that is up with the data of {case.group.name}"
+        return f"{joined(sorted(taken))} is the last running machine with the data of {case.group.name}"
     return ""
 
 
 def _no_quorum(case: Case, lost: Collection[str]) -> str:
     members, left = case.members, len(case.left)
-    had = "" if len(case.before) >= members.quorum else " has none now, and"
+    had = "" if len(case.before) >= members.quorum else " has already lost quorum and"
     return (
         f"{_said(case, lost)}: {case.group.name}{had} would have {left} of {members.size} voters and needs"
         f" {members.quorum}: no quorum{_consequences(case.membership, {*case.down, *lost})}"
@@ -86,11 +86,8 @@ def _no_quorum(case: Case, lost: Collection[str]) -> str:
 
 def _narrow(case: Case, lost: Collection[str]) -> str:
     away = sorted(case.members.voters - case.before)
-    way = f"bring back {joined(away)} first" if away else "take them down one after the other"
-    return (
-        f"{_said(case, lost)}: {case.group.name} would be one loss away from losing its quorum, which can be avoided:"
-        f" {way}"
-    )
+    way = f"bring back {joined(away)} first" if away else "take the voters down one at a time"
+    return f"{_said(case, lost)}: {case.group.name} would be one failure away from losing quorum; {way}"
 
 
 def _said(case: Case, lost: Collection[str]) -> str:
@@ -99,13 +96,13 @@ def _said(case: Case, lost: Collection[str]) -> str:
     dark = sorted(members.voters - case.holders)
     waits = sorted(case.holders & members.idle)
     others = sorted(set(case.group.voters) - members.voters)
-    away = [f"{joined(dark)} {_is(dark)} down already"] if dark else []
-    away += [f"{joined(waits)} {_is(waits)} up but without a part in {group}"] if waits else []
-    away += [f"{joined(others)} {_is(others)} no voter of {group}"] if others else []
+    away = [f"{joined(dark)} {_is(dark)} already down"] if dark else []
+    away += [f"{joined(waits)} {_is(waits)} up but not participating in {group}"] if waits else []
+    away += [f"{joined(others)} {_is(others)} not voting in {group}"] if others else []
     if members.strangers:
         named = sorted(members.strangers)
-        away.append(f"{group} counts {joined(named)}, which {_is(named)} no machine of the spec")
-    return f"it takes {joined(sorted(lost))} down" + (f" while {' and '.join(away)}" if away else "")
+        away.append(f"{group} includes {joined(named)}, which {_is(named)} not in the spec")
+    return f"the step takes {joined(sorted(lost))} down" + (f" while {' and '.join(away)}" if away else "")
 
 
 def _consequences(membership: Membership, down: set[str]) -> str:
@@ -114,7 +111,7 @@ def _consequences(membership: Membership, down: set[str]) -> str:
     topology = membership.topology
     states = standing(topology, {name for name in down if name in topology})
     out = sorted(name for name, state in states.items() if not state.serving and name not in down)
-    return f"; then out of service: {', '.join(out)}" if out else ""
+    return f"; would be unavailable: {', '.join(out)}" if out else ""
 
 
 def _is(names: Collection[str]) -> str:

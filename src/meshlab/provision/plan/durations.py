@@ -23,6 +23,5 @@ class Takes:
     def on(self, target: Target) -> Distribution:
         """Gives how long it takes on a target."""
         if target.real:
-            source = "facts talos-omni-kubespan 5.3, live-bringup 1.4 and 2.3 [E]"
-            return Distribution.lognormal(self.median, self.sigma, source)
-        return Distribution.lognormal(self.embedded, 0.3, "embedded cluster [E]")
+            return Distribution.lognormal(self.median, self.sigma, "meshlab estimate [E]")
+        return Distribution.lognormal(self.embedded, 0.3, "meshlab estimate for the embedded cluster [E]")

@@ -38,11 +38,11 @@ class Edit:
         if self.words:
             return self.words
         if self.wanted is None:
-            return f"{self.place} is set, which the plan does not do"
+            return f"{self.place} is set, but is not in the plan"
         if self.there is None:
             return f"{self.place} is not set"
         if isinstance(self.wanted, Secret):
-            return f"{self.place} is another (not shown)"
+            return f"{self.place} differs (value hidden)"
         return f"{self.place} is {_cut(_text(self.there), _SAID)}, not {_cut(_text(self.wanted), _SAID)}"
 
     def lines(self) -> list[str]:

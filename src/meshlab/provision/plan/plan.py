@@ -92,7 +92,7 @@ class Plan:
         seen: set[str] = set()
         for step in self.steps:
             if step.id in seen:
-                raise BadPlan(f"two steps are called {step.id!r}")
+                raise BadPlan(f"duplicate step id {step.id!r}")
             missing = [need for need in (*step.needs, *step.reads) if need not in seen]
             if missing:
                 raise BadPlan(f"step {step.id!r} needs {missing[0]!r}, which does not come before it")
@@ -252,7 +252,7 @@ class Plan:
         NewerFormat
             It was written by a newer release.
         """
-        hint = "make one with `meshlab plan`"
+        hint = "create one with `meshlab plan`"
         data = read_json(path, hint)
         check_document("plan", data, path)
         try:
@@ -261,7 +261,7 @@ class Plan:
             raise InputError.single(path, f"not a plan: {error}", hint) from None
         if data.get("hash") != plan.hash or _in_another_run(plan, Path(path)):
             raise InputError.single(
-                path, "the plan was altered after it was made", "make it again with `meshlab plan`"
+                path, "the plan was altered after it was made", "create it again with `meshlab plan`"
             )
         return plan
 
@@ -314,7 +314,7 @@ def in_order(steps: tuple[Step, ...]) -> tuple[Step, ...]:
             lost = next((n for s in waiting for n in s.needs if n not in by_id), None)
             if lost:
                 raise BadPlan(f"a step needs {lost!r}, which is not in the plan")
-            raise BadPlan(f"steps need each other in a circle: {', '.join(s.id for s in waiting)}")
+            raise BadPlan(f"dependency cycle between steps: {', '.join(s.id for s in waiting)}")
         placed[ready[0].id] = ready[0]
         waiting.remove(ready[0])
     return tuple(placed.values())

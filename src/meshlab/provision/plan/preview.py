@@ -54,13 +54,13 @@ def cost(step: Step) -> str:
     """Gives what a step costs a month, and where that is known from, or why it is not."""
     if step.cost.missing:
         return money(step.cost.monthly, (step.cost.missing,), sign="")
-    return f"{step.cost.monthly:.2f} USD a month ({step.cost.source})" if step.cost.monthly else "none"
+    return f"{step.cost.monthly:.2f} USD per month ({step.cost.source})" if step.cost.monthly else "none"
 
 
 def money(monthly: float, unpriced: Iterable[str], sign: Literal["+", ""] = "+") -> str:
     """Gives a sum a month; where something in it has no price that is said, and the sum is a least one."""
     missing = "; ".join(unpriced)
-    amount = f"{monthly:{sign},.2f} USD a month"
+    amount = f"{monthly:{sign},.2f} USD per month"
     if not missing:
         return amount
     return f"{'at least ' if monthly >= 0 else 'more than '}{amount}; price unknown: {missing}"
@@ -132,11 +132,11 @@ def summary(plan: Plan) -> str:
     """Gives one sentence: what changes and what it costs."""
     if not plan.actions:
         return f"{len(plan)} steps, not compared with the live systems yet."
-    if plan.empty:
+    if plan.empty and "wait" not in plan.actions.values():
         return "Nothing to do: the cluster already matches the plan."
     counts: dict[str, int] = {}
     for step, action in plan.actions.items():
-        word = "not looked at" if step in plan.unlooked else str(action)
+        word = "not checked" if step in plan.unlooked else str(action)
         counts[word] = counts.get(word, 0) + 1
     said = ", ".join(f"{count} {name}" for name, count in sorted(counts.items()))
     more = (

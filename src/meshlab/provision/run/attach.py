@@ -474,9 +474,9 @@ def abandon(target: Target, cluster: str, run: str) -> None:
     """
     workspace = Workspace(target.cluster_directory(cluster))
     if runner_alive(workspace):
-        raise Busy(f"the runner of {run} is at work; hold it first")
+        raise Busy(f"run {run} is still active; stop it first with `meshlab pause SPEC --stop`")
     with Journal(workspace.journal) as journal:
-        journal.supersede(run, "given up by a person")
+        journal.supersede(run, "abandoned by the operator")
 
 
 def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
@@ -486,11 +486,11 @@ def _check_no_other(journal: Journal, workspace: Workspace, own: str) -> None:
         if runner_alive(workspace):
             if run.outcome is Outcome.HELD:
                 raise RunStillOpen(
-                    f"run {run.run} is paused and holds this cluster's lease: resume it, or end it with"
-                    " `meshlab hold SPEC --end` (in Python, apply the new plan with replace=True)"
+                    f"run {run.run} is paused and holds this cluster's lease: resume it, or stop it with `meshlab pause"
+                    " SPEC --stop` (in Python, apply the new plan with replace=True)"
                 )
             raise RunStillOpen(
-                f"the run {run.run} is at work on this cluster: wait for it, or end it (`meshlab hold` with --end)"
+                f"run {run.run} is active on this cluster: wait, or stop it with `meshlab pause SPEC --stop`"
             )
         # Nobody carries it any more, and a person has approved another plan: that plan finds what it left.
         journal.supersede(run.run, "another plan was approved")

@@ -85,7 +85,7 @@ class Attempt:
         except Exception:  # whatever it is, the step's own turn looks again, and reports it
             return None
         if isinstance(probe, Found) and not probe.differs:
-            return self._adopt("it is there already", probe.result)
+            return self._adopt("already in place", probe.result)
         return None
 
     def _settle(self) -> Result:
@@ -123,7 +123,7 @@ class Attempt:
             except StepFailed as error:
                 if error.reaction not in ("retry", "unknown") or time.monotonic() >= deadline:
                     raise
-                pause = self._pause(pause, f"cannot look yet: {error}")
+                pause = self._pause(pause, f"cannot check the current state yet: {error}")
         if isinstance(probe, Unclear):
             if self._step.intent == "remove":
                 return None  # taking it away finds out, and is harmless where there is nothing
@@ -134,10 +134,10 @@ class Attempt:
             self._context.say(probe.reason)
             return None
         if self._step.intent == "remove":
-            return None if isinstance(probe, Found) else self._adopt("it is gone already", {})
+            return None if isinstance(probe, Found) else self._adopt("already removed", {})
         if there:
             assert isinstance(probe, Found)
-            return self._adopt("it is there already", probe.result)
+            return self._adopt("already in place", probe.result)
         return None
 
     def _resolve(self, intent: Record) -> Result | None:
@@ -166,8 +166,8 @@ class Attempt:
         if done:
             when = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(done[-1].time))
             raise StepFailed(
-                f"{self._step.title}: the journal says it was done at {when} (run {done[-1].run}), but the live side"
-                " does not show it. It cannot be done twice. If the cluster is really gone, destroy it first",
+                f"{self._step.title}: the journal records this step as done at {when} (run {done[-1].run}), but its"
+                " result is missing. The step cannot be repeated. If the cluster is lost, destroy it first",
                 "needs-you",
             )
 
@@ -287,4 +287,4 @@ class ClaimsFailed(StepFailed):
 def _foreign(error: BaseException) -> str:
     frames = traceback.extract_tb(error.__traceback__)
     place = f" at {Path(frames[-1].filename).name}:{frames[-1].lineno}" if frames else ""
-    return f"an unforeseen {type(error).__name__}{place}"
+    return f"unexpected {type(error).__name__}{place}"

@@ -14,9 +14,9 @@ from meshlab.provision.run.histories import left
 FEW = 20
 """So many changes are named one by one."""
 GUARD_WORDS = {
-    "not-founded": "takes a voter of a raft group that does not exist yet",
-    "safe": "takes a voter out of service, a quorum is left",
-    "declared": "takes voters of a group that this plan gives up",
+    "not-founded": "affects a voter of a Raft group that is not bootstrapped yet",
+    "safe": "takes a voter out of service, but keeps quorum",
+    "declared": "removes voters of a Raft group that this plan destroys",
     "refused": "must not run now: it would endanger a quorum",
 }
 """What the guard's rulings mean; a step that touches no voter has none."""
@@ -35,10 +35,10 @@ def brief(plan: Plan, verdicts: Mapping[str, Verdict] | None = None) -> str:
             lines += [f"  {'':{wide}}    {step.title}" for step in steps]
     final = [step for step in plan.changes if step.irreversible]
     if final:
-        lines.append("irreversible, done once in this cluster's life:")
+        lines.append("irreversible, run only once per cluster:")
         lines += [f"  {step.title} ({step.id})" for step in final]
     if plan.purpose == "destroy":
-        lines.append("irreversible: what is deleted does not come back, nor does the data on it")
+        lines.append("irreversible: deleted resources and their data cannot be recovered")
     return "\n".join([*lines, *objections(verdicts or {}), *cautions(plan)])
 
 
@@ -53,14 +53,14 @@ def counted(plan: Plan) -> str:
     may = [*plan.unseen, *(step for step in plan.changes if step.id in plan.unlooked)]
     sure = len(plan.changes) - len(may)
     changes = f"{sure} change{'' if sure == 1 else 's'} in {len(plan)} steps"
-    return changes + (f", {len(may)} more that cannot be looked at before" if may else "")
+    return changes + (f", {len(may)} more that cannot be checked yet" if may else "")
 
 
 def objections(verdicts: Mapping[str, Verdict]) -> list[str]:
     """Gives what the guard says of the steps that touch a voter; what it refuses one by one."""
     rulings = Counter(verdict.ruling for verdict in verdicts.values() if verdict.ruling in GUARD_WORDS)
     lines = [
-        f"the guard calls {count} step{'' if count == 1 else 's'} {ruling}: it {GUARD_WORDS[ruling]}"
+        f"the quorum guard rates {count} step{'' if count == 1 else 's'} {ruling}: each {GUARD_WORDS[ruling]}"
         for ruling, count in sorted(rulings.items())
     ]
     refused = [verdict for verdict in verdicts.values() if verdict.ruling == "refused"]
@@ -87,7 +87,7 @@ def _actions(plan: Plan, steps: list[Step]) -> str:
 def _action(plan: Plan, step: Step) -> str:
     action = plan.actions[step.id]
     if step.id in plan.unlooked or action is Action.UNREACHABLE:
-        return "not looked at"
+        return "not checked"
     return str(action)
 
 

@@ -108,7 +108,7 @@ class Executor:
         if self._outcome is Outcome.DONE and self._plan.purpose == "destroy":
             self._journal.end_life()
         if len(self._failed) > 1:
-            self._text += f"; failed too: {', '.join(self._failed[1:])}"
+            self._text += f"; also failed: {', '.join(self._failed[1:])}"
         self._journal.set_outcome(run, self._outcome, self._text)
         return self._outcome
 
@@ -130,14 +130,16 @@ class Executor:
             self._halt(Outcome.HELD, "held")
             return
         held = self._journal.held
-        text = "held by a person; nothing is in flight" if held else f"paused before {self._ready()[0].id}"
+        text = (
+            "paused by the operator; no step is running" if held else f"paused before {self._ready()[0].id}"
+        )
         self._on_pause()
         self._journal.set_outcome(self._plan.run, Outcome.HELD, text)
         while self._next() is None:
             self._permit()
             if self._context.stop.wait(HOLD_POLL_S):
                 if held:
-                    self._halt(Outcome.FAILED, "the runner was stopped while the run was held")
+                    self._halt(Outcome.FAILED, "the runner was stopped while the run was paused")
                 else:
                     self._halt(Outcome.HELD, text)
                 return

@@ -138,7 +138,7 @@ class InAccount:
         except AwsError as error:
             # Who is not signed in is told so by the first step.
             if self.needed and error.code.startswith("AccessDenied"):
-                raise Forbidden(f"{error} (`meshlab plan --policy` has all that a plan takes)") from None
+                raise Forbidden(f"{error} (`meshlab plan --policy` lists the required permissions)") from None
             raise
 
 

@@ -54,13 +54,13 @@ def resolve(
         except StepFailed as error:
             if error.reaction not in ("retry", "unknown") or clock() >= silent_over:
                 raise
-            context.say(f"cannot look yet: {error}")
+            context.say(f"cannot check the current state yet: {error}")
             _pause(context)
             continue
         if isinstance(probe, Unreachable):
             if clock() >= silent_over:
                 raise StepFailed(f"{operation.step.title}: {probe.reason}", "retry", silent=True)
-            context.say(f"cannot look yet: {probe.reason}")
+            context.say(f"cannot check the current state yet: {probe.reason}")
             _pause(context)
             continue
         if isinstance(probe, Found) and not probe.differs and not remove:
@@ -68,29 +68,29 @@ def resolve(
                 "adopted", "found by " + (operation.step.natural_key or "looking"), probe.result
             )
         if isinstance(probe, Found):
-            return Resolution("never-happened", probe.reason or "it is still there")
+            return Resolution("never-happened", probe.reason or "the resource still exists")
         if begun >= lag_over:
             break
         _pause(context)
     if remove:
-        return Resolution("adopted", "it is gone", {})
+        return Resolution("adopted", "the resource was removed", {})
     if isinstance(probe, Unclear):
         return Resolution("needs-you", probe.reason)
     if operation.never_happened(context):
         return Resolution(
-            "never-happened", probe.reason or "it is not there, and reads have had time to show it"
+            "never-happened", probe.reason or "not found, even after waiting for eventual consistency"
         )
     return Resolution(
         "needs-you",
-        f"{operation.step.title} was begun at {_clock(intended_at)} and may have happened, but nothing shows it"
+        f"{operation.step.title} started at {_clock(intended_at)}, but its outcome is unknown"
         + (f" ({probe.reason})" if probe.reason else "")
-        + "; it cannot be undone, so it is not tried again without you",
+        + "; the step is irreversible, so it is not retried automatically",
     )
 
 
 def _pause(context: Context) -> None:
     if context.stop.wait(context.target.patience.poll):
-        raise StepFailed("the run was stopped while finding out what had happened", "stop")
+        raise StepFailed("the run was stopped while checking an interrupted step", "stop")
 
 
 def _clock(unix: float) -> str:

@@ -23,6 +23,7 @@ from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.seal import seal
 from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
 from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
+from meshlab.provision.compare import only_checks
 from meshlab.provision.guard.observed import guard_of
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attempt import Boundary
@@ -153,6 +154,8 @@ def _turns(
     def doing() -> str:
         return for_others(plan, journal)
 
+    if connections.foreign and only_checks(plan):
+        return []  # taking the Lease would be this plan's only write
     # Without etcd's quorum every API server would be waited for in vain, while people wait for the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)
     keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]

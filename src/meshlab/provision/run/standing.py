@@ -135,20 +135,20 @@ class Standing:
 
     def sentence(self) -> str:
         """Gives how it stands, as a person reads it."""
-        run, by = f"the run {self.plan.run}", f" by {self.held_by}" if self.held_by else ""
+        run, by = f"run {self.plan.run}", f" by {self.held_by}" if self.held_by else ""
         if not self.open:
             return f"{run} is {self.outcome}: {self.place} steps"
         if self.held:
-            carried = "its runner waits" if self.alive else "no runner is at work"
-            return f"{run} is held at {self.place}{by}; {carried}"
+            carried = "its runner is waiting" if self.alive else "no runner is active"
+            return f"{run} is paused at {self.place}{by}; {carried}"
         if self.paused:
             return f"{run} is paused after {self.place} steps"
         if self.alive:
             now = [self.plan[step].title for step, word in self.steps.items() if word == "working"]
-            return f"{run} is at work, {self.place} done" + (f"; now: {', '.join(now)}" if now else "")
+            return f"{run} is running, {self.place} done" + (f"; now: {', '.join(now)}" if now else "")
         if self.outcome.final:
             return f"{run} stopped at {self.place} ({self.outcome})" + (f": {self.text}" if self.text else "")
-        return f"{run} was interrupted at {self.place}; no runner is at work"
+        return f"{run} was interrupted at {self.place}; no runner is active"
 
     def to_dict(self) -> dict[str, Any]:
         return {

@@ -34,7 +34,7 @@ def told(lease: dict[str, Any]) -> str:
     """Says who is at work on a cluster, and on what; nothing where the Lease is nobody's."""
     if not _holder(lease):
         return ""
-    return f"{_at_work(lease)}; last heard of at {lease['spec']['renewTime'][:19]}Z"
+    return f"{_at_work(lease)}; lease last renewed at {lease['spec']['renewTime'][:19]}Z"
 
 
 def other_at_work(keepers: Sequence[Keeper], workspace: Workspace) -> str:
@@ -64,15 +64,15 @@ def followed(
         if held is None and leases:
             if said:
                 last = max(leases, key=lambda one: str((one.get("spec") or {}).get("renewTime", "")))
-                yield f"nobody is at work now; the last word: {_doing(last) or 'none was left'}"
+                yield f"no run is active; last status: {_doing(last) or 'none'}"
             return
         if held is not None and held["spec"]["renewTime"] != heard:
             heard, since = held["spec"]["renewTime"], clock()
             if _at_work(held) != said:
                 yield (said := _at_work(held))
         elif clock() - since > LEASE_S:
-            why = "who was at work is not heard of any more" if leases else "nobody tells who is at work"
-            raise LiveError(f"{why}, for {LEASE_S:g} s now: how that run stands is not known here")
+            why = "the runner has not renewed its lease" if leases else "the lease has been unreadable"
+            raise LiveError(f"{why} for {LEASE_S:g} s: the state of the run is unknown")
         pause(1.0)
 
 
@@ -87,7 +87,7 @@ def _doing(lease: dict[str, Any]) -> str:
 
 
 def _at_work(lease: dict[str, Any]) -> str:
-    return f"{_holder(lease).rpartition('/')[0]} works on this cluster: {_doing(lease)}"
+    return f"{_holder(lease).rpartition('/')[0]} is running a plan on this cluster: {_doing(lease)}"
 
 
 def _holder(lease: dict[str, Any]) -> str:
@@ -138,10 +138,10 @@ class Turn:
         """
         while self.look() == "another's":
             if self.taken:
-                raise Busy(f"{self.taken}. `meshlab status --follow` shows how it goes on")
+                raise Busy(f"{self.taken}. Follow its progress with `meshlab status --follow`")
             self._quit.wait(self._lease_s / 10)
         if self._forbidden:
-            raise Busy(f"nobody can tell whether somebody else works on this cluster: {self._forbidden}")
+            raise Busy(f"cannot check whether another run is active on this cluster: {self._forbidden}")
         self._renewing = threading.Thread(target=self._renew, name="turn", daemon=True)
         self._renewing.start()
         return self
@@ -163,7 +163,7 @@ class Turn:
             Somebody else has taken over.
         """
         if self.taken:
-            raise Fenced(f"{self.taken}: this runner does nothing more")
+            raise Fenced(f"{self.taken}: this runner is stopping")
 
     def look(self) -> Found:
         """Looks whose the Lease is, and writes it anew where it is ours, nobody's, or of somebody who is gone."""

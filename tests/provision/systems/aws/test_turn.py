@@ -117,7 +117,7 @@ def test_the_account_keeps_the_turn_between_runs_and_nothing_after_a_destroy(
 
 def test_what_another_has_put_in_its_place_is_not_written_over(aws: AwsSession, tmp_path: Path) -> None:
     aws.call("ssm", "put_parameter", Name="/meshlab/hybrid/turn", Value="keep off", Type="String")
-    with pytest.raises(Busy, match="/meshlab/hybrid/turn holds what meshlab did not write"):
+    with pytest.raises(Busy, match=r"/meshlab/hybrid/turn .* meshlab did not write"):
         Turn(InAccount(lambda: aws, "hybrid"), Workspace(tmp_path), str).__enter__()
 
 
@@ -163,8 +163,8 @@ def test_a_second_computer_without_the_clusters_keys_follows_a_bring_up_by_the_a
         ben = subprocess.Popen([sys.executable, "-m", "meshlab", *words], stderr=PIPE, stdout=PIPE, text=True)
         first = ben.stderr.readline() if ben.stderr else ""
     rest = ben.communicate(timeout=PATIENCE_S)[1]
-    assert "works on this cluster: Bring up hybrid" in first
-    assert "nobody is at work now" in rest and ben.returncode == 0
+    assert "is running a plan on this cluster: Bring up hybrid" in first
+    assert "no run is active" in rest and ben.returncode == 0
 
 
 def test_the_plans_policy_lets_it_take_its_turn_and_without_that_only_a_recovery_goes_on(
@@ -177,7 +177,7 @@ def test_the_plans_policy_lets_it_take_its_turn_and_without_that_only_a_recovery
 
     *others, own = json.loads(policies(account.plan(cluster), cluster, "us-east-1")[IAM])["Statement"]
     taken([own])
-    with pytest.raises(Busy, match="nobody can tell whether somebody else works"):
+    with pytest.raises(Busy, match="cannot check whether another run"):
         taken(others)
     taken(others, needed=False)
 
@@ -190,7 +190,7 @@ def test_a_second_bring_up_makes_nothing_while_the_first_has_no_cluster_yet(
     ):
         run = start(account.plan(cluster), cluster, account.target)
         assert run.wait() is Outcome.FAILED
-        assert "works on this cluster: Bring up hybrid" in run.text
+        assert "is running a plan on this cluster: Bring up hybrid" in run.text
     assert account.ours("vpc") == []
 
 
@@ -200,7 +200,8 @@ def test_who_comes_second_is_told_who_works_on_what(at: At, keeper: Keeper, tmp_
     assert second.look() == "another's"
     assert first.look() == "ours"
     with pytest.raises(
-        Busy, match=r"@.* works on this cluster: Upgrade Talos of hybrid; last heard of at 20"
+        Busy,
+        match=r"@.* is running a plan on this cluster: Upgrade Talos of hybrid; lease last renewed at 20",
     ):
         second.__enter__()
     assert "Upgrade Talos" in other_at_work([keeper], Workspace(tmp_path / "ben"))
@@ -219,7 +220,7 @@ def test_who_is_gone_is_followed_after_a_while_and_does_nothing_more_if_he_comes
     assert second.look() == "ours"
     first.insist()
     assert first.look() == "another's"
-    with pytest.raises(Fenced, match="does nothing more"):
+    with pytest.raises(Fenced, match="is stopping"):
         first.insist()
     assert second.look() == "ours"
 
@@ -262,6 +263,6 @@ def test_a_run_ends_with_the_word_who_else_is_at_work(
     ):
         run = start_or_attach(plan, cluster, target, approval, runner=fake_runner)
         assert run.wait() is Outcome.FAILED
-        assert "works on this cluster: Upgrade Talos of hybrid" in run.text
+        assert "is running a plan on this cluster: Upgrade Talos of hybrid" in run.text
     assert world.log() == []
     assert start_or_attach(plan, cluster, target, runner=fake_runner).wait() is Outcome.DONE

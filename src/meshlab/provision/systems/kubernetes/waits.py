@@ -39,6 +39,10 @@ class NodesReady(Waiting):
     def look(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
             nodes = {n["metadata"]["name"]: n for n in context.connections.kubernetes.list("v1", "Node")}
+        for name, address in self.settings.get("addresses", {}).items():  # Nodes that meshlab did not name
+            for node in list(nodes.values()):
+                if any(one.get("address") == address for one in node.get("status", {}).get("addresses", ())):
+                    nodes.setdefault(name, node)
         missing = [name for name in self.settings["machines"] if name not in nodes]
         if missing:
             return Absent(
