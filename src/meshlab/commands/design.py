@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import json
-import sys
 from collections import Counter
 from dataclasses import replace
 from enum import StrEnum
@@ -19,6 +17,7 @@ from meshlab.commands.output import (
     Spec,
     answer,
     hand_over,
+    progress_bar,
     ready,
     say,
     span,
@@ -81,7 +80,8 @@ def review(
         lines = [_told(f) for f in findings]
         nothing = "no findings"
     if counts := Counter(f.severity for f in findings):
-        lines.insert(0, ", ".join(f"{n} {severity}{'s' * (n > 1)}" for severity, n in counts.items()) + "\n")
+        totals = (f"{n} {severity}{'s' * (n > 1 and severity != 'info')}" for severity, n in counts.items())
+        lines.insert(0, ", ".join(totals) + "\n")
     answer(document, as_json, "\n".join(lines) or nothing)
     grave = {FailOn.error: {"error"}, FailOn.warning: {"error", "warning"}, FailOn.never: set()}[fail_on]
     if any(f.severity in grave for f in findings):
@@ -222,13 +222,8 @@ def import_(
     gaps = [{"component": g.component, "field": g.field, "message": g.text} for g in imported.gaps]
     left_out = imported.topology.left_out
     if as_json:
-        document = {
-            "spec": text,
-            "gaps": gaps,
-            "left-out": left_out,
-            "output": str(output) if output else None,
-        }
-        print(json.dumps(document, indent=2))
+        path = str(output) if output else None
+        answer({"spec": text, "gaps": gaps, "left-out": left_out, "output": path}, True, "")
         return
     if not output:
         hand_over(text)
@@ -308,8 +303,6 @@ def simulate(
     ] = None,
 ) -> None:
     """Simulate a failure and report downtime. Example: `meshlab simulate reference --scenario lose-zone`"""
-    from tqdm import tqdm
-
     from meshlab.parameters import Parameters
     from meshlab.parameters.measured import with_file
     from meshlab.simulate import load_scenario
@@ -319,7 +312,7 @@ def simulate(
     faults = load_scenario(scenario, topology)
     if horizon is not None:
         faults = replace(faults, horizon=span("--horizon", horizon, "for example 30m, 4h"))
-    with tqdm(total=replicates, desc="replicates", file=sys.stderr, disable=not sys.stderr.isatty()) as bar:
+    with progress_bar("replicates") as progress:
         prediction = run(
             topology,
             faults,
@@ -328,7 +321,7 @@ def simulate(
             workers=workers,
             scheduler=scheduler,
             parameters=with_file(Parameters.defaults(), measured) if measured else None,
-            progress=lambda done, _: bar.update(done - bar.n),
+            progress=lambda done, _: progress(done, replicates, ""),
         )
     rows = [[name, *_outlook_cells(outlook)] for name, outlook in prediction.services.items()]
     title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"

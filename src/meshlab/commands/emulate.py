@@ -26,6 +26,8 @@ Place = Annotated[
     str, typer.Argument(metavar="NAME", help="a machine, zone or site; omni, discovery; or a program")
 ]
 Other = Annotated[str, typer.Argument(help="a machine, zone or site")]
+Machine = Annotated[str, typer.Argument(help="a machine")]
+Process = Annotated[str, typer.Argument(metavar="NAME", help="a machine or, with --machine, a program")]
 Master = Annotated[str, typer.Argument(help="a control-plane node")]
 OfMachine = Annotated[
     str | None, typer.Option("--machine", help="affect only the component's process on this machine")
@@ -169,13 +171,7 @@ def kill(place: Place, machine: OfMachine = None, as_json: Json = False) -> None
 
 
 @app.command()
-def restart(
-    what: Annotated[
-        str, typer.Argument(metavar="NAME", help="a machine or, with --machine, a component such as etcd")
-    ],
-    machine: OfMachine = None,
-    as_json: Json = False,
-) -> None:
+def restart(what: Process, machine: OfMachine = None, as_json: Json = False) -> None:
     """Reboot a machine, or restart one process. Example: `meshlab emulate restart master-1`"""
     _fault({"fault": "restart", "component": what, "machine": machine}, as_json)
 
@@ -200,7 +196,7 @@ def weather(
 
 @app.command()
 def skew(
-    machine: Annotated[str, typer.Argument(help="a machine")],
+    machine: Machine,
     seconds: Annotated[float, typer.Option("--seconds", help="clock offset; negative means behind")] = 90.0,
     as_json: Json = False,
 ) -> None:
@@ -209,7 +205,7 @@ def skew(
 
 
 @app.command("lose-disk")
-def lose_disk(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+def lose_disk(machine: Machine, as_json: Json = False) -> None:
     """Erase the data of all pods on a machine. Example: `meshlab emulate lose-disk worker-2`"""
     _fault({"fault": "lose-disk", "component": machine}, as_json)
 
@@ -229,13 +225,7 @@ def fill(
 
 
 @app.command()
-def pause(
-    what: Annotated[
-        str, typer.Argument(metavar="NAME", help="a machine or, with --machine, a component such as etcd")
-    ],
-    machine: OfMachine = None,
-    as_json: Json = False,
-) -> None:
+def pause(what: Process, machine: OfMachine = None, as_json: Json = False) -> None:
     """Freeze a machine or one process until healed. Example: `meshlab emulate pause master-1`"""
     _fault({"fault": "pause", "component": what, "machine": machine}, as_json)
 
@@ -300,33 +290,31 @@ def member(
 
 
 @app.command("delete-node")
-def delete_node(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+def delete_node(machine: Machine, as_json: Json = False) -> None:
     """Delete the Node object of a running machine. Example: `meshlab emulate delete-node worker-1`"""
     _fault({"fault": "delete-node", "component": machine}, as_json)
 
 
 @app.command()
-def unlink(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+def unlink(machine: Machine, as_json: Json = False) -> None:
     """Cut only a machine's SideroLink tunnel to Omni. Example: `meshlab emulate unlink worker-1`"""
     _fault({"fault": "unlink", "component": machine}, as_json)
 
 
 @app.command()
-def hide_metrics(
-    machine: Annotated[str, typer.Argument(help="a control-plane node")], as_json: Json = False
-) -> None:
+def hide_metrics(machine: Master, as_json: Json = False) -> None:
     """Block only etcd's metrics port (2381). Example: `meshlab emulate hide-metrics master-1`"""
     _fault({"fault": "hide-metrics", "component": machine}, as_json)
 
 
 @app.command()
-def cordon(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+def cordon(machine: Machine, as_json: Json = False) -> None:
     """Cordon a node and delete the pods pinned to it. Example: `meshlab emulate cordon worker-3`"""
     _fault({"fault": "cordon", "component": machine}, as_json)
 
 
 @app.command()
-def restrict(machine: Annotated[str, typer.Argument(help="a machine")], as_json: Json = False) -> None:
+def restrict(machine: Machine, as_json: Json = False) -> None:
     """Delete a node's pod and make Pod Security reject the new one. Example: `meshlab emulate restrict worker-1`"""
     _fault({"fault": "restrict", "component": machine}, as_json)
 
@@ -343,7 +331,7 @@ def say_of(
     word: Annotated[
         str, typer.Argument(metavar="FAULT", help="oom-kill, dns, webhook …; see docs/faults.md")
     ],
-    machine: Annotated[str, typer.Argument(help="a machine")],
+    machine: Machine,
     as_json: Json = False,
 ) -> None:
     """Log a fault's messages without causing it. Example: `meshlab emulate inject-log oom-kill master-2`"""

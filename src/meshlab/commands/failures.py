@@ -27,9 +27,8 @@ def meant_for_a_person(error: BaseException) -> MeshlabError | None:
     if isinstance(error, OSError) and error.errno in _PLACES:
         place = os.fsdecode(error.filename) if isinstance(error.filename, (str, bytes)) else "a file"
         why = (error.strerror or str(error)).lower()
-        return InputError.single(
-            place, why, "check free space and permissions, or use another path ($MESHLAB_STATE for state)"
-        )
+        hint = "check free space and permissions, or use another path ($MESHLAB_STATE for state)"
+        return InputError.single(place, why, hint)
     if isinstance(error, RecursionError):
         return InputError.single("the input", "is nested too deeply or refers to itself", "reduce nesting")
     if isinstance(error, MemoryError):

@@ -119,50 +119,47 @@ class Asked:
     def of(cls, plan: Plan, topology: Topology) -> Asked:
         """Gives what a plan was made for, as its steps tell."""
         from meshlab.provision.bringup import left_out
-        from meshlab.provision.maintenance.clocks import mends_clocks
-        from meshlab.provision.maintenance.defragment import defragments
-        from meshlab.provision.maintenance.members import mends_members
-        from meshlab.provision.maintenance.reboot import rebooted
-        from meshlab.provision.maintenance.recovery.etcd import recovered
-        from meshlab.provision.maintenance.recovery.vault_copy import restored
-        from meshlab.provision.maintenance.retire import lost_ones, retired
-        from meshlab.provision.maintenance.room import emptied
-        from meshlab.provision.maintenance.rotation.authority import rotated
-        from meshlab.provision.maintenance.rotation.jwt import renews_jwt
-        from meshlab.provision.maintenance.rotation.seal import reseals
-        from meshlab.provision.maintenance.rotation.shares import rekeyed
-        from meshlab.provision.maintenance.saving import saved
-        from meshlab.provision.maintenance.upgrade import upgraded
+        from meshlab.provision.maintenance import (
+            clocks,
+            defragment,
+            members,
+            reboot,
+            retire,
+            room,
+            saving,
+            upgrade,
+        )
+        from meshlab.provision.maintenance.recovery import etcd, vault_copy
+        from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
 
         if plan.purpose == "destroy":
             return cls(destroy=True, leave_out=tuple(left_out(plan, topology)))
         if plan.purpose == "recovery":
-            etcd = recovered(plan, topology)
-            if etcd:
-                return cls(recover="etcd", lost=etcd[0], snapshot=etcd[1])
-            return cls(recover="vault", snapshot=restored(plan))
-        if reseals(plan):
+            if found := etcd.recovered(plan, topology):
+                return cls(recover="etcd", lost=found[0], snapshot=found[1])
+            return cls(recover="vault", snapshot=vault_copy.restored(plan))
+        if seal.reseals(plan):
             return cls(reseal=True)
-        if defragments(plan):
+        if defragment.defragments(plan):
             return cls(defragment=True)
-        if mends_members(plan):
+        if members.mends_members(plan):
             return cls(mend_members=True)
-        if mends_clocks(plan):
+        if clocks.mends_clocks(plan):
             return cls(mend_clocks=True)
-        if machine := emptied(plan):
+        if machine := room.emptied(plan):
             return cls(make_room=machine)
-        if renews_jwt(plan):
+        if jwt.renews_jwt(plan):
             return cls(rotate_jwt=True)
-        if of := rotated(plan):
+        if of := authority.rotated(plan):
             return cls(rotate_ca=of)
-        if what := saved(plan):
+        if what := saving.saved(plan):
             return cls(save=what)
-        if shares := rekeyed(plan):
-            return cls(rekey=shares)
-        if leaving := retired(plan):
-            return cls(retire=leaving, lost=lost_ones(plan))
-        upgrade = upgraded(plan)
-        return cls(upgrade=upgrade[0]) if upgrade else cls(reboot=tuple(rebooted(plan)))
+        if split := shares.rekeyed(plan):
+            return cls(rekey=split)
+        if leaving := retire.retired(plan):
+            return cls(retire=leaving, lost=retire.lost_ones(plan))
+        rolling = upgrade.upgraded(plan)
+        return cls(upgrade=rolling[0]) if rolling else cls(reboot=tuple(reboot.rebooted(plan)))
 
     def plan(
         self, topology: Topology, target: Target, mode: Mode | None = None, *, looked: bool = True
@@ -177,54 +174,51 @@ class Asked:
             Whether a new plan is compared with the live systems.
         """
         from meshlab.provision.bringup import destroy, plan_bringup
-        from meshlab.provision.maintenance.clocks import plan_clocks
-        from meshlab.provision.maintenance.defragment import plan_defragmentation
-        from meshlab.provision.maintenance.members import plan_members
-        from meshlab.provision.maintenance.reboot import plan_reboot
-        from meshlab.provision.maintenance.recovery.etcd import plan_recovery
-        from meshlab.provision.maintenance.recovery.vault import plan_vault_recovery
-        from meshlab.provision.maintenance.recovery.vault_copy import plan_restore
-        from meshlab.provision.maintenance.retire import plan_retirement
-        from meshlab.provision.maintenance.room import plan_room
-        from meshlab.provision.maintenance.rotation.authority import plan_rotation
-        from meshlab.provision.maintenance.rotation.jwt import plan_jwt
-        from meshlab.provision.maintenance.rotation.seal import plan_reseal
-        from meshlab.provision.maintenance.rotation.shares import plan_rekey
-        from meshlab.provision.maintenance.saving import plan_save
-        from meshlab.provision.maintenance.upgrade import plan_upgrade
+        from meshlab.provision.maintenance import (
+            clocks,
+            defragment,
+            members,
+            reboot,
+            retire,
+            room,
+            saving,
+            upgrade,
+        )
+        from meshlab.provision.maintenance.recovery import etcd, vault, vault_copy
+        from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
 
         if self.destroy:
             return destroy(topology, target, mode, leave_out=self.leave_out, looked=looked)
         if self.reboot:
-            return plan_reboot(topology, target, self.reboot)
+            return reboot.plan_reboot(topology, target, self.reboot)
         if self.retire:
-            return plan_retirement(topology, target, self.retire, self.lost)
+            return retire.plan_retirement(topology, target, self.retire, self.lost)
         if self.rekey:
-            return plan_rekey(topology, target, self.rekey)
+            return shares.plan_rekey(topology, target, self.rekey)
         if self.reseal:
-            return plan_reseal(topology, target)
+            return seal.plan_reseal(topology, target)
         if self.rotate_ca:
-            return plan_rotation(topology, target, self.rotate_ca)
+            return authority.plan_rotation(topology, target, self.rotate_ca)
         if self.rotate_jwt:
-            return plan_jwt(topology, target)
+            return jwt.plan_jwt(topology, target)
         if self.save:
-            return plan_save(topology, target, self.save)
+            return saving.plan_save(topology, target, self.save)
         if self.defragment:
-            return plan_defragmentation(topology, target)
+            return defragment.plan_defragmentation(topology, target)
         if self.mend_members:
-            return plan_members(topology, target)
+            return members.plan_members(topology, target)
         if self.mend_clocks:
-            return plan_clocks(topology, target)
+            return clocks.plan_clocks(topology, target)
         if self.make_room:
-            return plan_room(topology, target, self.make_room)
+            return room.plan_room(topology, target, self.make_room)
         if self.recover == "vault" and self.snapshot:
-            return plan_restore(topology, target, self.snapshot)
+            return vault_copy.plan_restore(topology, target, self.snapshot)
         if self.recover == "vault":
-            return plan_vault_recovery(topology, target)
+            return vault.plan_vault_recovery(topology, target)
         if self.recover:
-            return plan_recovery(topology, target, self.lost, self.snapshot)
+            return etcd.plan_recovery(topology, target, self.lost, self.snapshot)
         if self.upgrade:
-            return plan_upgrade(topology, target, self.upgrade, looked=looked)
+            return upgrade.plan_upgrade(topology, target, self.upgrade, looked=looked)
         return plan_bringup(topology, target, mode, looked=looked)
 
     def command(self, spec: str, target: str = "embedded") -> str:

@@ -37,7 +37,7 @@ Upgrade = Annotated[Software, _operation("--upgrade", "rolling upgrade to the ve
 Retire = Annotated[
     Machines,
     _operation(
-        "--retire", "remove a machine and wipe or terminate it, destroying its data (repeatable)", "MACHINE"
+        "--retire", "remove a machine: terminate it, or wipe its STATE and EPHEMERAL (repeatable)", "MACHINE"
     ),
 ]
 Recover = Annotated[

@@ -203,8 +203,8 @@ def destroy(
 ) -> None:
     """Permanently delete the cluster and its data. Example: `meshlab destroy cluster.yaml --yes`
 
-    Deletes the cloud resources and wipes the bare-metal machines, including etcd, Vault and workload data, then
-    verifies the removal. Shows a summary and asks for confirmation first.
+    Deletes the cloud instances and their disks, and wipes STATE and EPHEMERAL (config, keys, etcd data) on bare metal.
+    In direct mode, bare-metal user volumes are kept. Asks for confirmation first, and verifies the removal.
     """
     from meshlab.provision.run.drive import Pace
 

@@ -22,6 +22,8 @@ MOST_OF_A_DIFF = 12
 
 def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool) -> str:
     """Gives the table of a plan's steps; those with nothing left to do only where `every` one is asked for."""
+    from meshlab.provision.plan.preview import seconds
+
     if not rows:
         return "nothing to do"
     changing = {step.id for step in made.changes}
@@ -30,21 +32,13 @@ def steps(made: Plan, rows: Sequence[dict[str, Any]], *, every: bool, why: bool)
     hidden = [] if every else [row for row in rows if row in done or row in idle]
     if not changing and not every:
         return f"all {len(rows)} steps are up to date: --all shows them"
-    columns = [
-        "description",
-        "action",
-        "duration",
-        "USD per month",
-        "risk",
-        *(["why"] if why else []),
-        "step",
-    ]
+    columns = ["description", "action", "time", "USD/month", "risk", *(["why"] if why else []), "step"]
     left = [row for row in rows if row not in hidden]
     cells = [
         [
             row["title"],
             _will(made, row),
-            _takes(row["duration_s"]) if row["step"] in changing else "",
+            seconds(row["duration_s"]) if row["step"] in changing else "",
             _dollars(row),
             _mind(row),
             *([row["why"]] if why else []),
@@ -85,12 +79,6 @@ def _will(made: Plan, row: dict[str, Any]) -> str:
     return "not checked" if row["step"] in made.unlooked else str(row["action"])
 
 
-def _takes(value: float) -> str:
-    from meshlab.provision.plan.preview import seconds
-
-    return seconds(value)
-
-
 def _dollars(row: dict[str, Any]) -> str:
     if row["usd_per_month"] is None:
         return "unknown"
@@ -100,12 +88,8 @@ def _dollars(row: dict[str, Any]) -> str:
 
 def _mind(row: dict[str, Any]) -> str:
     ruling = row.get("guard", {}).get("ruling", UNTOUCHED)
-    return ", ".join(
-        [
-            *(["irreversible"] if row["irreversible"] else []),
-            *([f"guard: {ruling}"] if ruling != UNTOUCHED else []),
-        ]
-    )
+    risks = {"irreversible": row["irreversible"], f"quorum: {ruling}": ruling != UNTOUCHED}
+    return ", ".join(risk for risk, applies in risks.items() if applies)
 
 
 def _explained(rows: Sequence[dict[str, Any]]) -> list[str]:
@@ -114,12 +98,6 @@ def _explained(rows: Sequence[dict[str, Any]]) -> list[str]:
 
     said = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
     lines = [f"guard: {word} - it {GUARD_WORDS[word]}" for word in GUARD_WORDS if word in said]
-    final = any(row["irreversible"] for row in rows)
-    return [
-        *(
-            ["irreversible: cannot be undone, and is never retried without checking its result"]
-            if final
-            else []
-        ),
-        *lines,
-    ]
+    if any(row["irreversible"] for row in rows):
+        lines.insert(0, "irreversible: cannot be undone, and is never retried without checking its result")
+    return lines

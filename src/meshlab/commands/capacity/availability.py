@@ -152,7 +152,7 @@ def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
     ]
     if known := [a for a in answers.values() if a.unavailability and not a.unknown]:
         worst = max(known, key=lambda a: a.unavailability)
-        title += f": most downtime is {_figures(worst)[2]} minutes per year, for {worst.service}"
+        title += f": {worst.service} has the most downtime, {_figures(worst)[2]} minutes per year"
     lines = [table(title, columns, rows)] if rows else []
     lines += availability_notes(answers)
     single = [

@@ -6,19 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.capacity.search import (
-    Budget,
-    Horizon,
-    Least,
-    Load,
-    Most,
-    On,
-    Service,
-    Vary,
-    ahead,
-    asked,
-    search,
-)
+from meshlab.commands.capacity import search
 from meshlab.commands.output import Json, Seed, Spec, answer, table, topology_of
 
 if TYPE_CHECKING:
@@ -27,14 +15,14 @@ if TYPE_CHECKING:
 
 def explore(
     spec: Spec,
-    vary: Vary = None,
-    horizon: Horizon = "24mo",
-    budget: Budget = None,
-    least: Least = None,
-    most: Most = None,
-    load: Load = 0,
-    service: Service = "",
-    on: On = "",
+    vary: search.Vary = None,
+    horizon: search.Horizon = "24mo",
+    budget: search.Budget = None,
+    least: search.Least = None,
+    most: search.Most = None,
+    load: search.Load = 0,
+    service: search.Service = "",
+    on: search.On = "",
     samples: Annotated[int, typer.Option(min=200, help="number of Monte Carlo samples per design")] = 4_000,
     seed: Seed = 0,
     as_json: Json = False,
@@ -46,9 +34,11 @@ def explore(
     import time
 
     topology = topology_of(spec)
-    limits = asked(topology, ahead(horizon), budget, least, most)
+    limits = search.asked(topology, search.ahead(horizon), budget, least, most)
     start = time.perf_counter()
-    found = search(topology, vary, limits, load=load, service=service, samples=samples, seed=seed, on=on)
+    found = search.search(
+        topology, vary, limits, load=load, service=service, samples=samples, seed=seed, on=on
+    )
     document = (
         {**found.to_dict(), "seed": seed, "elapsed_s": time.perf_counter() - start} if as_json else None
     )
@@ -56,18 +46,10 @@ def explore(
 
 
 def _told(title: str, found: Exploration) -> str:
-    from meshlab.planning.explore.words import (
-        advice,
-        columns,
-        not_priced,
-        rejections,
-        row,
-        said_in_full,
-        shown,
-    )
+    from meshlab.planning.explore import words
 
-    few = shown(found)
-    lines = [table(title, columns(found), [row(one, found) for one in few])]
+    few = words.shown(found)
+    lines = [table(title, words.columns(found), [words.row(one, found) for one in few])]
     if len(few) < len(found.designs):
         front = sum(one.front for one in found.designs)
         lines.append(
@@ -76,6 +58,6 @@ def _told(title: str, found: Exploration) -> str:
         )
     if found.load:
         lines.append(f"p99 at {found.load:g} requests per second, for each request type separately")
-    lines += [*said_in_full(found), *rejections(found), *not_priced(found)]
+    lines += [*words.said_in_full(found), *words.rejections(found), *words.not_priced(found)]
     lines.append(f"first to run out in the current design: {found.today.measures.first_exhausted}")
-    return "\n".join([*advice(found.recommendation), "", *lines])
+    return "\n".join([*words.advice(found.recommendation), "", *lines])

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -17,10 +18,13 @@ from meshlab.commands.output import (
     answer,
     finite,
     say,
+    span,
     table,
     topology_of,
     working,
 )
+from meshlab.model.errors import InputError
+from meshlab.model.units import duration, size
 
 if TYPE_CHECKING:
     from meshlab.model import Estimate, RaftGroup, Topology
@@ -51,8 +55,6 @@ def latency(
     as_json: Json = False,
 ) -> None:
     """Estimate request latency. Example: `meshlab latency cluster.yaml --request api-write`"""
-    import time
-
     from meshlab.planning.assumed import assumed
     from meshlab.planning.latency import choices, request_latencies, stretched, tunnel_cost
 
@@ -96,17 +98,9 @@ def latency(
 
 
 def _round_trip(option: str, text: str) -> float:
-    from meshlab.model.errors import InputError
-    from meshlab.model.units import UnitError, parse
-
-    if not text:
-        return 0.0
-    try:
-        seconds = parse(text, "duration")
-    except UnitError as error:
-        raise InputError.single(option, str(error), "for example 90ms") from None
-    if not 0 < seconds <= 2:
-        raise InputError.single(option, f"must be above 0 and at most 2s, got {text}", "for example 90ms")
+    seconds = span(option, text, f"for example {option} 90ms") if text else 0.0
+    if seconds > 2:
+        raise InputError.single(option, f"must be at most 2s, got {text}", "for example 90ms")
     return seconds
 
 
@@ -182,8 +176,6 @@ def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunne
 
 
 def _time(seconds: float) -> str:
-    from meshlab.model.units import duration
-
     return "never" if seconds == float("inf") else duration(seconds)
 
 
@@ -197,8 +189,6 @@ def capacity(
     verbose: Annotated[bool, typer.Option("--verbose", "-v", help="also list limits decades away")] = False,
 ) -> None:
     """Check that workloads fit and when resources run out. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
-    import time
-
     from meshlab.planning import fits, forecast, recoveries
     from meshlab.planning.capacity import nodes, room
     from meshlab.planning.day import day_of, today
@@ -240,8 +230,6 @@ def _capacity_told(
     day: str,
     cutoff_days: float,
 ) -> str:
-    from meshlab.model.units import duration
-
     lines = [f"does not fit: {problem}" for problem in said.short] or [said.verdict]
     lines += [f"unknown: {what}" for what in said.unknown]
     lines += [f"below the recommendation: {what}" for what in said.scarce]
@@ -267,7 +255,8 @@ def _capacity_told(
             "consequence",
         ]
         where, what, when = rows[0][:3]
-        lines += [f"first to run out: {what} of {where}, {when}", "", table("", columns, rows)]
+        lines.insert(len(said.short) or 1, f"first to run out: {what} of {where}, {when}")
+        lines += ["", table("", columns, rows)]
     if hidden := len(resources) - len(rows):
         lines.append(f"{hidden} limits are over {cutoff_days / 365.25:.0f} years away: --verbose shows them")
     if needs:
@@ -288,8 +277,6 @@ def _capacity_told(
 
 def _needs_told(needs: tuple[Node, ...], day: str) -> str:
     """What the machines were held against where the spec asks for less: by client and mode, with its documents."""
-    from meshlab.model.units import size
-
     rows = [
         [
             node.workload,
@@ -381,7 +368,6 @@ def cost(
 def _live_prices(topology: Topology, profile: str) -> dict[str, Row]:
     from meshlab.live.aws.prices import PRICING_REGION, live_prices
     from meshlab.live.aws.session import AwsSession
-    from meshlab.model.errors import InputError
     from meshlab.planning.tables import priced_in
 
     regions = {

@@ -7,18 +7,7 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.capacity.search import (
-    Budget,
-    Least,
-    Load,
-    Most,
-    On,
-    Service,
-    Vary,
-    ahead,
-    asked,
-    search,
-)
+from meshlab.commands.capacity import search
 from meshlab.commands.output import (
     Json,
     Samples,
@@ -41,16 +30,16 @@ def report(
     growth: Annotated[
         float, typer.Option("--growth", min=0, help="multiplier for the bundled growth rates")
     ] = 1,
-    load: Load = 0,
+    load: search.Load = 0,
     against: Annotated[
         list[Path] | None, typer.Option("--against", help="another spec to compare with (repeatable)")
     ] = None,
-    vary: Vary = None,
-    budget: Budget = None,
-    least: Least = None,
-    most: Most = None,
-    service: Service = "",
-    on: On = "",
+    vary: search.Vary = None,
+    budget: search.Budget = None,
+    least: search.Least = None,
+    most: search.Most = None,
+    service: search.Service = "",
+    on: search.On = "",
     samples: Samples = 20_000,
     seed: Seed = 0,
     author: Annotated[str, typer.Option("--author", help="author shown in the report's header")] = "",
@@ -68,7 +57,7 @@ def report(
 
     check_output(output)
     ready(output)
-    topology, seconds = topology_of(spec), ahead(horizon)
+    topology, seconds = topology_of(spec), search.ahead(horizon)
     growth, load = finite("--growth", growth), finite("--load", load)
     _need_a_search(
         vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
@@ -76,8 +65,10 @@ def report(
     others = {path.stem: topology_of(path) for path in against or []}
     found = None
     if vary:
-        limits = asked(topology, seconds, budget, least, most)
-        found = search(topology, vary, limits, load=load, service=service, seed=seed, worlds=samples, on=on)
+        limits = search.asked(topology, seconds, budget, least, most)
+        found = search.search(
+            topology, vary, limits, load=load, service=service, seed=seed, worlds=samples, on=on
+        )
     with progress_bar("planning") as progress:
         answered = answers(
             topology,

@@ -166,4 +166,6 @@ def _risk(action: Action, serving: bool) -> str:
 def _margin(margin: int) -> str:
     if margin < 0:
         return "still no quorum"
-    return f"tolerates {margin} more failure(s)" if margin else "one more failure loses quorum"
+    return (
+        f"tolerates {margin} more failure{'s' * (margin > 1)}" if margin else "one more failure loses quorum"
+    )

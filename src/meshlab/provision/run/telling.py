@@ -117,12 +117,18 @@ class PhaseTelling(Telling):
         self._status, self._phases = status, phases
         self._due: dict[str, float] = {}
         self._reasons: dict[str, str] = {}
+        self._failed: set[str] = set()
         self._lock = threading.Lock()
 
     def tell(self, event: Progress) -> None:
         """Take one event of the run."""
         with self._lock:
-            if event.kind in _LOUD or self._needs_attention(event):
+            if event.kind is Kind.FAILED and event.step in self._phases:
+                # Report retries once; the caller raises the error that ends the run.
+                if event.step not in self._failed:
+                    self._line(f"attempt failed: {titled(self._plan[event.step].title, event.text)}")
+                self._failed.add(event.step)
+            elif event.kind in _LOUD or self._needs_attention(event):
                 self._status("")
                 super().tell(event)
             if event.step not in self._phases or event.step in self._settled:
@@ -130,6 +136,9 @@ class PhaseTelling(Telling):
             if event.kind in (Kind.RESULT, Kind.ADOPTED):
                 self._settled.add(event.step)
                 self._due.pop(event.step, None)
+                # A result's text names a snapshot, a pending reboot or a resource left behind.
+                if event.kind is Kind.RESULT and event.text:
+                    self._line(titled(self._plan[event.step].title, event.text))
                 phase = self._phases[event.step]
                 if all(step in self._settled for step, name in self._phases.items() if name == phase):
                     self._line(f"{phase}: done")
