@@ -68,7 +68,7 @@ def test_a_destroy_keeps_the_key_of_vaults_copies_and_names_what_kubernetes_has_
     assert "remove/aws/vault-key" in [step.id for step in destroy(cluster, account.target, looked=False)]
     Copies(account.workspace, account.strongbox).keep("vault-1", [b"a"])
     end = destroy(cluster, account.target, looked=False)
-    assert "The key alias/hybrid-vault stays" in cautions(end)[-1]
+    assert "KMS key alias/hybrid-vault is kept" in cautions(end)[-1]
     assert account.carry(account.plan(cluster)) is Outcome.DONE
     with account.connections() as connections:
         ec2 = connections.aws.client("ec2")
