@@ -92,6 +92,18 @@ def test_until_step_resume_and_wait(planned: Planner, world: World) -> None:
     assert (run.state, run.next_step, created(world)) == ("done", None, ["a", "b", "c", "d"])
 
 
+@pytest.mark.parametrize("stop", [{"until": "a"}, {"step": True}])
+def test_applying_again_after_a_failure_obeys_the_stop_point_of_the_call(
+    planned: Planner, world: World, stop: dict[str, Any]
+) -> None:
+    check = step(world.path, "verify", "claims", "a", intent="check")
+    plan = planned("a", check, step(world.path, "b", "named", "verify"))
+    with pytest.raises(CheckFailed):
+        plan.apply(plan.approval, **stop).resume(wait=True)
+    (world.path / "holds").touch()
+    assert (plan.apply(plan.approval, **stop).state, created(world)) == ("paused", ["a"])
+
+
 def test_nothing_starts_without_the_phrase_or_with_an_unknown_step(planned: Planner, target: Target) -> None:
     plan = planned("aws/vpc")
     for wrong in (None, True, "apply 00000000"):

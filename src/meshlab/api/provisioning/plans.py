@@ -266,7 +266,7 @@ class ClusterPlan(Result):
             if not start_if_new(
                 attached, lambda _: str(approve), pace, override=overriding, replace_paused=replace
             ):
-                attached.reattach(until, pause_before_irreversible)
+                attached.reattach(until, pause_before_irreversible, step=step)
 
         if wait:
             advance_and_wait(attached, start, progress)

@@ -132,7 +132,7 @@ def start_or_attach(
     if known is None or stops == Stops():
         attached.go_on()
     else:
-        attached.reattach(until, pause_before_irreversible)
+        attached.reattach(until, pause_before_irreversible, step=step)
     return attached
 
 
@@ -239,8 +239,10 @@ class Attached:
         """Remove the stop point and start the remaining steps; `pause_before_irreversible` still applies."""
         self._advance(None)
 
-    def reattach(self, until: str | None = None, pause_before_irreversible: bool = False) -> None:
-        """Restart an interrupted run up to its stop point. Only an `until` not seen before ends a pause."""
+    def reattach(
+        self, until: str | None = None, pause_before_irreversible: bool = False, *, step: bool = False
+    ) -> None:
+        """Restart a stopped run up to its stop point, or this call's if earlier. Only a new `until` ends a pause."""
         check_stop(self.plan, until)
         now = self.standing()
         if pause_before_irreversible:
@@ -249,7 +251,13 @@ class Attached:
             self._advance(until)
             update_stops(self._directory, self.plan, lambda s: replace(s, requested=(*s.requested, until)))
         elif now.open and not (now.held or now.paused):
-            require_clients(self.plan, self.target, now.stops.allowed(self.plan, now.settled))
+            limit = steps[-1].id if step and (steps := self.next_steps) else until
+            wanted = Stops(limit).allowed(self.plan, now.settled)
+            allowed = now.stops.allowed(self.plan, now.settled)
+            self._check_clients()
+            require_clients(self.plan, self.target, allowed & wanted)
+            if allowed - wanted and not self._working():
+                update_stops(self._directory, self.plan, lambda s: replace(s, until=limit))
             self._carry()
 
     def _advance(self, until: str | None, *, single: bool = False) -> None:
