@@ -59,7 +59,14 @@ def test_simulate_gives_the_document_that_others_read(meshlab: Callable[..., Don
     assert (document["seed"], document["replicates"]) == (7, 5)
     assert set(document["intervals"][0]) == {"replicate", "component", "state", "start_s", "end_s", "cause"}
     for outlook in document["services"].values():
-        assert set(outlook) == {"downtime_s", "availability"}
+        assert set(outlook) == {
+            "downtime_s",
+            "availability",
+            "degraded_p50_s",
+            "still_degraded",
+            "recovered",
+            "truncated",
+        }
         assert set(outlook["downtime_s"]) == {"mean", "p05", "p50", "p95"}
 
 
@@ -229,7 +236,7 @@ def test_a_capacity_plan_is_written_and_its_answer_is_told(
     page, text = tmp_path / "plan.html", tmp_path / "plan.md"
     done = meshlab("report", REFERENCE, "-o", str(page), "--samples", "200", "--horizon", "3y")
     assert done.returncode == 0
-    assert "Until when?" in done.stdout and f"written: {page}" in done.stdout
+    assert "Until when?" in done.stdout and f"wrote {page}" in done.stdout
     assert "36 months" in page.read_text(encoding="utf-8")
     done = meshlab("report", REFERENCE, "-o", str(text), "--samples", "200", "--growth", "2", "--json")
     document = json.loads(done.stdout)
@@ -341,20 +348,20 @@ def test_explore_and_report_search_the_same_designs_with_the_same_limits(
 
     asked: list[dict[str, object]] = []
     ours = ("progress", "worlds")  # today's own numbers are of the plan's worlds, which --samples sets
-    real = planning_explore.explore
 
     def noted(topology: object, varied: object, **named: object) -> object:
         asked.append({"varied": varied, **{k: v for k, v in named.items() if k not in ours}})
-        return real(topology, varied, **named)  # type: ignore[arg-type]
+        raise KeyboardInterrupt  # only the arguments matter; other tests run the search
 
     monkeypatch.setattr(planning_explore, "explore", noted)
     words = (
         *("--vary", "masters=3", "--budget", "2300", "--max-latency", "etcd-put=20ms", "--load", "50"),
         *("--min-availability", "etcd=0.99", "--service", "etcd", "--horizon", "3y", "--seed", "4"),
     )
-    assert meshlab("explore", REFERENCE, *words).returncode == 0
+    assert meshlab("explore", REFERENCE, *words).returncode == 130
     assert (
-        meshlab("report", REFERENCE, "-o", str(tmp_path / "p.md"), "--samples", "100", *words).returncode == 0
+        meshlab("report", REFERENCE, "-o", str(tmp_path / "p.md"), "--samples", "100", *words).returncode
+        == 130
     )
     first, second = asked
     assert first == second

@@ -189,7 +189,7 @@ def test_a_plan_shows_what_cannot_be_undone_and_explains_the_guard(world: World)
     text = shown.steps(made, rows(made, said), every=False, why=False)
     assert "irreversible" in text and "guard: refused" in text
     assert "untouched" not in text and "True" not in text and "False" not in text
-    assert "guard: refused - it must not run now" in text
+    assert "guard: refused - the step must not run now" in text
     short = brief(made, judged)
     assert f"{first.title} ({first.id})" in short
     assert f"{second.id}: etcd would lose its quorum" in short
