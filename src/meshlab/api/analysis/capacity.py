@@ -12,6 +12,7 @@ from meshlab.api.result import Result, frame_of, plotted
 from meshlab.model import Topology
 from meshlab.planning.capacity import fits, recoveries, room
 from meshlab.planning.cost import borrowed, monthly_cost
+from meshlab.planning.report import words
 from meshlab.planning.report.dates import runouts
 from meshlab.planning.report.words import DAYS, MOST_YEARS, years
 
@@ -148,7 +149,14 @@ class Cost(Result):
         rows = []
         for item in self._items:
             prices = (item.monthly.mid, item.monthly.low, item.monthly.high)
-            rows.append((item.item, item.count, item.unit, *(None if item.missing else p for p in prices)))
+            rows.append(
+                (
+                    words.cost_item(item.item),
+                    item.count,
+                    item.unit,
+                    *(None if item.missing else p for p in prices),
+                )
+            )
         numeric = dict.fromkeys(("usd_per_month", "p05_usd_per_month", "p95_usd_per_month"), float)
         return frame_of(rows, {"item": str, "quantity": float, "unit": str, **numeric})
 
