@@ -92,5 +92,5 @@ def test_nothing_that_a_spec_says_is_worked_out_by_terraform(cluster: Topology) 
 def test_two_machines_that_would_have_one_name_in_terraform_are_refused() -> None:
     text = data_file("reference.yaml").read_text()
     cluster = parse(text.replace("master-1", "a.b").replace("master-2", "a_b"))
-    with pytest.raises(CannotPlan, match=r"would both be aws_instance\.a_b"):
+    with pytest.raises(CannotPlan, match=r"duplicate Terraform resource aws_instance\.a_b"):
         exported(cluster, Target.live(), "direct")

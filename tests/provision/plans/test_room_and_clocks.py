@@ -62,7 +62,7 @@ def test_a_clock_is_seen_to_be_right_before_anything_goes_on(
     [
         (ROOM, (None,), "master-1 is unreachable"),
         (ROOM, (Troubles({"/var": 0.4}, 0.0),), "no wipe .* master-1 .* 40%"),
-        (ROOM, (Troubles({"/var": 0.4, "/var/mnt/vault": 1.0}, 0.0),), "it is /var/mnt/vault that is full"),
+        (ROOM, (Troubles({"/var": 0.4, "/var/mnt/vault": 1.0}, 0.0),), "/var/mnt/vault is full"),
         (ROOM, (FULL, [volume("/var/mnt/vault-2", "master-1")]), "PersistentVolumes data"),
         (ROOM, (FULL, [volume("/var/anywhere")]), "PersistentVolumes data"),
         (ROOM, (FULL, (), MASTERS[:2]), "fewer than two other voters"),

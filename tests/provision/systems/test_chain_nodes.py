@@ -91,7 +91,7 @@ def test_bring_up_goes_on_when_a_node_serves_however_far_behind_it_is(
     assert isinstance(look(with_api(target, Api(behind=900 * DAY))), Found)
     late = look(with_api(target, Api(started=False)))
     assert isinstance(late, Absent)
-    assert late.reason == "tron-0 does not serve yet; tron: back-off 10s restarting failed container"
+    assert late.reason == "tron-0 is not serving yet; tron: back-off 10s restarting failed container"
 
 
 def test_a_node_on_a_machine_that_is_gone_does_not_serve_although_its_pod_says_so(

@@ -32,7 +32,7 @@ def test_only_a_volume_that_is_nearly_full_is_named() -> None:
         a=Troubles({"/var": 0.9}, 0.0), b=Troubles({"/var": 0.5, "/var/mnt/solana": 0.93}, 0.0)
     )
     assert "`meshlab apply a.yaml --wipe-ephemeral a` wipes" in own
-    assert chains.startswith("/var/mnt/solana of b is 93% full: what cannot write ends")
+    assert chains.startswith("/var/mnt/solana of b is 93% full: the workload")
 
 
 def test_an_authority_is_named_in_its_last_year() -> None:

@@ -103,7 +103,7 @@ def test_a_policy_that_somebody_widened_is_a_difference(here: Context) -> None:
     with active(here, PODS) as client:
         client.write_policy("chains", 'path "kv/*" {\n  capabilities = ["read"]\n}\n')
     found = operation_for(step).probe(here)
-    assert isinstance(found, Found) and '- the policy chains: path "kv/*" {' in found.differs[0].lines()
+    assert isinstance(found, Found) and '- policy chains: path "kv/*" {' in found.differs[0].lines()
     carry(here, step)
     assert operation_for(step).probe(here) == Found()
 
