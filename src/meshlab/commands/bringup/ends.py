@@ -3,21 +3,21 @@
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING
 
-if TYPE_CHECKING:
-    from meshlab.live.target import Target
-    from meshlab.model import Topology
-    from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.live.kubeconfig import Kubeconfig
+from meshlab.live.secret import Secret
+from meshlab.live.talos.pki import RENEWAL, expiry, renewed_from
+from meshlab.live.talos.talosconfig import Talosconfig
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.cluster.connections import KUBECONFIG, TALOS_SECRETS, TALOSCONFIG
+from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
+from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, pair_of
+from meshlab.provision.systems.session import opened
 
 
 def vault_certificate(topology: Topology, where: Target) -> dict[str, str] | None:
     """Gives the day on which Vault's certificate ends, and that from which it is renewed; None where there is none."""
-    from meshlab.live.talos.pki import expiry, renewed_from
-    from meshlab.provision.cluster.strongbox import StrongboxError
-    from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, pair_of
-    from meshlab.provision.systems.session import opened
-
     with opened(where, topology.name) as context:
         try:
             kept = context.strongbox.get(VAULT_CERTIFICATE)
@@ -31,11 +31,6 @@ def vault_certificate(topology: Topology, where: Target) -> dict[str, str] | Non
 
 def authorities(topology: Topology, where: Target) -> dict[str, str]:
     """Gives the days on which the certificate authorities of Talos and Kubernetes end; nothing without them."""
-    from meshlab.live.talos.pki import expiry
-    from meshlab.provision.cluster.connections import TALOS_SECRETS
-    from meshlab.provision.cluster.strongbox import StrongboxError
-    from meshlab.provision.systems.session import opened
-
     with opened(where, topology.name) as context:
         try:
             if TALOS_SECRETS not in context.strongbox:
@@ -49,10 +44,6 @@ def authorities(topology: Topology, where: Target) -> dict[str, str]:
 
 def access(topology: Topology, where: Target) -> dict[str, str] | None:
     """Gives the days on which access to Talos or Kubernetes ends first, and from which it is renewed; None without."""
-    from meshlab.live.talos.pki import RENEWAL
-    from meshlab.provision.cluster.strongbox import StrongboxError
-    from meshlab.provision.systems.session import opened
-
     with opened(where, topology.name) as context:
         try:
             ends = _ends(context.strongbox)
@@ -62,12 +53,6 @@ def access(topology: Topology, where: Target) -> dict[str, str] | None:
 
 
 def _ends(strongbox: Strongbox) -> list[datetime]:
-    from meshlab.live.kubeconfig import Kubeconfig
-    from meshlab.live.secret import Secret
-    from meshlab.live.talos.pki import expiry
-    from meshlab.live.talos.talosconfig import Talosconfig
-    from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
-
     found: list[datetime | None] = []
     certificates = []
     if talos := strongbox.get(TALOSCONFIG):

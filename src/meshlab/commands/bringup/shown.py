@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.commands.output import table
-from meshlab.provision.notices import MOST_REASONS as MOST_REASONS
 from meshlab.provision.notices import left_out as left_out
 from meshlab.provision.notices import passed_over as passed_over
 from meshlab.provision.notices import unseen as unseen
@@ -88,7 +87,7 @@ def _dollars(row: dict[str, Any]) -> str:
 
 def _mind(row: dict[str, Any]) -> str:
     ruling = row.get("guard", {}).get("ruling", UNTOUCHED)
-    risks = {"irreversible": row["irreversible"], f"quorum: {ruling}": ruling != UNTOUCHED}
+    risks = {"irreversible": row["irreversible"], f"guard: {ruling}": ruling != UNTOUCHED}
     return ", ".join(risk for risk, applies in risks.items() if applies)
 
 
@@ -97,7 +96,7 @@ def _explained(rows: Sequence[dict[str, Any]]) -> list[str]:
     from meshlab.provision.run.brief import GUARD_WORDS
 
     said = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
-    lines = [f"guard: {word} - it {GUARD_WORDS[word]}" for word in GUARD_WORDS if word in said]
+    lines = [f"quorum guard: {word} - the step {GUARD_WORDS[word]}" for word in GUARD_WORDS if word in said]
     if any(row["irreversible"] for row in rows):
         lines.insert(0, "irreversible: cannot be undone, and is never retried without checking its result")
     return lines

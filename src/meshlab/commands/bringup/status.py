@@ -10,20 +10,10 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.bringup.asked import Asked
-from meshlab.commands.bringup.ends import access, authorities, vault_certificate
 from meshlab.commands.bringup.troubles import told
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    answer,
-    say,
-    table,
-    target_of,
-    topology_of,
-    working,
-)
+from meshlab.commands.output import Json, Spec, TargetName, answer, say, target_of, topology_of, working
 from meshlab.model.errors import InputError, MeshlabError
+from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
     from meshlab.live.target import Target
@@ -49,6 +39,7 @@ def status(
     as_json: Json = False,
 ) -> None:
     """Show the current run and the cluster's health. Example: `meshlab status cluster.yaml`"""
+    from meshlab.commands.bringup.ends import access, authorities, vault_certificate
     from meshlab.provision.cluster.workspace import ClientsRequired
     from meshlab.provision.run import others
     from meshlab.provision.run.standing import standing

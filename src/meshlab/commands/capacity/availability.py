@@ -224,14 +224,7 @@ def _limit(a: ServiceAvailability) -> str:
 def _details(a: ServiceAvailability) -> str:
     cuts = [[" + ".join(c.events), f"{c.probability:.3g}"] for c in a.cut_sets]
     matters = [
-        [
-            i.component,
-            f"{i.criticality:.3g}",
-            f"{i.birnbaum:.3g}",
-            f"{i.raw:.3g}",
-            f"{i.rrw:.3g}",
-            f"{i.shapley:.3g}",
-        ]
+        [i.component, *(f"{value:.3g}" for value in (i.criticality, i.birnbaum, i.raw, i.rrw, i.shapley))]
         for i in a.importance[:10]
     ]
     shown = f"the {len(cuts)} most probable of {a.cut_set_count} minimal cut sets"

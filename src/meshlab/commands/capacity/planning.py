@@ -133,7 +133,7 @@ def _choices_told(group: str, tried: tuple[Choice, ...]) -> str:
     rows = [
         [
             f"{_time(one.heartbeat)} / {_time(one.election)}",
-            f"{_time(one.elected.mid)} ({_time(one.elected.low)} to {_time(one.elected.high)})",
+            _interval(one.elected),
             _time(one.slowest),
             f"{one.split:.1%}",
             f"{one.false_elections:.2g}",
@@ -173,6 +173,10 @@ def _latency_told(found: tuple[Latency, ...], before: tuple[Latency, ...], tunne
     slowest = max(found, key=lambda one: one.p99.value, default=None)
     title = f"highest p99 latency: {_time(slowest.p99.value)} ({slowest.request})" if slowest else ""
     return table(title, [*columns, "slowest hop", "WireGuard (mean)", "max requests/s", "note"], rows)
+
+
+def _interval(seconds: Estimate) -> str:
+    return f"{_time(seconds.mid)} ({_time(seconds.low)} to {_time(seconds.high)})"
 
 
 def _time(seconds: float) -> str:
@@ -234,16 +238,9 @@ def _capacity_told(
     lines += [f"unknown: {what}" for what in said.unknown]
     lines += [f"below the recommendation: {what}" for what in said.scarce]
     rows = [
-        [
-            one.subject,
-            one.resource,
-            _days(one.days_left),
-            f"{one.within_horizon:.1%}",
-            one.rests_on,
-            one.consequence,
-        ]
-        for one in sorted(resources, key=lambda one: (one.days_left.mid, one.subject, one.resource))
-        if one.days_left.low <= cutoff_days
+        [r.subject, r.resource, _days(r.days_left), f"{r.within_horizon:.1%}", r.rests_on, r.consequence]
+        for r in sorted(resources, key=lambda r: (r.days_left.mid, r.subject, r.resource))
+        if r.days_left.low <= cutoff_days
     ]
     if rows:
         columns = [
@@ -261,15 +258,7 @@ def _capacity_told(
         lines.append(f"{hidden} limits are over {cutoff_days / 365.25:.0f} years away: --verbose shows them")
     if needs:
         lines += ["", _needs_told(needs, day)]
-    rows = [
-        [
-            one.workload,
-            one.after,
-            f"{duration(one.seconds.mid)} ({duration(one.seconds.low)} to {duration(one.seconds.high)})",
-            one.way,
-        ]
-        for one in back
-    ]
+    rows = [[one.workload, one.after, _interval(one.seconds), one.way] for one in back]
     if rows:
         lines += ["", table("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)]
     return "\n".join(lines)

@@ -11,21 +11,12 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.incidents.times import moment
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    answer,
-    ready,
-    table,
-    target_of,
-    topology_of,
-    working,
-)
+from meshlab.commands.output import Json, Spec, TargetName, answer, ready, target_of, topology_of, working
 from meshlab.model import InputError
 from meshlab.model.errors import LiveError
 from meshlab.model.extras import require
 from meshlab.model.units import size
+from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
     from meshlab.incident.evidence.collect import Collected

@@ -106,8 +106,8 @@ def _of(finding: Known) -> str:
     return "" if finding["component"] in finding["text"] else f"{finding['component']}: "
 
 
-def _more(of: Sequence[object]) -> list[str]:
-    return [f"and {len(of) - MOST} more: --json has all"] if len(of) > MOST else []
+def _more(of: Sequence[object], most: int = MOST) -> list[str]:
+    return [f"and {len(of) - most} more: --json has all"] if len(of) > most else []
 
 
 def _found(found: Sequence[Known], times: Times) -> str:
@@ -129,10 +129,8 @@ def _unexplained(left: Sequence[Known], times: Times, found: bool) -> str:
         [times(one["at"]), str(one["count"]) if one["count"] > 1 else "", one["component"], _cited(one)]
         for one in left[:most]
     ]
-    more = [f"and {len(left) - most} more: --json has all"] if len(left) > most else []
-    return "\n".join(
-        [table(UNEXPLAINED if found else COMPLAINTS, ["first at", "times", "where", "message"], rows), *more]
-    )
+    text = table(UNEXPLAINED if found else COMPLAINTS, ["first at", "times", "where", "message"], rows)
+    return "\n".join([text, *_more(left, most)])
 
 
 def _cited(one: Known) -> str:

@@ -11,19 +11,9 @@ import typer
 
 from meshlab.commands.incidents.ongoing import Ongoing, ended, kept
 from meshlab.commands.incidents.told import Watching
-from meshlab.commands.output import (
-    Json,
-    Spec,
-    TargetName,
-    answer,
-    ready,
-    say,
-    span,
-    table,
-    target_of,
-    topology_of,
-)
+from meshlab.commands.output import Json, Spec, TargetName, answer, ready, say, span, target_of, topology_of
 from meshlab.model.units import duration
+from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
     from meshlab.incident.observe.observer import Progress
