@@ -169,7 +169,7 @@ def test_a_plan_that_is_on_its_way_begins_with_that_and_leaves_out_what_is_done(
 ) -> None:
     now = standing(target, "hybrid")
     assert now is not None
-    assert shown.standing(now)[0].startswith(f"The run {begun.run} was interrupted at 2 of")
+    assert shown.standing(now)[0].startswith(f"Run {begun.run} was interrupted at 2 of")
     assert shown.standing(replace(now, outcome=Outcome.DONE)) == []
     table = shown.steps(begun, rows(begun, None, now.steps), every=False, why=False)
     assert begun.steps[0].id not in table and begun.steps[2].id in table
