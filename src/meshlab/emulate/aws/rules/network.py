@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from ipaddress import IPv4Network
+from secrets import randbelow
 from typing import Any
 
 from meshlab.emulate.aws.rules.world import Rules, World
@@ -202,9 +203,7 @@ async def addresses_are_within_the_quota(call: Call, world: World) -> None:
     if len(await world.listed("DescribeAddresses", "Addresses")) >= world.settings.addresses:
         raise AwsFault("AddressLimitExceeded", "The maximum number of addresses has been reached.")
     if "Address" not in call.params:
-        from moto.ec2.utils import random_public_ip
-
-        call.params["Address"], call.amended = random_public_ip(), True
+        call.params["Address"], call.amended = f"54.214.{randbelow(255)}.{randbelow(255)}", True
 
 
 async def address_needs_a_ready_instance(call: Call, world: World) -> None:
