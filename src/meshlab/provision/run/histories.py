@@ -17,30 +17,28 @@ AWAY = "away"
 """In the result of a step that follows what somebody else does: by component, from when to when (Unix time)."""
 
 
-def schedule(plan: Plan, quantile: float = 0.5) -> dict[str, tuple[float, float]]:
+def schedule(plan: Plan, quantile: float = 0.5, done: Collection[str] = ()) -> dict[str, tuple[float, float]]:
     """Gives when each step starts and ends, in seconds, if every one starts as soon as it may.
 
     Parameters
     ----------
     quantile
         Of each step's duration: 0.5 gives the planned timeline.
+    done
+        The steps that take no more time.
     """
+    changes = {step.id for step in plan.changes}
     times: dict[str, tuple[float, float]] = {}
     for step in plan:
         start = max((times[need][1] for need in step.needs), default=0.0)
-        idle = step not in plan.changes and step.intent != "check"
+        idle = step.id in done or (step.id not in changes and step.intent != "check")
         times[step.id] = (start, start + (0.0 if idle else step.duration.quantile(quantile)))
     return times
 
 
 def left(plan: Plan, settled: Collection[str]) -> float:
     """Gives the seconds that the rest of a run takes, if every step starts as soon as it may (medians)."""
-    ends: dict[str, float] = {}
-    for step in plan:
-        idle = step.id in settled or (step not in plan.changes and step.intent != "check")
-        start = max((ends[need] for need in step.needs), default=0.0)
-        ends[step.id] = start + (0.0 if idle else step.duration.quantile(0.5))
-    return max(ends.values(), default=0.0)
+    return max((end for _, end in schedule(plan, done=settled).values()), default=0.0)
 
 
 def planned(plan: Plan, topology: Topology) -> Timeline:
