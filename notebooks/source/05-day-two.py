@@ -92,7 +92,7 @@ status
 operations = {
     "reboot": {"reboot": MACHINE or control_plane[-1]},
     "upgrade": {"upgrade": "talos"},
-    "snapshot": {"save": "etcd"},
+    "snapshot": {"snapshot": "etcd"},
     "defragment": {"defragment": True},
 }
 desired = live.update("versions", talos=talos) if OPERATION == "upgrade" else live
