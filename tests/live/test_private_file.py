@@ -34,7 +34,7 @@ def test_a_new_file_and_one_in_place_of_another_are_the_owners_alone(tmp_path: P
 def test_a_folder_keeps_its_rights_and_is_refused(tmp_path: Path) -> None:
     folder = tmp_path / "home"
     folder.mkdir(mode=0o755)
-    with pytest.raises(InputError, match="this is a folder"):
+    with pytest.raises(InputError, match="is a directory"):
         private_file.write(folder, "x")
     assert mode(folder) == 0o755
     assert not list(folder.iterdir())
@@ -75,7 +75,7 @@ def test_a_kubeconfig_is_written_to_a_file_and_never_over_a_folder(tmp_path: Pat
     Strongbox(workspace.strongbox, workspace.strongbox_key).put(KUBECONFIG, Secret(text))
     home = tmp_path / "home"
     home.mkdir(mode=0o755)
-    with pytest.raises(InputError, match="this is a folder"):
+    with pytest.raises(InputError, match="is a directory"):
         write_kubeconfig(target, "hybrid", home, "10.20.1.11")
     assert mode(home) == 0o755
     write_kubeconfig(target, "hybrid", home / "kubeconfig", "10.20.1.11")

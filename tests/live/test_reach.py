@@ -58,7 +58,7 @@ def test_a_fingerprint_is_one_and_belongs_to_an_address(tmp_path: Path) -> None:
     named = {"10.40.0.11": "A" * 43 + "="}
     assert Target.load(written(tmp_path, fingerprints=named)).fingerprints == named
     for wrong, said in (
-        ({"worker-1": "A" * 43 + "="}, "'worker-1' is none"),
+        ({"worker-1": "A" * 43 + "="}, "'worker-1' is not an IP"),
         ({"10.40.0.11": "AA:BB"}, r"10\.40\.0\.11 .* SHA-256"),
         (["A"], "`fingerprints` must map"),
     ):

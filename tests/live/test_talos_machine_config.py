@@ -102,7 +102,7 @@ def test_the_admin_certificate_is_client_only_with_its_role(bundle: SecretsBundl
 
 def test_an_unknown_context_names_those_there_are(bundle: SecretsBundle) -> None:
     text = Talosconfig.issue(bundle, "reference").to_yaml()
-    with pytest.raises(TalosconfigError, match=r"no context 'prod'; there are \['reference'\]"):
+    with pytest.raises(TalosconfigError, match=r"no context 'prod'; available: \['reference'\]"):
         Talosconfig.from_yaml(text, "prod")
 
 

@@ -21,7 +21,7 @@ def test_a_strongbox_that_was_cut_off_says_so(kept: int, tmp_path: Path) -> None
     box = Strongbox(tmp_path / "strongbox.bin", tmp_path / "strongbox.key")
     box.put("a", Secret(b"x"))
     (tmp_path / "strongbox.bin").write_bytes((tmp_path / "strongbox.bin").read_bytes()[:kept])
-    with pytest.raises(StrongboxError, match=r"cut off|not a strongbox|does not open"):
+    with pytest.raises(StrongboxError, match=r"truncated|not a secret store|cannot decrypt"):
         box.names()
 
 

@@ -128,7 +128,7 @@ def test_a_machine_without_an_address_cannot_be_planned(cluster: Topology, targe
 
 def test_steps_that_need_each_other_are_named(plan: Plan) -> None:
     vpc = replace(plan["aws/vpc"], needs=("aws/gateway",))
-    with pytest.raises(BadPlan, match="in a circle: aws/vpc, aws/gateway"):
+    with pytest.raises(BadPlan, match="cycle between steps: aws/vpc, aws/gateway"):
         in_order((vpc, plan["aws/gateway"]))
 
 

@@ -91,7 +91,7 @@ def test_a_file_that_is_no_snapshot_is_refused_before_anything_else(
     say("empty", "empty", "empty")  # type: ignore[operator]
     for name in ("notes.txt", "missing.db"):
         (tmp_path / "notes.txt").write_text("no etcd")
-        with pytest.raises(InputError, match=r"no copy of etcd|no saved snapshot"):
+        with pytest.raises(InputError, match=r"not an etcd snapshot|no saved snapshot"):
             plan_recovery(cluster, target, snapshot=tmp_path / name)
     with pytest.raises(InputError, match="worker-1 is not a control-plane"):
         plan_recovery(cluster, target, ["worker-1"])

@@ -142,7 +142,7 @@ def test_who_follows_hears_each_change_once_and_the_end_and_writes_nothing(
 
 def test_who_follows_a_runner_that_died_is_not_told_that_it_ended(at: At, keeper: Keeper) -> None:
     assert at("ana").look() == "ours"
-    with pytest.raises(LiveError, match="not heard of any more, for 15 s now"):
+    with pytest.raises(LiveError, match="not renewed its lease for 15 s"):
         list(followed([keeper], clock=count().__next__, pause=id))
 
 
