@@ -24,6 +24,7 @@ markdown_extensions:
 plugins:
   - search
   - mkdocstrings:
+      custom_templates: docs/templates
       handlers:
         python:
           paths: [src]
@@ -32,6 +33,9 @@ plugins:
             docstring_section_style: list
             filters: ["!^_"]
             heading_level: 3
+            line_length: 100
+            separate_signature: true
+            show_signature_annotations: true
             show_root_heading: true
             show_root_full_path: false
             show_source: false

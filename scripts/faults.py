@@ -108,11 +108,17 @@ def _told(name: str, fault: Fault) -> Iterator[str]:
 def _played(played: Played) -> Iterator[str]:
     yield f"Scenario: {' and '.join(f'`{one}`' for one in played.faults) or 'none'}."
     if played.injected:
-        yield f"Emulator: `meshlab emulate {played.injected}`"
+        yield f"Emulator: `meshlab emulate {_command(played.injected)}`"
     if played.said:
-        yield f"Log text only: `meshlab emulate {played.said}`"
+        yield f"Log text only: `meshlab emulate {_command(played.said)}`"
     if played.but:
         yield f"(but {played.but})."
+
+
+def _command(text: str) -> str:
+    """Replace a hidden alias of an `emulate` command with its documented name."""
+    name, *arguments = text.split(" ")
+    return " ".join([{"say": "inject-log", "narrow": "mtu-blackhole"}.get(name, name), *arguments])
 
 
 def main() -> int:

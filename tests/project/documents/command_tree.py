@@ -22,7 +22,7 @@ def program() -> Command:
 
 
 def commands() -> dict[str, Command]:
-    """Gives every command by its words: `review`, `emulate up`."""
+    """Gives every visible command by its words: `review`, `emulate up`."""
     return dict(_below(program(), ()))
 
 
@@ -30,7 +30,7 @@ def _below(group: Command, words: tuple[str, ...]) -> Iterator[tuple[str, Comman
     for name, command in group.commands.items():
         if hasattr(command, "commands"):
             yield from _below(command, (*words, name))
-        else:
+        elif not command.hidden:
             yield " ".join((*words, name)), command
 
 

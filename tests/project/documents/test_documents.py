@@ -43,7 +43,7 @@ ONLY_PARSED = {
     "restore": "needs a backup; tests/provision/cluster/test_owners_keys.py",
     "journal": "needs a cluster that was brought up; tests/provision/cluster/test_journal_chain.py",
     "observe": "watches live systems; tests/incident",
-    "hold": "needs a run that is open; tests/provision/test_hold_command.py",
+    "pause": "needs a run that is open; tests/provision/test_hold_command.py",
     "incident": "needs a recorded incident and a minute of simulations; tests/incident",
     "calibrate": "needs a recorded incident; tests/parameters/calibration",
     "status": "needs the embedded cluster; tests/provision/guard/test_standing.py",
@@ -129,6 +129,7 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     shutil.copy(ROOT / "tests" / "cli" / "own-design.yaml", tmp_path / "cheaper.yaml")
     shutil.copy(ROOT / "tests" / "data" / "design.md", tmp_path / "design.md")
     (tmp_path / "pair.yaml").write_text(the_block("yaml", "two-things-at-once").text)
+    (tmp_path / "talconfig.yaml").write_text(TALCONFIG)
     (tmp_path / "tree.xml").write_text(TREE)
     (tmp_path / "cluster-template.yaml").write_text(amber.TEMPLATE)
     (tmp_path / "tfplan.json").write_text(amber.shown(amber.state()))
@@ -139,6 +140,11 @@ def folder(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
+TALCONFIG = """clusterName: prod
+endpoint: https://192.168.1.10:6443
+nodes:
+  - {hostname: cp-1, ipAddress: 192.168.1.10, controlPlane: true, installDisk: /dev/sda}
+"""
 TREE = """<opsa-mef>
 <define-fault-tree name="two-of-three"><define-gate name="top"><atleast min="2">
 <basic-event name="a"/><basic-event name="b"/><basic-event name="c"/></atleast></define-gate></define-fault-tree>
@@ -198,7 +204,7 @@ def exists(words: Sequence[str]) -> None:
     """Fails unless the program and what it is asked for are there; for meshlab, unless it understands the words."""
     name, *rest = words
     if name == "meshlab":
-        parse(rest)
+        assert parse(rest) in known_commands(), "use the current name, not a hidden alias"
     elif name == "make":
         assert re.search(rf"^{rest[0]}:", (ROOT / "Makefile").read_text(), re.M), f"no target {rest[0]}"
     elif name == "pip":

@@ -14,7 +14,7 @@ import meshlab
 from meshlab.model.spec.schema import json_schema
 from meshlab.simulate.scenario.kinds.table import KINDS
 
-COMMANDS = {name: command for name, command in commands().items() if not command.hidden}
+COMMANDS = commands()
 GROUPS = {name: command for name, command in program().commands.items() if hasattr(command, "commands")}
 HEADINGS = {"meshlab": program()} | {f"meshlab {name}": one for name, one in (COMMANDS | GROUPS).items()}
 OPTION = re.compile(r"(?<![\w-])--?[a-z][a-z-]*")
