@@ -65,7 +65,7 @@ def test_below_silence_what_answers_is_still_looked_at(world: World, target: Tar
     assert plan.actions["there"] is Action.UNCHANGED
     assert plan.actions["gone"] is Action.CREATE
     assert plan.actions["voters"] is Action.UNREACHABLE
-    assert "1 of 3 are there (below machine" in plan.reasons["voters"]
+    assert "1 of 3 are there (depends on machine" in plan.reasons["voters"]
 
 
 def test_a_wait_that_nothing_silent_explains_is_a_difference(world: World, target: Target) -> None:

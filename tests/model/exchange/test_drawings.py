@@ -273,7 +273,7 @@ def test_nobody_looks_for_machines_at_addresses_that_were_made_up(tmp_path: Path
     """A real plan configures what it finds at an address: that may be another's machine."""
     rack = Target("rack", tmp_path)
     found = imported(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1").topology
-    with pytest.raises(CannotPlan, match="the addresses of worker-1 are assumed"):
+    with pytest.raises(CannotPlan, match="the addresses of worker-1 were assumed"):
         plan_bringup(found, rack, "direct", looked=False)
     said = imported(tmp_path, "master-1[master-1<br/>10.9.0.1] --> worker-1[worker-1<br/>10.9.0.2]").topology
     assert plan_bringup(said, rack, "direct", looked=False).steps

@@ -57,5 +57,6 @@ def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: T
     asking: Any = SimpleNamespace(
         machines_down=lambda _: (), kubernetes=SimpleNamespace(list=listed), vault=vault, strongbox=()
     )
+    asking.target = SimpleNamespace(clients=None)
     (group,) = [one for one in cluster.raft_groups if one.name == "vault"]
     assert Observed(cluster, asking).members(group).idle == {"master-2"}

@@ -106,7 +106,7 @@ class _Reader:
         kind = part()
         while self._take(sign):
             if (kind, part()) != ("bool", "bool"):
-                raise _Wrong(f"joins by {sign} what is not true or false")
+                raise _Wrong(f"applies {sign} to a non-boolean")
         return kind
 
     def _compared(self) -> str:
@@ -118,7 +118,7 @@ class _Reader:
             return "bool"
         if self._take("in"):
             if self._calculated() != "list":
-                raise _Wrong("looks for something in what is no list")
+                raise _Wrong("applies `in` to a non-list")
             return "bool"
         return left
 
@@ -133,7 +133,7 @@ class _Reader:
     def _single(self) -> str:
         if self._take("!"):
             if self._single() != "bool":
-                raise _Wrong("negates what is not true or false")
+                raise _Wrong("negates a non-boolean")
             return "bool"
         if self._take("("):
             kind = self._joined("||")
@@ -163,11 +163,11 @@ class _Reader:
             self._arguments(2)
             return "bool"
         if name != "disk":
-            raise _Wrong(f"names {name!r}, which there is not")
+            raise _Wrong(f"uses unknown name {name!r}")
         self._need(".")
         field = self._next[1]
         if field not in FIELDS:
-            raise _Wrong(f"names disk.{field}, which there is not")
+            raise _Wrong(f"uses unknown field disk.{field}")
         self._at += 1
         return self._of(FIELDS[field])
 
@@ -186,5 +186,5 @@ class _Reader:
             if number:
                 self._need(",")
             if self._joined("||") != "string":
-                raise _Wrong("gives a function something else than a text")
+                raise _Wrong("passes a non-string argument to a function")
         self._need(")")
