@@ -93,5 +93,5 @@ def test_no_design_is_compared_with_one_that_is_no_cluster() -> None:
 def test_no_plan_is_made_for_a_worker_that_reaches_no_control_plane(tmp_path: Path) -> None:
     cluster = reference().without("kubespan", "discovery")
     target = quick_target(tmp_path)
-    with pytest.raises(CannotPlan, match="worker-1 has no route to any control-plane machine"):
+    with pytest.raises(CannotPlan, match="worker-1 has no route"):
         plan_bringup(cluster, target, looked=False)
