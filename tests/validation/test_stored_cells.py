@@ -52,7 +52,7 @@ def test_the_page_says_what_the_results_say(script: ModuleType) -> None:
 
 def test_the_leadership_targets_are_met_by_the_committed_results(script: ModuleType) -> None:
     goals = dict(stored.goals(stored.compared()))
-    kills = next(results for title, results in goals.items() if title.startswith("leader kill, 3 and 5"))
+    kills = next(results for title, results in goals.items() if title.startswith("etcd leader kill, 3 and 5"))
     assert len(kills) >= 4 and sum(met for _, _, met in kills) >= 4
     vault = next(results for title, results in goals.items() if title.startswith("Vault"))
     assert vault and all(met for _, _, met in vault)
