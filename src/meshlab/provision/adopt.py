@@ -136,7 +136,7 @@ def _member(spec: Any) -> Part:
 def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
     from meshlab.live.talos.secrets_bundle import SecretsBundle, SecretsBundleError
 
-    why = "no machine returned its Talos configuration"
+    why = "no machine returned its Talos configuration, so the cluster cannot be imported"
     for text in configurations:
         try:
             return SecretsBundle.from_configuration(text)
@@ -269,4 +269,4 @@ def check_only(draft: Draft) -> None:
     checks = [step for step in draft.steps if waits(step) and step.system in bound]
     draft.steps[:] = [replace(step, needs=(), settings={**step.settings, **addresses}) for step in checks]
     if not draft.steps:
-        raise CannotPlan(f"nothing to check without talos= or kubernetes=, and {NO_STATE}")
+        raise CannotPlan(f"nothing to check without talos= or kubernetes= in bind(), and {NO_STATE}")

@@ -72,7 +72,7 @@ def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -
         raise NotApproved(f"this plan makes {len(plan.changes)} changes: type `{phrase(plan)}` to approve it")
     if approval.plan_hash != plan.hash:
         raise NotApproved(
-            f"the approval is for another plan ({approval.plan_hash[:8]}), not for {plan.short}"
+            f"the approval is for another plan ({approval.plan_hash[:8]}), not for {plan.short}: approve again"
         )
     if not journal.use_approval(approval.nonce, plan.hash, approval.purpose, run):
         raise NotApproved(

@@ -363,7 +363,9 @@ class Connections:
             with self.vault(pod) as direct, BoundVaultClient(self._bound.vault, timeout_s=timeout) as bound:
                 ids = {direct.health().cluster, bound.health().cluster}
                 if "" in ids:
-                    raise VaultError("sealed", f"this server or {pod} is sealed", bound.name)
+                    raise VaultError(
+                        "sealed", f"Vault identity check failed: this server or {pod} is sealed", bound.name
+                    )
                 if len(ids) > 1:
                     raise VaultError("invalid", f"this is not the Vault cluster of {pod}", bound.name)
                 yield bound
@@ -380,7 +382,9 @@ class Connections:
                 return secured(api, NAMESPACE, pod, PORT, None)
             kept = self.strongbox.get(VAULT_AUTHORITY)
             if kept is None:
-                raise NotTrusted("the Vault CA certificate is not in the secret store")
+                raise NotTrusted(
+                    "the Vault CA certificate is not in the secret store, so Vault's TLS cannot be verified"
+                )
             return secured(api, NAMESPACE, pod, PORT, (kept.reveal_text().partition("\0")[0], host(pod)))
 
         url, patience = f"https://{host(pod)}:{PORT}", self.target.patience.call

@@ -86,7 +86,7 @@ class Copies:
                         cipher.decrypt(at, sealed, _END)
                     except (InvalidTag, ValueError):
                         raise CopyDamaged(
-                            f"the snapshot {name} is damaged after chunk {number - 1}"
+                            f"the snapshot {name} is damaged after chunk {number - 1}: use another snapshot"
                         ) from None
                     return
                 yield piece

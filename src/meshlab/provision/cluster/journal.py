@@ -420,7 +420,8 @@ class Journal:
         current = self._number("fence")
         if self.fence != current:
             raise Fenced(
-                f"another runner has taken over (fencing token {current}; this runner has {self.fence})"
+                f"another runner has taken over (fencing token {current}; this runner has {self.fence}),"
+                " so this one stops"
             )
 
     def _rows(self, sql: str, values: tuple[Any, ...]) -> list[tuple[Any, ...]]:

@@ -159,7 +159,9 @@ class Strongbox:
             content[".proof"] = mark
             self._write(content)
             if self._read().get(".proof") != mark:
-                raise StrongboxError(f"the secret store {self._path.name} failed verification after a write")
+                raise StrongboxError(
+                    f"the secret store {self._path.name} failed verification after a write: check the disk"
+                )
             del content[".proof"]
             self._write(content)
 
@@ -220,7 +222,8 @@ class Strongbox:
             ) from None
         except (ValueError, AttributeError, TypeError):
             raise StrongboxError(
-                f"the secret store {self._path.name} was decrypted, but its content is invalid"
+                f"the secret store {self._path.name} was decrypted, but its content is invalid: restore it"
+                " from a backup"
             ) from None
 
     def _write(self, content: dict[str, bytes]) -> None:
@@ -258,5 +261,7 @@ class Strongbox:
         except InputError as error:
             raise StrongboxError(f"the secret store key cannot be read: {error}") from error
         if len(key) != 32:
-            raise StrongboxError(f"the key file {self._key_file.name} does not hold a key of 32 bytes")
+            raise StrongboxError(
+                f"the key file {self._key_file.name} does not hold a key of 32 bytes: restore the original"
+            )
         return key

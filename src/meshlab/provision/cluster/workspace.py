@@ -60,7 +60,7 @@ class Workspace:
             raise InputError.single(
                 directory,
                 f"the folder of the cluster's journal cannot be made: {why.lower()}",
-                "name another one: `directory` of the target file, or $MESHLAB_STATE",
+                "choose a writable directory with `directory` in the target file, or $MESHLAB_STATE",
             ) from None
         return found
 

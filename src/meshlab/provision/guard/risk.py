@@ -33,8 +33,9 @@ class Margin:
     risk: float
 
     def __str__(self) -> str:
+        before, meanwhile = max(0, self.before), max(0, self.meanwhile)
         margin = (
-            f"{self.group} can lose {max(0, self.before)} more voters now, {max(0, self.meanwhile)} mid-step"
+            f"without losing quorum, {self.group} can lose {before} more voters now, {meanwhile} mid-step"
         )
         if not 0 < self.risk < 1:
             return margin

@@ -48,7 +48,7 @@ def pods_back(draft: Draft, machine: Machine, last: str) -> list[str]:
     workload = draft.vault()
     if workload and name in workload.machines:
         pods = vault.pods(workload.replicas)
-        why = "Any Vault pod may have been on the rebooted node. Unsealed pods are skipped."
+        why = "Any Vault pod may have been on the rebooted node and restarted sealed. Unsealed pods are skipped."
         unsealed = unseal_again(draft, pods, why, last, after=f"-after-{name}")
         ends = [
             draft.add(

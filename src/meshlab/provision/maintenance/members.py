@@ -56,7 +56,7 @@ def _write(draft: Draft, situation: Situation) -> None:
     for master in voteless:
         ends = [_joined(draft, roll, master, ends)]
     if not voteless:
-        why = "Confirms that the remaining members agree on the member list."
+        why = "Confirms that the remaining etcd members agree on the member list."
         title, group = f"Wait for {len(roll.voters)} etcd voters", {"control_plane": draft.control_plane}
         draft.add("talos/etcd-voters", "talos.etcd-voters", title, why, VOTERS, last, settings=group)
     for master in voteless:
@@ -91,9 +91,9 @@ def _taken_out(draft: Draft, roll: Roll, stranger: Stranger, before: str) -> str
         f"{_STRANGER}{stranger.id}",
         "talos.member",
         f"Remove etcd member {stranger.name}",
-        "etcd allows one learner at a time, so this one blocks control-plane nodes from joining."
+        "etcd allows one learner at a time, so this stale learner blocks control-plane nodes from joining."
         if stranger.learner
-        else "This member is unreachable and not in the spec, but still counts towards quorum.",
+        else "This etcd member is unreachable and not in the spec, but still counts towards quorum.",
         CALL,
         before,
         system="talos",

@@ -90,7 +90,9 @@ def _write(draft: Draft, situation: Situation, machine: Machine) -> None:
     if machine.role == "control-plane":
         others = [at for at in (situation.etcd.voters if situation.etcd else ()) if at != machine.address]
         if len(others) < 2:
-            raise CannotPlan(f"cannot wipe etcd data on {name}: fewer than two other voters would remain")
+            raise CannotPlan(
+                f"cannot wipe etcd data on {name}: fewer than two other voters would remain in etcd"
+            )
         settings |= {"machine": name, "control_plane": others}
         before = [save_etcd(draft, others[0])]
     last = draft.add(

@@ -56,7 +56,9 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
                 vault.disruption_budget(),
                 "Stops Omni from draining the next node while a Vault pod is sealed.",
             ),
-            _vault_voters(draft, "before", "With a voter missing, the first reboot could lose quorum.", ()),
+            _vault_voters(
+                draft, "before", "With a Vault voter missing, the first node reboot could lose quorum.", ()
+            ),
         ]
     beside = all(installs_beside(version) for version in (wanted, *runs.values()))
     count = len(machines)
@@ -92,7 +94,7 @@ def upgrade_talos(draft: Draft, machines: Sequence[Machine], runs: Mapping[str, 
             "vault/kept-unsealed",
             "vault.kept-unsealed",
             "Unseal each Vault pod as it restarts",
-            "Omni moves on to the next control-plane node without checking Vault.",
+            "Omni reboots the next control-plane node without checking that Vault is unsealed.",
             Takes(count * MACHINE_S, 0.3, count * EMBEDDED_S),
             asked,
             settings=follows | {"pods": pods},

@@ -151,7 +151,7 @@ def _talos(draft: Draft, machine: Machine, wanted: str, before: Sequence[str]) -
         f"talos/installer-{name}",
         "talos.image",
         f"Update the installer image in the machine config of {name}",
-        "Otherwise the machine config differs from the spec, and a reinstall would use the old version.",
+        "With the old image, the config would differ from the spec and a reinstall would use the old Talos version.",
         CALL,
         last,
         settings={"address": machine.address, "place": INSTALLER, "version": wanted},
@@ -180,7 +180,10 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
                 f"kubernetes/{program}-{machine.name}",
                 "kubernetes.version",
                 f"Upgrade {program} on {machine.name} to {wanted}",
-                _WHY.get(program, "Upgraded one node at a time; another replica takes over as leader."),
+                _WHY.get(
+                    program,
+                    "This component is upgraded one node at a time; another replica takes over as leader.",
+                ),
                 PROGRAM,
                 *before,
                 settings={
@@ -205,7 +208,8 @@ def _kubernetes(draft: Draft, machines: Sequence[Machine], wanted: str) -> None:
 
 
 _WHY = {
-    "kube-apiserver": "Upgraded first, as no component may be newer. Clients use another API server for a few seconds.",
+    "kube-apiserver": "API servers go first, as no component may be newer. Clients use another API server"
+    " for a few seconds.",
     "kube-proxy": "Updates the DaemonSet image, which restarts kube-proxy on each node.",
     "kubelet": "The kubelet restarts; its pods keep running.",
 }

@@ -313,7 +313,7 @@ def in_order(steps: tuple[Step, ...]) -> tuple[Step, ...]:
         if not ready:
             lost = next((n for s in waiting for n in s.needs if n not in by_id), None)
             if lost:
-                raise BadPlan(f"a step needs {lost!r}, which is not in the plan")
+                raise BadPlan(f"the plan is invalid: a step needs {lost!r}, which is not in the plan")
             raise BadPlan(f"dependency cycle between steps: {', '.join(s.id for s in waiting)}")
         placed[ready[0].id] = ready[0]
         waiting.remove(ready[0])

@@ -93,7 +93,9 @@ class Stops:
         hint = "delete the file, then continue the run with a new stop point (--until or --step)"
         match read_json(directory.stops, hint):
             case {"format": int(version)} if version > FORMAT:
-                raise InputError.single(directory.stops, "written by a newer release", "upgrade meshlab")
+                raise InputError.single(
+                    directory.stops, "this file was written by a newer release of meshlab", "upgrade meshlab"
+                )
             case {
                 "until": until,
                 "before_irreversible": bool(before),
@@ -196,7 +198,9 @@ def check_stop(plan: Plan, until: str | None, step: bool = False, where: str = "
     if until is None:
         return
     if step:
-        raise InputError.single(where, "cannot be combined with running a single step", "use one of the two")
+        raise InputError.single(
+            where, "cannot be combined with running a single step", "use either --until or --step"
+        )
     find_step(plan, until, where)
     for sequence in critical_sequences(plan):
         if until in sequence.steps[:-1]:

@@ -71,8 +71,15 @@ def followed(
             if _at_work(held) != said:
                 yield (said := _at_work(held))
         elif clock() - since > LEASE_S:
-            why = "the runner has not renewed its lease" if leases else "the lease has been unreadable"
-            raise LiveError(f"{why} for {LEASE_S:g} s: the state of the run is unknown")
+            why = (
+                "the meshlab runner has not renewed its lease"
+                if leases
+                else "the run's lease has been unreadable"
+            )
+            raise LiveError(
+                f"{why} for {LEASE_S:g} s: the state of the run is unknown. Check whether the `meshlab"
+                " apply` that started it is still running, and that the cluster is reachable"
+            )
         pause(1.0)
 
 

@@ -214,7 +214,8 @@ def _steps(draft: Draft, left: Sequence[Machine], source: Machine, copy: dict[st
             "etcd/save",
             "talos.save-etcd",
             f"Back up etcd data from {source.name}",
-            "This may be the last copy, so it is saved encrypted in the state directory before anything is wiped.",
+            "This may be the last copy of etcd's data, so it is saved encrypted in the state directory"
+            " before anything is wiped.",
             SAVE,
             system="talos",
             settings={"address": source.address},

@@ -154,7 +154,7 @@ def _through_omni(draft: Draft, of: Of, context: Context, pods: Mapping[str, str
             "kubernetes/authority-told",
             "kubernetes.authority-told",
             "Wait for kube-root-ca.crt to contain only the new CA",
-            "The controller that publishes the CA to pods is updated last.",
+            "Pods get the CA from kube-controller-manager, which Omni updates last.",
             ROLLED,
             done,
             intent="check",

@@ -73,7 +73,8 @@ def _write(draft: Draft, situation: Situation) -> None:
             settings={"pod": pod, "uid": insisted(partial(uid_of, situation.context, pod)) or "none"},
             effects=(Effect(chain.role, during=State.DOWN),),
         )
-        why, settings = "The node restarts with its existing data and catches up.", {"pods": {pod: machine}}
+        why = "The Ethereum node keeps its data and catches up on missed blocks."
+        settings = {"pods": {pod: machine}}
         title = f"Wait for {name} to serve RPC again"
         last = draft.add(
             f"chains/{name}", "chains.serves", title, why, SERVES[chain.role], last, settings=settings

@@ -154,7 +154,7 @@ def steps(draft: Draft, workload: Workload, pods: Sequence[Pod], *, half_way: bo
         "vault/arrived",
         "vault.under-way",
         "Record the end of the seal migration",
-        "Allows other plans to change Vault again.",
+        "Allows other plans to change Vault again, now that the seal migration is complete.",
         CALL,
         end,
         intent="remove",
@@ -199,8 +199,14 @@ def _round(
     last = list(needs)
     # In this order: a pod that says that it migrates has the configuration for it.
     for manifest, why in (
-        (configured(draft, workload, leaves_kms=migrates == "shamir"), "Vault reads this file at startup."),
-        (vault.migrating(usual, migrates) if migrates else usual, "This does not restart any pod."),
+        (
+            configured(draft, workload, leaves_kms=migrates == "shamir"),
+            "Vault reads its seal configuration only at startup.",
+        ),
+        (
+            vault.migrating(usual, migrates) if migrates else usual,
+            "Vault pods keep running; later steps restart them one at a time.",
+        ),
     ):
         kind, name = manifest["kind"], manifest["metadata"]["name"]
         last = [

@@ -54,7 +54,9 @@ def egress_rules(draft: Draft) -> list[dict[str, Any]]:
         if not any(_opens(rule, protocol, port) for rule in rules)
     ]
     if lacking:
-        raise CannotPlan(f"{firewall.name} blocks outbound {', '.join(lacking)}: add `egress` rules")
+        raise CannotPlan(
+            f"{firewall.name} blocks outbound {', '.join(lacking)}: add `egress` rules to it in the spec"
+        )
     return rules
 
 

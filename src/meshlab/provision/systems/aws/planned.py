@@ -146,7 +146,7 @@ def _network(draft: Draft, checked: str) -> None:
         "aws/routes",
         "aws.route-table",
         "Create the route table with the default route",
-        "A dedicated table keeps changes to the VPC's main route table from affecting the subnets.",
+        "A dedicated route table keeps changes to the VPC's main route table from affecting the subnets.",
         CALL,
         gateway,
         *subnets,
@@ -231,7 +231,7 @@ def _machines(draft: Draft) -> None:
         "aws/running",
         "aws.running",
         "Wait for the EC2 instances to start",
-        "An accepted launch can still fail (capacity, KMS key); this step reports the reason from AWS.",
+        "An accepted EC2 launch can still fail (capacity, KMS key); this step reports the reason from AWS.",
         INSTANCES,
         *launched,
         reads=tuple(launched),
@@ -248,7 +248,9 @@ def _check(machines: tuple[Machine, ...]) -> None:
         raise CannotPlan(f"all EC2 machines need the same instance type, but the spec has {sorted(kinds)}")
     lost = [m.name for m in machines if not m.zone]
     if lost:
-        raise CannotPlan(f"{', '.join(lost)}: set `zone` in the spec")
+        raise CannotPlan(
+            f"{', '.join(lost)}: set `zone` in the spec; each EC2 machine needs an availability zone"
+        )
 
 
 def _what_may_be_there(draft: Draft) -> dict[str, Step]:
@@ -306,7 +308,7 @@ def aws_gone(draft: Draft) -> None:
         "verify/nothing-left",
         "aws.nothing-left",
         "Verify that no AWS resources remain",
-        "Searches separately for tagged resources, those in the journal and those created by Kubernetes.",
+        "Searches AWS for leftover tagged resources, those in meshlab's journal and those created by Kubernetes.",
         CALL,
         *draft.ends,
         system="verify",

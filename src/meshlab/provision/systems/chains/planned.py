@@ -36,7 +36,11 @@ def chain_steps(draft: Draft) -> None:
         _insist(workload)
         role, sizes = workload.role, size(workload)
         service = apply(
-            draft, f"{workload.name}-service", chains.service(role), "Gives RPC a stable DNS name.", space
+            draft,
+            f"{workload.name}-service",
+            chains.service(role),
+            "Gives the blockchain node's RPC endpoint a stable DNS name.",
+            space,
         )
         reached = "Allows inbound RPC and peer traffic and blocks all other ports."
         fenced = fence(draft, workload.name, policies.of_chain(role), reached, space)
@@ -64,15 +68,15 @@ def chain_steps(draft: Draft) -> None:
                 draft,
                 f"{name}-statefulset",
                 chains.stateful_set(role, name=name, machine=machine, **sizes),
-                "Runs one replica, pinned to its node: two with the same identity risk slashing."
-                + _reached(draft, role, machine),
+                "Runs one replica, pinned to its node: two blockchain nodes with the same identity risk"
+                " slashing (loss of stake)." + _reached(draft, role, machine),
                 *needs,
             )
             draft.add(
                 f"chains/{name}",
                 "chains.serves",
                 f"Wait for {name} to serve RPC on {machine}",
-                "Does not wait for the initial sync, which takes days; follow that with `meshlab status`.",
+                "Does not wait for the initial blockchain sync, which takes days; follow that with `meshlab status`.",
                 SERVES[role],
                 applied,
                 settings={"pods": {f"{name}-0": machine}},
@@ -116,7 +120,8 @@ def _insist(workload: Workload) -> None:
         )
     if workload.mode not in ("", own := chains.CHAINS[workload.role].mode):
         raise CannotPlan(
-            f"{workload.name}: {workload.role} nodes can only be provisioned in mode {own}, not {workload.mode}"
+            f"{workload.name}: {workload.role} nodes can only be provisioned in mode {own}, not"
+            f" {workload.mode}: set `mode: {own}` on this blockchain workload in the spec"
         )
 
 

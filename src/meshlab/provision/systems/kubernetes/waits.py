@@ -96,7 +96,7 @@ class PodsRunning(Waiting):
         places = {name: str(pods[name]["spec"].get("nodeName", "")) for name in wanted}
         if self.settings.get("anywhere"):
             if len(set(places.values())) < len(places):
-                return Absent(f"two pods share a machine: {places}")
+                return Absent(f"each pod needs its own machine, but two pods share a machine: {places}")
             return Found({"places": places})
         wrong = [
             f"{name} is on {places[name]}, not {machine}"

@@ -52,8 +52,8 @@ def talos_steps(draft: Draft) -> None:
         "talos/bootstrap",
         "talos.bootstrap",
         f"Bootstrap etcd on {first.name}",
-        "Must run exactly once, on one node. Bootstrapping a second node would create a separate etcd cluster, and"
-        " Talos does not prevent that.",
+        "The etcd bootstrap must run exactly once, on one node. Bootstrapping a second node would create"
+        " a separate etcd cluster, and Talos does not prevent that.",
         BOOTSTRAP,
         ready,
         reads=tuple(of_masters),
@@ -66,7 +66,7 @@ def talos_steps(draft: Draft) -> None:
         "talos/etcd-voters",
         "talos.etcd-voters",
         f"Wait for {len(masters)} etcd voters",
-        "Members join as learners, one at a time. Until they are promoted, etcd depends on the first member.",
+        "etcd members join as learners, one at a time. Until promoted to voters, they add no fault tolerance.",
         VOTERS,
         bootstrap,
         reads=tuple(of_masters),
@@ -86,7 +86,7 @@ def talos_steps(draft: Draft) -> None:
         "talos/mesh",
         "talos.mesh",
         "Wait for the full KubeSpan mesh",
-        f"Each node needs a WireGuard tunnel to the other {len(topology.machines) - 1}.",
+        f"Each node needs a WireGuard tunnel to every other node ({len(topology.machines) - 1} per node).",
         MESH,
         *configured,
         reads=tuple(configured),

@@ -332,7 +332,8 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
     fitting = [shares for shares in sets if len(shares) == asked]
     if not fitting:
         raise VaultError(
-            "failed", f"{client.name} uses {asked} key shares; no stored key set has that number"
+            "failed",
+            f"{client.name} uses {asked} key shares; no stored key set has that number, so meshlab cannot unseal it",
         )
     try:
         for number, shares in enumerate(fitting, 1):

@@ -118,7 +118,8 @@ def multiplier(group: RaftGroup) -> int:
         return times
     raise CannotPlan(
         f"{group.name}: heartbeat {group.heartbeat:g} s, election {group.election:g} s and lease {group.lease:g} s"
-        " are for simulation only: Vault requires N, N and N/2 s, with N from 1 to 10"
+        " are for simulation only: Vault requires N, N and N/2 s, with N from 1 to 10 (for example"
+        " heartbeat 2 s, election 2 s, lease 1 s)"
     )
 
 
@@ -158,7 +159,8 @@ def _snapshots(draft: Draft, workload: Workload, audited: str) -> list[str]:
         "vault/may-save",
         "vault.may-save",
         "Allow Vault pods to take snapshots",
-        "Pods log in with their TLS certificate, which works while Kubernetes is down, and can only read snapshots.",
+        "Vault pods log in with their TLS certificate, which works while Kubernetes is down, and can only"
+        " read snapshots.",
         CALL,
         audited,
         settings={"pods": pods},
@@ -229,14 +231,15 @@ def vault_steps(draft: Draft) -> None:
         draft,
         "vault-config",
         configured(draft, workload),
-        "Configures Raft storage, TLS and the peers to join. Contains no secrets.",
+        "Configures Vault's Raft storage, TLS and the peers to join. Contains no secrets.",
         space,
     )
     folder = draft.add(
         "kubernetes/vault-storage",
         "vault.storage",
         "Set Vault's data directory",
-        "If the init response is lost, Vault can start over in a new directory without wiping a volume.",
+        "If initialisation is interrupted before the unseal keys are saved, meshlab can initialise the"
+        " still empty Vault again in a new directory, without wiping a volume.",
         APPLY,
         space,
         settings={"manifest": vault.storage()},
@@ -295,7 +298,7 @@ def vault_steps(draft: Draft) -> None:
         "kubernetes/vault-pods",
         "kubernetes.pods",
         "Wait for the Vault pods to start",
-        "One pod runs on each control-plane node. They are not Ready until unsealed.",
+        "One Vault pod runs on each control-plane node. The pods are not Ready until unsealed.",
         PODS,
         applied,
         settings={"namespace": vault.NAMESPACE, "pods": dict.fromkeys(pods, ""), "anywhere": True},
@@ -357,9 +360,9 @@ def vault_steps(draft: Draft) -> None:
         "vault/autopilot",
         "vault.autopilot",
         "Configure Vault autopilot",
-        "Disables automatic removal of dead servers and sets the minimum number of voters."
+        "Disables automatic removal of dead Vault servers and sets the minimum number of voters."
         if not removed_after
-        else "Removes dead servers after the delay in the spec, never going below the configured number of voters.",
+        else "Removes dead Vault servers after the delay in the spec, keeping at least the set number of voters.",
         CALL,
         *unsealed,
         settings={
@@ -372,7 +375,7 @@ def vault_steps(draft: Draft) -> None:
         "vault/voters",
         "vault.voters",
         f"Wait for {replicas} Vault voters",
-        "New members are non-voters for at least 10 s. Losing the leader in that time loses quorum permanently.",
+        "New Vault pods are non-voters for at least 10 s. Losing the leader in that time loses quorum permanently.",
         VOTERS,
         settled,
         settings={"pods": pods},
@@ -382,7 +385,7 @@ def vault_steps(draft: Draft) -> None:
         "vault/audit",
         "vault.audit",
         "Enable Vault audit logging",
-        "Enabled first so that the remaining configuration is audited.",
+        "Audit logging is enabled first so that the remaining Vault configuration is audited.",
         CALL,
         settled,
         settings={"pods": pods, **({"file": AUDIT_FILE} if workload.audit_storage else {})},
@@ -392,7 +395,7 @@ def vault_steps(draft: Draft) -> None:
         "vault/policy",
         "vault.policy",
         "Write the Vault policy for chain nodes",
-        "Chain nodes may read only their own secrets.",
+        "Blockchain nodes may read only their own secrets in Vault.",
         CALL,
         audit,
         settings=common | {"name": "chains", "policy": _POLICY},

@@ -99,7 +99,8 @@ class Rekey(OnVault):
             box.change({keys.TO_COME: None})
         else:
             raise StepFailed(
-                f"{self.step.title}: Vault rejected the old and new key shares; both sets are kept", "retry"
+                f"{self.step.title}: Vault rejected the old and new key shares; both sets are kept in the secret store",
+                "retry",
             )
 
     def _tried_before(self, context: Context) -> bool:

@@ -169,7 +169,11 @@ class StartAnew(OnVault):
                 if server.status == "leader" or (server.status == "voter" and server.index >= written[0])
             }
             late = [pod for pod in pods if pod not in follows]
-            return Absent("; ".join([*closed, f"behind the leader: {', '.join(late)}"])) if late else Found()
+            return (
+                Absent("; ".join([*closed, f"pods behind the leader: {', '.join(late)}"]))
+                if late
+                else Found()
+            )
 
         self._wait(context, follow)
 

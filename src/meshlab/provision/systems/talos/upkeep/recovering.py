@@ -103,7 +103,11 @@ class Recover(Operation):
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         states = {address: etcd_state(context, address) for address in self.settings["control_plane"]}
-        return tuple(f"etcd on {at} is {state}, not wiped" for at, state in states.items() if state != EMPTY)
+        return tuple(
+            f"etcd on {at} is {state}, not wiped: the restore needs empty etcd data"
+            for at, state in states.items()
+            if state != EMPTY
+        )
 
     def perform(self, context: Context) -> Result:
         address = str(self.settings["address"])
