@@ -46,7 +46,7 @@ class Distribution:
             or (self.kind == "lognormal" and self.b < 0)
             or (self.kind == "gamma" and self.b <= 0)
         ):
-            raise ValueError(f"not a distribution of a non-negative quantity: {self}")
+            raise ValueError(f"distribution parameters must be non-negative and in range, got {self}")
         if self.kind == "triangular" and not self.a <= self.b <= self.c:
             raise ValueError(f"a triangular distribution needs low <= mode <= high: {self}")
 

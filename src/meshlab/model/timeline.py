@@ -271,12 +271,14 @@ class Timeline:
             A value is missing, has the wrong type or is not finite.
         """
         if data["origin"] not in get_args(Origin):
-            raise ValueError(f"origin must be one of {', '.join(get_args(Origin))}: {data['origin']!r}")
+            raise ValueError(
+                f"the timeline's origin must be one of {', '.join(get_args(Origin))}: {data['origin']!r}"
+            )
         horizon, epoch = _number(data["horizon_s"], "horizon_s"), data.get("epoch")
         if horizon < 0:
-            raise ValueError(f"horizon is not a valid duration: {horizon:g}")
+            raise ValueError(f"the timeline's horizon is not a valid duration: {horizon:g}")
         if epoch is not None and not 0 <= _number(epoch, "epoch") <= LAST_EPOCH:
-            raise ValueError(f"epoch is not a valid Unix time: {epoch:g}")
+            raise ValueError(f"the timeline's epoch is not a valid Unix time: {epoch:g}")
         return cls(
             origin=data["origin"],
             horizon=horizon,

@@ -111,7 +111,7 @@ def _time(text: str) -> float:
 
 def _some(value: float, text: str) -> float:
     if value <= 0:
-        raise UnitError(f"the limit {text} is too small")
+        raise UnitError(f"the --limits value {text} is too small")
     return value
 
 

@@ -23,7 +23,9 @@ def look(topology: Topology) -> Iterator[Finding]:
         f"{names(applications)}: resource use is counted, but availability is not simulated"
         if applications
         else "",
-        f"{names(balancers)}: assumed to never fail, as `fails` is not set" if balancers else "",
+        f"{names(balancers)}: assumed to never fail, as `fails` (failure rate) is not set"
+        if balancers
+        else "",
         f"items left out of the import: {len(topology.left_out)}" if topology.left_out else "",
     ]
     if any(said):

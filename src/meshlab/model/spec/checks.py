@@ -216,7 +216,7 @@ def machines_have_a_place(spec: Spec) -> Iterator[Found]:
             yield Found(
                 (*path, "zone"),
                 f"zone {machine.zone} is not in site {machine.site}",
-                f"it is in {zone_site[machine.zone]}",
+                f"that zone is in site {zone_site[machine.zone]}",
                 given,
             )
         elif machine.site in zoned and not machine.zone:
@@ -324,11 +324,16 @@ def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
             yield Found(
                 path,
                 f"election timeout {election:g} s is less than five heartbeats of {heartbeat:g} s",
-                "etcd will not start",
+                "etcd will not start; raise `election` or lower `heartbeat`",
                 given,
             )
         elif election > 50:
-            yield Found(path, f"election timeout {election:g} s exceeds 50 s", "etcd will not start", given)
+            yield Found(
+                path,
+                f"election timeout {election:g} s exceeds 50 s",
+                "etcd will not start; lower `election`",
+                given,
+            )
 
 
 def replicas_have_machines(spec: Spec) -> Iterator[Found]:

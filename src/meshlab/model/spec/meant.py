@@ -81,13 +81,13 @@ def cluster_networks_have_room(spec: Spec) -> Iterator[Found]:
         yield Found(
             ("networks", "services"),
             f"the service CIDR {services} is smaller than a /{narrow}",
-            "kube-apiserver will not start",
+            "kube-apiserver will not start; use a larger range",
         )
     elif bits > _MOST_SERVICES_BITS and kubernetes < _WIDE_SERVICES:
         yield Found(
             ("networks", "services"),
             f"the service CIDR {services} is larger than a /{wide}",
-            f"kube-apiserver {spec.versions.kubernetes} will not start; this needs v1.34 or later",
+            f"kube-apiserver {spec.versions.kubernetes} will not start; a range this large needs v1.34 or later",
             (("versions", "kubernetes"),),
         )
 
@@ -191,7 +191,7 @@ def omni_takes_its_settings(spec: Spec) -> Iterator[Found]:
         yield Found(("orchestrator", "backup-every"), "unsupported Omni backup interval", "use 1h to 24h")
     for i, name in enumerate(omni.extensions):
         if name in omni.extensions[:i] or not re.fullmatch(r"[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", name):
-            hint = "list each once by its Image Factory name, such as siderolabs/iscsi-tools"
+            hint = "list each Talos system extension once by its Image Factory name, such as siderolabs/iscsi-tools"
             yield Found(("orchestrator", "extensions", i), f"duplicate or invalid extension {name}", hint)
 
 

@@ -104,7 +104,7 @@ def _of_one_cluster(drawn: list[Stated]) -> list[Stated]:
         own = masters(one)
         if own and not any(same_machine(part, other) for part in own for other in masters(first)):
             called = ", ".join(part.name for part in own[:3])
-            why = "it shows a different cluster, or the imported one with different names"
+            why = "it shows a different cluster, or the imported cluster with different machine names"
             one = Stated(left_out=(*one.left_out, f"{own[0].where}: the diagram with {called}: {why}"))
         kept.append(one)
     return kept

@@ -282,7 +282,7 @@ class _Reading:
             case _ if node.id in self.roles:
                 self._leave(node, "used only as the role of the machines it points to")
             case _ if kinds.ETCD.search(node.label) or kinds.OF_EVERY_NODE.search(node.label):
-                self._leave(node, "a standard part of every control plane")
+                self._leave(node, "a standard part of every control plane, so it needs no entry in the spec")
             case _:
                 self.questions.append(Question(node.id, node.label, node.line))
                 self._leave(node, "unrecognised box; set its type with `--as`")

@@ -173,7 +173,10 @@ class _Template:
             doubts = ("machines: the template does not set a replica count; assuming one",)
         if count > _MOST:
             raise InputError.single(
-                self.file, f"more than {_MOST} machines in one set", "", one.line("spec", "replicas")
+                self.file,
+                f"more than {_MOST} machines in one set cannot be imported",
+                "",
+                one.line("spec", "replicas"),
             )
         for i in range(count):
             at = self._place(one.text(*spec, "failureDomain"), i, where)

@@ -181,7 +181,10 @@ class _Template:
             doubts = (f"machines: the template uses all machines of class {group}; assuming one",)
         if count > _MOST:
             raise InputError.single(
-                self.file, f"more than {_MOST} machines of one class", "", document.line("machineClass")
+                self.file,
+                f"more than {_MOST} machines of one class cannot be imported",
+                "",
+                document.line("machineClass"),
             )
         why = f"the template requests {size or 'machines'} of class {group} without naming them"
         nodes = [Node(config, where, makeshift=f"{name}-{i + 1}", unnamed=why) for i in range(count)]

@@ -100,7 +100,7 @@ class TerraformSource:
             resources = Resources(tuple(worked.found), worked.region)
             found = merge([stated(resources, Path(file).name), elsewhere(resources, Path(file).name)])
         except RecursionError:
-            message = "the chain of references between values is too long"
+            message = "the chain of references between Terraform values is too long to resolve"
             raise InputError.single(file, message, _HINT) from None
         in_json = sorted(folder.glob("*.tf.json")) if folder else []
         unread = (f"{path.name} and its overrides were not imported" for path in in_json)

@@ -223,7 +223,7 @@ class _Reader:
     def _connect(self, sources: list[str], targets: list[str], arrow: Link) -> None:
         line = self.source.line(arrow.begin)
         if len(self.edges) + len(sources) * len(targets) > _MOST_EDGES:
-            many = f"more than {_MOST_EDGES} arrows"
+            many = f"the diagram has more than {_MOST_EDGES} arrows"
             raise InputError.single(self.file, many, "simplify the diagram", line)
         pairs = [(s, t) for s in sources for t in targets]
         self.edge_ids |= {arrow.id, *(f"L_{s}_{t}_0" for s, t in pairs)}

@@ -40,5 +40,5 @@ def look(topology: Topology) -> Iterator[Finding]:
                 f"{text} is used by {whose}, and overlaps {words}",
                 "Hosts that use this range locally do not route it, so they cannot reach nodes or APIs in it.",
                 words,
-                "Choose another private range.",
+                "Choose a private CIDR that does not overlap this range.",
             )

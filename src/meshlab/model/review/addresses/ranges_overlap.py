@@ -31,7 +31,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             "address, that operator receives no replies."
             if people
             else "Nodes route pod and service addresses inside the cluster, and KubeSpan routes a range to the first "
-            "peer that announces it. The other user of the range is unreachable.",
+            "peer that announces it. Other hosts in the overlapping range become unreachable.",
             f"{a.words}; {b.words}",
             "Change one of the two ranges"
             + (

@@ -32,7 +32,8 @@ def look(topology: Topology) -> Iterator[Finding]:
         severity,
         tuple(machine.name for machine in topology.control_plane),
         f"the endpoint {endpoint} {what}",
-        "Talos writes the endpoint into every kubeconfig and machine configuration. If it is unreachable, workers "
+        "Talos writes the endpoint into every kubeconfig and machine configuration. If the endpoint "
+        "is unreachable, workers "
         "cannot join and kubectl fails.",
         f"networks: endpoint {endpoint}; no machine and no load balancer has that address",
         "Use the name or address of the control plane's load balancer, and add it to `load-balancers`.",

@@ -39,8 +39,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             else f"virtual IP {balancer.address} cannot fail over to {names(far)}: different subnet"
             if far
             else f"virtual IP {balancer.address} is outside {subnet}, the network of {names(places)}",
-            "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. It works in at most one "
-            "of them and is lost on failover.",
+            "A virtual IP is announced by ARP, which does not cross zones, subnets or sites. The IP works in at most "
+            "one of them and is lost on failover.",
             f"load-balancers {balancer.name}: technology vip, address {balancer.address or 'not given'}, targets "
             f"{names(balancer.targets)}",
             "Keep the control plane and its virtual IP on one layer-2 network, or use a load balancer or a DNS name "

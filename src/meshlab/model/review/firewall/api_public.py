@@ -22,7 +22,7 @@ SOURCES = ("https://kubernetes.io/docs/concepts/security/security-checklist/",)
 def look(topology: Topology) -> Iterator[Finding]:
     why = (
         "Scanners find a public API server within minutes, and one authentication bug or leaked kubeconfig "
-        "compromises it. Workers can connect through the mesh, and operators through Omni or a VPN."
+        "compromises it. Workers can connect through KubeSpan, and operators through Omni or a VPN."
     )
     public = open_to_world(topology, 6443)
     for wall, rule in public:
@@ -33,7 +33,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"{wall.name} opens the Kubernetes API (TCP 6443) to the internet",
             why,
             f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
-            "Allow only the security group itself and the operators' CIDR.",
+            "Allow TCP 6443 only from the security group itself and your administrators' CIDR.",
         )
     unguarded = unwalled(topology)
     if unguarded:
@@ -60,5 +60,6 @@ def look(topology: Topology) -> Iterator[Finding]:
             "checked: the Kubernetes API (TCP 6443) is open only to known ranges",
             why,
             "firewalls " + ("; ".join(rules) or "allow no traffic on tcp 6443"),
-            f"No action needed. {GUIDE} opens 6443 to 0.0.0.0/0; that rule or a public load balancer would expose it.",
+            f"No action needed. {GUIDE} opens 6443 to 0.0.0.0/0: do not copy that rule or add a "
+            "public load balancer, as either would expose the Kubernetes API to the internet.",
         )

@@ -21,5 +21,5 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"{wall.name} opens the etcd ports to the internet",
             "etcd stores all cluster secrets; only API servers and other etcd members need access.",
             f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
-            "Allow only the security group itself.",
+            "Allow the etcd ports (TCP 2379-2380) only from members of the same security group.",
         )

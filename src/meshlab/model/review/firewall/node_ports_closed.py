@@ -35,9 +35,10 @@ def look(topology: Topology) -> Iterator[Finding]:
         else f"{names(list(walls))} blocks node-to-node traffic to {names([s.words for s in missing])}, so "
         f"{source.name} cannot reach {target.name}",
         "Nodes need 2380 for etcd peers, 50001 for certificates, 10250 for kubelets, and VXLAN for pod traffic. A "
-        "blocked port looks like a failed node; if etcd's are blocked, its first member waits forever.",
+        "blocked port looks like a failed node; if etcd's ports are blocked, the first etcd member waits forever.",
         "overlay: not set; "
         + "; ".join(f"{s.words}: {len(pairs)} node pairs blocked" for s, pairs in missing.items()),
-        "Allow each port from the firewall itself, a site or the node CIDR; or use KubeSpan, which needs only UDP "
+        "Allow each port from the firewall's own machines, a site or the node CIDR; or use KubeSpan, "
+        "which needs only UDP "
         "51820.",
     )

@@ -39,5 +39,5 @@ def look(topology: Topology) -> Iterator[Finding]:
             "The kubelet can run commands in any pod on its node, trustd signs certificates for anyone with the "
             "machine token, and VXLAN is unauthenticated, so outsiders can forge pod traffic.",
             f"firewalls {wall.name}: " + "; ".join(dict.fromkeys(services.values())),
-            "Allow only cluster nodes; with KubeSpan, close these ports.",
+            "Allow these ports only from cluster nodes; with KubeSpan, close them entirely.",
         )

@@ -20,5 +20,5 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"{wall.name} opens the Talos API (TCP 50000) to the internet",
             "The Talos API can reboot, reset and wipe nodes, and is unauthenticated in maintenance mode.",
             f"firewalls {wall.name}: tcp {port_range(rule)} from {names(rule.sources)}",
-            "Allow only the operators' CIDR, or close the port if all access goes through Omni.",
+            "Allow TCP 50000 only from your administrators' CIDR, or close the port if all access goes through Omni.",
         )

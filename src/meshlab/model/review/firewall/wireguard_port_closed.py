@@ -53,7 +53,7 @@ def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> It
             why,
             f"firewalls {wall.name}: no udp rule for {port}"
             + (f"; tcp {port} is allowed" if mistaken else ""),
-            f"Add {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}.",
+            f"Add the firewall rule {{protocol: udp, ports: {port}, sources: [0.0.0.0/0]}}.",
         )
     elif hidden and not any(is_everybody(source) for source in sources):
         yield Finding(
@@ -73,5 +73,5 @@ def _wireguard_at(topology: Topology, wall: Firewall, port: int, why: str) -> It
             f"checked: UDP {port} is open on {names(wall.machines)}",
             why,
             f"firewalls {wall.name}: udp {port} from {names(sorted(sources))}",
-            f"No action needed. {GUIDE} opens {port} as TCP; copying that rule would break the mesh.",
+            f"No action needed. {GUIDE} opens {port} as TCP; copying that rule would block KubeSpan (UDP).",
         )

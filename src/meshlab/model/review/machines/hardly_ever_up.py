@@ -27,5 +27,5 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"the spec implies that {component.name} is down {down:.0%} of the time, {duration(repair)} per failure",
             "A wrong unit in `fails` or `repair` invalidates availability figures, forecasts and advice.",
             f"{component.name}: fails {component.reliability.rate * 31_557_600:.3g}/y, repair {duration(repair)}",
-            "Check the units of `fails` and `repair`.",
+            "Check the units of `fails` (failure rate) and `repair` (time to recover) in the spec.",
         )

@@ -28,7 +28,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "error",
                 (workload.name, name),
                 f"{workload.name} will not start on {name}: sysctl limits are too low",
-                "The validator exits at startup if the limits on network buffers or memory-mapped files are too low.",
+                "The Solana validator exits at startup if the kernel limits on network buffers or "
+                "memory-mapped files are too low.",
                 f"machines {name}: sysctls {', '.join(machine.sysctls)}",
                 f"Set machine.sysctls: {', '.join(short)}.",
             )

@@ -29,8 +29,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "discovery-down-reboot",
             "info",
             (discovery.name,),
-            f"a node that reboots while {discovery.name} is down finds no KubeSpan peers until it recovers",
-            "The peer list is lost on reboot. Running nodes keep their tunnels.",
+            f"a node that reboots while {discovery.name} is down finds no KubeSpan peers until discovery recovers",
+            "A node loses its list of KubeSpan peers when it reboots. Running nodes keep their tunnels.",
             f"discovery {discovery.name}: endpoint {discovery.endpoint}",
             "Do not reboot control-plane nodes during a discovery outage; `meshlab simulate` shows the impact.",
         )

@@ -20,7 +20,7 @@ def look(topology: Topology) -> Iterator[Finding]:
         (omni.name,),
         "an Omni outage blocks kubectl, talosctl, scaling, upgrades and joins; workloads keep running",
         "Omni proxies all access. Break-glass credentials must be downloaded while Omni is up. They grant only the "
-        "operator role and taint the cluster, so the CAs must be rotated afterwards.",
+        "Talos operator role, and Omni marks the cluster as tainted, so the CAs must be rotated afterwards.",
         f"orchestrator {omni.name}: hosted {omni.hosted}",
         "Store break-glass credentials securely (omnictl talosconfig --break-glass, kubeconfig --break-glass) and "
         "practise using them.",

@@ -18,8 +18,8 @@ def look(topology: Topology) -> Iterator[Finding]:
     if omni is None:
         return
     why = (
-        "With Omni as the disk encryption KMS, a node fetches its key at every boot. If Omni is unreachable, it "
-        "cannot unlock STATE and EPHEMERAL, so a power failure during an Omni outage keeps the cluster down."
+        "With Omni as the disk encryption KMS, a node fetches its key at every boot. If Omni is unreachable, the node "
+        "cannot unlock its disk partitions, so a power failure during an Omni outage keeps the cluster down."
     )
     if not stated(omni, "disk-encryption"):
         yield Finding(

@@ -19,7 +19,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "warning",
                 (link.name,),
                 f"{link.name} has a permanent packet loss of {link.loss:.0%}",
-                "`loss` describes normal operation. At 20 %, TCP stalls and etcd cannot keep a leader.",
+                "A link's `loss` is its packet loss in normal operation. At 20 % loss, TCP stalls "
+                "and etcd cannot keep a leader.",
                 f"links {link.name}: loss {link.loss:g}",
                 "Set `loss` to its normal value; model temporary loss with a `degrade` fault in a scenario.",
             )

@@ -50,7 +50,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"checked: the pod MTU of {pod_mtu} fits the KubeSpan tunnel (maximum {most})",
             why,
             evidence,
-            "No action needed unless you raise the CNI's MTU or lower the tunnel's.",
+            "No action needed unless you raise the CNI's MTU or lower the KubeSpan tunnel's MTU.",
         )
 
 

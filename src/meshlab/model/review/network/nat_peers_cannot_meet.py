@@ -64,7 +64,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             unknown,
             f"the design does not specify whether other sites can reach {names(unknown)} on UDP 51820",
             why,
-            "`nat` is assumed",
+            "`nat` is assumed: the imported files do not specify it",
             "Check whether the site is behind NAT and set `nat`. If it is, nodes in other sites need public addresses.",
         )
     elif hidden:

@@ -31,5 +31,5 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {names(voters)}",
             "Use three standalone instances from a launch template, with termination protection and fixed private "
             "addresses. If you need ASGs, use one per zone with min = max = 1, suspend AZRebalance, ReplaceUnhealthy "
-            "and Terminate, and leave etcd in a termination hook.",
+            "and Terminate, and remove the etcd member in a termination hook.",
         )

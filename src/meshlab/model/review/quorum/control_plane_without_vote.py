@@ -30,5 +30,5 @@ def look(topology: Topology) -> Iterator[Finding]:
         f"Talos makes every control-plane node an etcd voter. With {len(masters)} voters, quorum is "
         f"{len(masters) // 2 + 1}, so results computed from the listed voters are wrong.",
         f"raft-groups {group.name}: voters {names(group.voters)}; machines {names(silent)}: role control-plane",
-        "List all control-plane nodes as voters, or change the others to workers.",
+        "List all control-plane nodes in etcd's `voters`, or make the unlisted nodes workers.",
     )

@@ -22,5 +22,5 @@ def look(topology: Topology) -> Iterator[Finding]:
                 f"{count} voters need {group.quorum} for quorum. The extra voter adds a point of failure, and an even "
                 "split leaves neither side with quorum.",
                 f"raft-groups {group.name}: voters {names(group.voters)}",
-                f"Use {count + 1} voters, or {count - 1}.",
+                f"Use {count + 1} voters, or {count - 1}, so that the count is odd.",
             )

@@ -32,8 +32,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "warning",
             (group.name, *decisive),
             f"of the {len(voters)} voters of {group.name}, {spread}: losing {' or '.join(decisive)} loses quorum",
-            "With two sites, quorum always depends on at least one of them. Voters in the other add write latency "
-            "without protecting against that site's loss.",
+            "With two sites, quorum always depends on at least one of them. Voters in the other site add write latency "
+            "without protecting against the loss of the first.",
             f"raft-groups {group.name}: voters {names(group.voters)}, quorum {group.quorum}",
             "Add a voter in a third site so that no site has a majority, or keep all voters in one site's zones and "
             "store snapshots in the other.",

@@ -26,10 +26,11 @@ def look(topology: Topology) -> Iterator[Finding]:
                 (etcd.name, other.name, *shared),
                 f"{other.name} and {etcd.name} share {len(shared)} machines, {names(shared)}"
                 + (", so they lose quorum together" if whole else ""),
-                "Secrets and the control plane fail together, when each is needed to repair the other. Every "
+                "Vault and the control plane fail together, when each is needed to repair the other. Every "
                 "control-plane reboot takes a voter from both groups. On a shared disk, their fsyncs delay each other.",
                 f"raft-groups {etcd.name} and {other.name}: voters {names(shared)}"
                 + (f"; one disk each on {names(disks)}" if disks else ""),
-                f"Reboot one node at a time and wait for both groups. Give {other.name} its own disk or three "
+                "Reboot one node at a time and wait until both Raft groups are healthy. Give "
+                f"{other.name} its own disk or three "
                 "dedicated nodes, or spread the groups differently over five control-plane nodes.",
             )

@@ -26,5 +26,6 @@ def look(topology: Topology) -> Iterator[Finding]:
                     f"disk write endurance is not specified for {name}, where {workload.name} writes continuously",
                     "A busy blockchain node writes terabytes per day, wearing out a read-optimised SSD in 1-2 years.",
                     f"machines {name}: disks {names(worn) or 'are assumed'}: endurance",
-                    "Set `endurance` to the data sheet's TBW, and monitor the NVMe wear level.",
+                    "Set the disk's `endurance` to the terabytes written (TBW) in its data sheet, "
+                    "and monitor the NVMe wear level.",
                 )

@@ -24,7 +24,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 (machine.name, *(w.name for w in here)),
                 f"the volumes of {names([w.name for w in here])} need {size(need)} on {machine.name}, which has only "
                 f"{size(have)} for data",
-                "Blockchain data keeps growing. A full disk stops the node, and some databases do not recover.",
+                "Blockchain data keeps growing. A full disk stops the blockchain client, and some "
+                "databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
-                "Use a larger disk, or enable pruning.",
+                "Use a larger disk, or enable pruning in the blockchain client.",
             ).on((machine, "disks"), *((workload, "storage") for workload in here))

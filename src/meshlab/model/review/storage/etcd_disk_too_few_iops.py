@@ -38,7 +38,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                     if both
                     else f"etcd under load needs {needed:,}"
                 ),
-                "Cloud volumes throttle excess I/O, which delays heartbeats and triggers elections under load.",
+                "Cloud volumes throttle excess I/O, which delays Raft heartbeats and triggers leader "
+                "elections under load.",
                 f"machines {voter}: disks {disk.name}: iops {disk.iops}",
                 f"Provision {max(needed, 3000):,} IOPS (gp3 includes 3,000)"
                 + (", or give Vault its own disk." if both else "."),

@@ -24,7 +24,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                     "warning",
                     (group.name, voter),
                     f"fsync on {voter} takes {worst * 1000:.3g} ms (p99); etcd needs under 10 ms",
-                    "Every commit waits for fsync on a majority; slow disks delay heartbeats and cause elections.",
+                    "Every etcd write waits for fsync on a majority of members; slow disks delay "
+                    "heartbeats and cause elections.",
                     f"machines {voter}: system disk fsync",
                     "Use io2, or gp3 with more IOPS, or a local NVMe for the system disk.",
                 ).on((machine, "disks"))

@@ -31,5 +31,5 @@ def look(topology: Topology) -> Iterator[Finding]:
                 f"etcd shares disk {machine.disks[0].name} on {voter} with {names(here)}",
                 "Other writes delay etcd's fsync, causing late heartbeats and elections. A full disk stops etcd.",
                 f"machines {voter}: one disk, {machine.disks[0].name}; raft-groups {group.name}: voter {voter}",
-                "Move the data to a separate disk or a worker; keep pods that write off the control plane.",
+                "Move these workloads to a separate disk or a worker, so that no pod writes to etcd's disk.",
             )

@@ -12,7 +12,7 @@ from meshlab.model.review.voting import etcd_groups
 from meshlab.model.topology import Topology
 
 _ARGUMENTS = "cluster.etcd.extraArgs."
-_ENDS_IT = "etcd exits on unknown flags, so each control-plane node that you upgrade loses its voter."
+_ENDS_IT = "etcd exits on unknown flags, so each control-plane node that you upgrade loses its etcd member."
 _NOT_AT_ONCE = (
     " If you just upgraded from 3.5, wait until each member has saved a Raft snapshot (10,000 entries): 3.7.1 panics "
     "on log entries written by 3.5."
@@ -90,7 +90,7 @@ CHANGES = (
         "etcd will not start on {parts}: all --experimental-* flags were removed",
         "https://etcd.io/docs/v3.7/upgrades/upgrade_3_7/#flags-removed",
         _ENDS_IT,
-        "While still on etcd 3.6, drop the `experimental-` prefix or use the equivalent feature gate.",
+        "While still on etcd 3.6, drop the `experimental-` prefix from each flag or use the equivalent feature gate.",
         lambda topology: configured(topology, f"{_ARGUMENTS}experimental-*"),
     ),
     *(
@@ -101,7 +101,7 @@ CHANGES = (
             "info",
             f"once all members of {{parts}} run etcd {minor}, reinstalling the old version cannot roll back",
             f"https://etcd.io/docs/v{minor}/upgrades/upgrade_{minor.replace('.', '_')}/#rollback",
-            "The storage format changes when the last member is upgraded. Until then you can roll back.",
+            "etcd's storage format changes when the last member is upgraded. Until then you can roll back.",
             "First run `talosctl etcd snapshot`, and keep the snapshot until the upgrade is verified."
             + (_NOT_AT_ONCE if minor == "3.7" else ""),
             _with_etcd,

@@ -42,8 +42,8 @@ CHANGES = (
         "error",
         "{parts} does not start without --sqlite-storage-path, which has no default",
         _RELEASE.format("1.4.0"),
-        "Since 1.4, logs, audit and discovery data share one SQLite file. The first start migrates old data.",
-        "Set the path to a persistent volume first, and keep the old storage flags for the first start.",
+        "Since Omni 1.4, logs, audit and discovery data share one SQLite file. The first start migrates old data.",
+        "Point --sqlite-storage-path to a persistent volume first, and keep the old storage flags for the first start.",
         _own,
     ),
     Change(
@@ -55,7 +55,7 @@ CHANGES = (
         _RELEASE.format("1.6.5"),
         "The SQLite migration was removed along with its flags: --audit-log-dir, --secondary-storage-path, "
         "--log-storage-path, --machine-log-…, --embedded-discovery-service-snapshot-path.",
-        "First run Omni 1.4 once, then remove the flags.",
+        "First run Omni 1.4 once to migrate its data, then remove the old storage flags.",
         _own,
     ),
     Change(
@@ -77,7 +77,7 @@ CHANGES = (
         "Omni does not start while {parts} are connected: their Talos is older than 1.6",
         _RELEASE.format("1.8.0"),
         "Machines authenticate with unique tokens, which need Talos 1.6 or later.",
-        "Upgrade Talos first, or use --join-tokens-mode=legacy until you have.",
+        "Upgrade Talos first, or run Omni with --join-tokens-mode=legacy until Talos is upgraded.",
         _with_talos_before((1, 6)),
     ),
     Change(
@@ -125,7 +125,7 @@ CHANGES = (
         "omni",
         (1, 10),
         "info",
-        "patches that set the Kubernetes CA or service account key can no longer be edited",
+        "Omni config patches that set the Kubernetes CA or service account key can no longer be edited",
         _RELEASE.format("1.10.0"),
     ),
 )

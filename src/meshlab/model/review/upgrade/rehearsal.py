@@ -150,6 +150,7 @@ def _not_judged(topology: Topology, steps: list[Step], passed: list[Change]) -> 
             "The spec does not show whether these changes affect you. Extra flags for etcd, the kubelet and the API "
             "server are known only if the machine configuration was imported.",
             "; ".join(dict.fromkeys(change.source for change in passed)) or "versions",
-            "Check these before upgrading; `meshlab import` reads Talos configurations and Omni templates.",
+            "Check the listed changes by hand before upgrading; `meshlab import` reads Talos "
+            "configurations and Omni templates.",
             step=len(steps),
         )

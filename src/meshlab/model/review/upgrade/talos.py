@@ -139,7 +139,8 @@ CHANGES = (
         _UPGRADING,
         "The upgrade API in Talos 1.13+ does not pass kernel arguments to the installer. This affects GRUB machines "
         "with a configuration from before 1.12.",
-        "Add the arguments to the image schematic and set grubUseUKICmdline, or use `talosctl upgrade --legacy`.",
+        "Add the kernel arguments to the Image Factory schematic and set grubUseUKICmdline, or use "
+        "`talosctl upgrade --legacy`.",
         lambda topology: configured(topology, "machine.install.extraKernelArgs"),
     ),
     Change(
@@ -161,7 +162,8 @@ CHANGES = (
         "etcd metrics and health checks move from port 2379 to 2383, which is blocked by {parts}",
         f"{_NOTES}#etcd",
         "Scrapes from outside the control plane will fail, and alerts on etcd metrics will not fire.",
-        "First open TCP 2383 to the same sources. After the upgrade, scrape it with the same client certificate.",
+        "First open TCP 2383 to the sources allowed on 2379. After the upgrade, scrape 2383 with the "
+        "same client certificate.",
         _metrics_from_outside,
     ),
     Change(
@@ -172,7 +174,7 @@ CHANGES = (
         "etcd will not start on {parts}: some configured flags are no longer allowed",
         f"{_SOURCE}app/machined/pkg/system/services/etcd.go",
         "Talos now sets these flags itself, and TLS 1.3 ciphers are not configurable. Any such flag stops etcd, so "
-        "each control-plane node that you upgrade loses its voter.",
+        "each control-plane node that you upgrade loses its etcd member.",
         "First remove these flags from `cluster.etcd.extraArgs`.",
         lambda topology: configured(
             topology,

@@ -30,7 +30,8 @@ CHANGES = (
         "warning",
         "{parts} accepts new audit devices only from its configuration, no longer through the API",
         _OPENBAO.format(3),
-        "The API allowed writing files on the server. Scripts that enable an audit device after init will fail.",
+        "The audit API was restricted because it let callers write files on the server. Scripts that "
+        "enable an audit device after init will fail.",
         "First declare the audit devices in the server configuration.",
         _pods(lambda pods: f"audit-devices {', '.join(pods.audit_devices)}" if pods.audit_devices else ""),
     ),
@@ -41,7 +42,7 @@ CHANGES = (
         "warning",
         "rekeying {parts} now needs a token: unauthenticated sys/rekey is disabled",
         _OPENBAO.format(5),
-        "Key shares alone are no longer enough, and a token may not be available in an emergency.",
+        "Key shares alone are no longer enough to rekey, and a token may not be available in an emergency.",
         "Use `sys/rotate/root` with an authorised token, and update the runbook.",
         _pods(lambda pods: "seal shamir" if pods.seal == "shamir" else ""),
     ),
@@ -53,7 +54,7 @@ CHANGES = (
         "the image for {parts} will not exist: architecture-specific tags are no longer published",
         _OPENBAO.format(6),
         "The pod will be stuck in ImagePullBackOff.",
-        "Use the multi-architecture tag, without the suffix.",
+        "Use the multi-architecture image tag, without the architecture suffix.",
         _pods(lambda pods: f"image {pods.image}" if pods.image.endswith(("-amd64", "-arm64")) else ""),
     ),
     Change(
@@ -64,7 +65,7 @@ CHANGES = (
         "{parts} stays sealed: the awskms seal is no longer built in",
         _OPENBAO.format(7),
         "Without the KMS plugin, OpenBao cannot unseal its data and does not start.",
-        'While still on 2.6, install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
+        'While still on OpenBao 2.6, install openbao-plugin-kms-aws and declare it as `plugin "kms" "awskms"`.',
         _pods(lambda pods: "seal awskms" if pods.seal == "awskms" else ""),
     ),
     Change(
@@ -76,7 +77,7 @@ CHANGES = (
         "https://github.com/hashicorp/web-unified-docs/blob/main/content/vault/v1.20.x/content/docs/updates/"
         "important-changes.mdx",
         "With integrated storage, disable_mlock no longer has a default.",
-        "First set disable_mlock; use `true` on machines without swap.",
+        "First set disable_mlock in the server configuration; use `true` on machines without swap.",
         _pods(lambda pods: f"group {pods.group}" if pods.group else ""),
     ),
 )

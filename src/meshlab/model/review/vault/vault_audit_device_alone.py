@@ -22,7 +22,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             "vault-audit-device-alone",
             "warning",
             (workload.name,),
-            f"{workload.name} has only one audit device ({device}); Vault is down if it cannot write to it",
+            f"{workload.name} has only one audit device ({device}); Vault is down if it cannot write to that device",
             "Vault rejects requests that it cannot audit. A full disk or unreachable log server blocks all secrets.",
             f"workloads {workload.name}: audit-devices {device}",
             "Use two different audit devices, such as a file on its own volume and the pod's stdout.",

@@ -21,7 +21,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             "disruption budget, a drain can evict two voters; without anti-affinity, two can share a node. A Service "
             "that publishes unready pods sends a third of requests to a sealed one (the chart's default, vault-helm "
             "issue 430).",
-            f"workloads {workload.name}: the spec has no fields for these",
+            f"workloads {workload.name}: the spec has no fields for these Kubernetes settings",
             "Use the liveness probe /v1/sys/health?standbyok=true&sealedcode=204&uninitcode=204, a "
             "PodDisruptionBudget with maxUnavailable 1, required podAntiAffinity on hostname, "
             "publishNotReadyAddresses only on the headless Service, and updateStrategy OnDelete.",

@@ -27,7 +27,8 @@ def look(topology: Topology) -> Iterator[Finding]:
             "warning",
             (group.name, *group.voters),
             f"{group.name} runs without Raft pre-vote: {reason}",
-            "A partitioned member keeps raising its term, and forces a healthy leader to step down when it returns. "
+            "Without pre-vote, a partitioned member keeps raising its Raft term, and forces a "
+            "healthy leader to step down when it returns. "
             "One bad link out of three can prevent stable leadership.",
             f"raft-groups {group.name}: {reason}",
             "Use a version with pre-vote enabled: OpenBao 2.1+, Vault 1.18+ or etcd 3.5+.",

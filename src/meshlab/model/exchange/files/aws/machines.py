@@ -280,7 +280,9 @@ def _networks(resources: Resources, machines: Machines, found: list[Part], file:
     ]
     vpcs = list({vpc.address: vpc for vpc in vpcs or resources.of("aws_vpc", "aws_default_vpc")}.values())
     for vpc in vpcs[1:]:
-        machines.left_out.append(f"{file}: {vpc.address}: a second VPC in one region")
+        machines.left_out.append(
+            f"{file}: {vpc.address}: a second VPC in one region (only the first is imported)"
+        )
     for part in machines.places.values():
         said = dict(part.said)
         if part.kind is c.Site and vpcs and (network := range_of(vpcs[0].text("cidr_block"))):
