@@ -399,5 +399,5 @@ def test_explore_under_load_rejects_what_cannot_carry_it(meshlab: Callable[..., 
     assert today["missed"] == ["load vault-write"] and moved["rejected"] is None
     assert today["latency_p99_s"]["vault-write"]["value"] is None
     told = meshlab(*words).stdout
-    assert "p99 at 1550 requests per second" in told
+    assert "p99 latency at 1550 requests per second" in told
     assert "recommended: vault=workers" in told

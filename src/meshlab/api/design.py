@@ -140,7 +140,7 @@ class Design(Topology):
         where = f"add_link({ends[0]!r}, {ends[1]!r})"
         for link in self.links:
             if ends in ([link.a, link.b], [link.b, link.a]):
-                raise InputError.single(where, "they are already linked", f"use update({link.name!r}, ...)")
+                raise InputError.single(where, "this link already exists", f"use update({link.name!r}, ...)")
         return self._with(edits.add(self.topology, "links", {"between": ends, **fields}, None, where))
 
     def add_workload(

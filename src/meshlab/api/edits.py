@@ -168,7 +168,7 @@ def remove(topology: Topology, names: tuple[str, ...]) -> Topology:
         and component.name not in (*names, *paired)
     ]
     if lost:
-        hint = "move it first with update(), or name it in remove() too"
+        hint = "move the component to another machine with update(), or name it in remove() too"
         raise InputError.single(where, f"no machine would be left for {', '.join(lost)}", hint)
     return validated(spec_of(rest), where, topology.origin)
 

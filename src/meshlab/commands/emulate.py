@@ -329,7 +329,7 @@ def halt(chain: Annotated[str, typer.Argument(help="a blockchain workload")], as
 @app.command("say", hidden=True)
 def say_of(
     word: Annotated[
-        str, typer.Argument(metavar="FAULT", help="oom-kill, dns, webhook …; see docs/faults.md")
+        str, typer.Argument(metavar="FAULT", help="symptom to log: oom-kill, dns …; see docs/faults.md")
     ],
     machine: Machine,
     as_json: Json = False,
@@ -372,7 +372,7 @@ def partition(
     a: Other,
     b: Other,
     direction: Annotated[
-        str, typer.Option("--direction", help="both, or forward: from A to B only")
+        str, typer.Option("--direction", help="block `both` directions, or `forward` (A to B only)")
     ] = "both",
     as_json: Json = False,
 ) -> None:

@@ -99,7 +99,7 @@ class Supervisor:
         ) -> web.StreamResponse:
             given = request.headers.get("Authorization", "")
             if not secrets.compare_digest(given, f"Bearer {self._token}"):
-                raise web.HTTPForbidden(text="the token from control.json is required")
+                raise web.HTTPForbidden(text="the emulator requires the token from control.json")
             try:
                 return await handler(request)
             except MeshlabError as error:

@@ -42,7 +42,7 @@ class Stub:
             setattr(self, method.name, call)
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
-        raise AttributeError(f"the service has no method {name}")
+        raise AttributeError(f"the gRPC service has no method {name}")
 
 
 def handler(service: Any, implementation: object) -> Any:

@@ -399,14 +399,16 @@ def _rule(value: Any) -> DialRule:
         raise ValueError(f"each of `dial_rules` needs exactly `source` and `to`, got {str(value)[:60]!r}")
     source, to = (ipaddress.ip_network(str(value[key])) for key in ("source", "to"))
     if source.version != to.version or source.num_addresses > to.num_addresses:
-        raise ValueError(f"network {to} cannot hold every address of {source}")
+        raise ValueError(f"`dial_rules`: network {to} cannot hold every address of {source}")
     return DialRule(str(value["source"]), str(value["to"]))
 
 
 def _reach_rule(value: Any) -> ReachRule:
     if not isinstance(value, dict) or not {"source", "by"} <= set(value) <= {"source", "by", "through"}:
         raise ValueError(
-            f"a `reach` rule needs `source`, `by` and, for a jump host or endpoints, `through`; got {str(value)[:60]!r}"
+            f"a `reach` rule needs the keys `source` (the machines' CIDR) and `by` (how to connect: "
+            f"private, public, jump or endpoint); jump and endpoint also need `through` (the hosts to "
+            f"connect through); got {str(value)[:60]!r}"
         )
     rule = ReachRule(
         str(ipaddress.ip_network(str(value["source"]))), str(value["by"]), str(value.get("through", ""))

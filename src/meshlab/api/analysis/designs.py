@@ -69,7 +69,7 @@ class Comparison(Result):
     def title(self) -> str:
         count = len(self.exploration.designs)
         if self.recommended is None:
-            return f"None of {count} designs meets the limits"
+            return f"None of {count} designs meets your requirements"
         return f"Recommended out of {count} designs: {self.recommended}"
 
     @property

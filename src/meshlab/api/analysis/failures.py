@@ -39,7 +39,7 @@ def failable(topology: Topology, *components: Names) -> tuple[str, ...]:
     for name in names:
         if KINDS["fail"].objection(topology[name], topology):
             message = f"the failure of {name!r} ({topology[name].kind}) is not modelled"
-            raise InputError.single("fail", message, "fail the machines or links behind it instead")
+            raise InputError.single("fail", message, "name the machines or links it depends on instead")
     return names
 
 
@@ -132,7 +132,7 @@ def scenario_of(
         scenario = Scenario(title, end, tuple(Fault.fail(name, start, lasts) for name in names))
     elif duration is not None or at is not None:
         raise InputError.single(
-            "simulate", "duration= and at= apply to fail=", "a scenario has its own times"
+            "simulate", "duration= and at= apply to fail= only", "a scenario sets its own fault times"
         )
     elif not isinstance(scenario, (Scenario, str, Path)) or (
         scenario in topology and not Path(str(scenario)).exists()

@@ -269,14 +269,15 @@ class Incident(Result):
             result = self._post_mortem
             notes = [f"Predicted for the best simulated candidate: {result.explanation.best.name}."]
             notes.append(
-                "Observed time includes stalled writes. As predicted means that the two ranges overlap."
+                "Observed time includes stalled writes. 'As predicted' means that the observed and "
+                "simulated downtime ranges overlap."
             )
             notes += [f"{one.service}: {one.note}" for one in result.replay.outages if one.note]
             return Table(
                 "Observed and predicted downtime", frames.recorded_outages(result.replay.outages), notes
             )
         simulation = self._simulation.to_dict()
-        notes = ["Logs give a lower bound. A missing service or value means unknown, not zero."]
+        notes = ["Logs give a lower bound on downtime. A missing service or value means unknown, not zero."]
         if not designed(self._stored):
             notes.append("Pass cluster= to load_incident to compare with a simulation.")
         elif simulation["why_not"]:
@@ -476,7 +477,7 @@ class Incident(Result):
         elif self._anything_parsed:
             yield "This does not prove that the cluster was healthy: only known fault patterns are detected."
         if summary["unexplained"]:
-            yield 'Some warnings or errors belong to no finding; see .logs(level="warning").'
+            yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
         if summary["unread"]:
             names = dict.fromkeys(one["path"] for one in summary["unread"])
             yield f"Skipped or incomplete: {listed(names, 3)}. .files() gives the reasons."

@@ -65,7 +65,7 @@ def drift(survey: Survey, target: Target, timeout_s: float) -> DriftReport:
     answers, errors = reads.finish()
     if errors:
         found.append(Comparison(topology.name, "resources", "as planned", None, "plan"))
-        notes.append(f"The resources of the bring-up could not be compared: {errors[key]}")
+        notes.append(f"The resources that meshlab provisioned could not be compared: {errors[key]}")
     elif answers[key] is None:
         notes.append(
             "Only machines, versions, voters and replicas are compared. Networks, machine configurations and manifests"

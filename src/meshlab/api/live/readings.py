@@ -66,7 +66,7 @@ def _ec2(inventory: Inventory, machine: Machine) -> tuple[str, str]:
     found = inventory.instances(machine)
     if found is None:
         why = inventory.survey.why("aws", "instances", inventory.regions[machine.name])
-        return UNKNOWN, why or "the spec states no address to find the EC2 instance by"
+        return UNKNOWN, why or "cannot look up the EC2 instance: the spec states no address for this machine"
     if len(found) != 1:
         return UNKNOWN, f"{len(found) or 'no'} EC2 instances have the address {machine.address}"
     state = found[0]["State"]["Name"]

@@ -61,7 +61,7 @@ class Reads:
 
     def _permit(self) -> None:
         if self._abandoned:
-            raise LiveError("the read was abandoned")
+            raise LiveError("the status query was abandoned after a timeout or interrupt")
 
     def _run(self, key: Key, read: Callable[[], object]) -> None:
         answer, message = None, None

@@ -380,7 +380,7 @@ class ClusterPlan(Result):
             billed = " on real infrastructure" if cost and self.target and not self.target.real else ""
             notes.append(f"Takes about {seconds(left(made, ()))}{cost}{billed}.")
         notes += [
-            f"No pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}." for s in critical_sequences(made)
+            f"Cannot pause from {s.steps[0]} to {s.steps[-1]}: {s.reason}." for s in critical_sequences(made)
         ]
         notes += cautions(made)
         omitted = [*notices.unseen(made), *notices.passed_over(made, self.topology)]

@@ -250,7 +250,8 @@ class Run(Result):
         notes = [*now.pause_notes(), *([now.text] if now.outcome.final and now.text else [])]
         if now.open and now.in_process:
             notes.append(
-                "Runs in this process with your clients. After a restart, bind them again and resume."
+                "The plan runs in this process and stops if Python exits. To continue after a restart, "
+                "pass your API clients to cluster.bind() again and resume the run."
             )
         return notes
 

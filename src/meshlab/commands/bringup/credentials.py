@@ -109,7 +109,8 @@ def restore(
     lost: Annotated[
         bool,
         typer.Option(
-            "--lost", help="without a backup: create an empty store, giving up access to running machines"
+            "--lost",
+            help="without a backup: create an empty secret store, giving up access to running machines",
         ),
     ] = False,
     passphrase_file: PassphraseFile = None,

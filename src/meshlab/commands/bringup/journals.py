@@ -52,6 +52,6 @@ def journal(
     except JournalDamaged as error:
         raise CheckFailed(str(error)) from None
     text = f"journal is intact: {rows} entries" + (
-        "" if sealed else "; the secret store has no checkpoint yet to detect a rewritten journal"
+        "" if sealed else "; a full rewrite would go undetected: the secret store has no checkpoint yet"
     )
     answer({"rows": rows, "sealed": sealed}, as_json, text)

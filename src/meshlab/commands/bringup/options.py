@@ -73,7 +73,8 @@ RotateCa = Annotated[
     Software, _operation("--rotate-ca", "rotate this CA; credentials issued by the old CA stop working")
 ]
 RotateJwt = Annotated[
-    bool, _operation("--rotate-jwt", "replace the Engine API secret and restart each Ethereum node")
+    bool,
+    _operation("--rotate-jwt", "replace the Engine API JWT secret of the Ethereum clients and restart them"),
 ]
 Defragment = Annotated[bool, _operation("--defragment", "defragment etcd and clear its NOSPACE alarm")]
 MendMembers = Annotated[
@@ -92,7 +93,9 @@ MakeRoom = Annotated[
 ]
 By = Annotated[
     Literal["direct", "omni"] | None,
-    typer.Option(help="configure machines directly or through Omni (default: as before, or as in the spec)"),
+    typer.Option(
+        help="configure machines directly or through Omni (default: as last run, or as in the spec)"
+    ),
 ]
 LeaveOut = Annotated[
     Machines,

@@ -180,7 +180,7 @@ def apply(
     left = (
         f"; now remove {', '.join(asked.retire)} from the spec, or the next `apply` adds it again"
         if asked.retire
-        else "; now run `meshlab apply`, so that future control-plane nodes use the new seal"
+        else "; now run `meshlab apply`, so that future control-plane nodes use the new seal type of Vault"
         if asked.reseal
         else ""
     )

@@ -44,27 +44,36 @@ def availability(
         list[Path] | None, typer.Option("--open-psa", help="solve Open-PSA fault trees instead of a spec")
     ] = None,
     top: Annotated[
-        str | None, typer.Option("--top", metavar="GATE", help="with --open-psa: solve only this gate")
+        str | None,
+        typer.Option("--top", metavar="GATE", help="with --open-psa: the fault tree gate to solve"),
     ] = None,
     no_cut_sets: Annotated[
         bool, typer.Option("--no-cut-sets", help="with --open-psa: do not count minimal cut sets")
     ] = False,
     timeout: Annotated[
-        float, typer.Option(min=0.1, help="with --open-psa: seconds allowed for parsing and per top gate")
+        float, typer.Option(min=0.1, help="with --open-psa: seconds allowed for parsing and per fault tree")
     ] = 60.0,
     samples: Annotated[
-        int | None, typer.Option(min=1, help="cross-check with this many Monte Carlo samples")
+        int | None, typer.Option(min=1, help="cross-check the result with this many Monte Carlo samples")
     ] = None,
     half_width: Annotated[
         str | None,
-        typer.Option("--half-width", help="sample until the 95 % interval has this half-width: 1e-6, 10%"),
+        typer.Option(
+            "--half-width",
+            help="sample until unavailability is known to within this margin (95 % confidence): "
+            "absolute (1e-6) or a share of the estimate (10%)",
+        ),
     ] = None,
     seed: Seed = 0,
     workers: Annotated[int, typer.Option(min=1, help="number of threads; does not affect the result")] = 1,
-    crews: Annotated[int, typer.Option(min=0, help="also model this many repair crews (0: unlimited)")] = 0,
+    crews: Annotated[
+        int, typer.Option(min=0, help="limit simultaneous repairs to this many (0: unlimited)")
+    ] = 0,
     repair_order: Annotated[
         str,
-        typer.Option(help="with --crews: first (FIFO), random, or a priority list such as site,zone,NAME"),
+        typer.Option(
+            help="repair order for --crews: first (FIFO), random, or a priority list such as site,zone,NAME"
+        ),
     ] = "first",
     inspection: Annotated[
         str | None, typer.Option(help="with --crews: inspection time before each repair, such as 30m")
@@ -284,7 +293,7 @@ def _fault_trees(
     columns = ["file", "top", "probability", "minimal cut sets", "most critical", "seconds", "status"]
     text = table("fault trees", columns, [_row(one) for one in answers])
     if any(one.coherent is False and one.cut_set_count is not None for one in answers):
-        text += "\n* non-coherent tree: cut sets ignore negated events and are not prime implicants"
+        text += "\n* non-coherent tree (has NOT logic): cut sets omit events that must not occur"
     text += "".join(f"\n{Path(one.file).name}: {one.note}" for one in answers if one.note)
     answer(document, as_json, text)
 

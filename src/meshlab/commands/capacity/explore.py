@@ -53,11 +53,11 @@ def _told(title: str, found: Exploration) -> str:
     if len(few) < len(found.designs):
         front = sum(one.front for one in found.designs)
         lines.append(
-            f"{len(found.designs)} designs, {front} on the Pareto front. Shown: the current design, single"
+            f"{len(found.designs)} designs, {front} Pareto-optimal. Shown: the current design, single"
             " changes to it, and those near the recommendation; --json lists all"
         )
     if found.load:
-        lines.append(f"p99 at {found.load:g} requests per second, for each request type separately")
+        lines.append(f"p99 latency at {found.load:g} requests per second, for each request type separately")
     lines += [*words.said_in_full(found), *words.rejections(found), *words.not_priced(found)]
     lines.append(f"first to run out in the current design: {found.today.measures.first_exhausted}")
     return "\n".join([*words.advice(found.recommendation), "", *lines])

@@ -42,13 +42,13 @@ def latency(
         str, typer.Option("--without", metavar="NAMES", help="comma-separated components to treat as down")
     ] = "",
     stretch: Annotated[
-        str, typer.Option("--control-plane-rtt", help="round-trip time between control-plane nodes: 90ms")
+        str, typer.Option("--control-plane-rtt", help="assumed RTT between control-plane nodes, e.g. 90ms")
     ] = "",
     away: Annotated[
-        str, typer.Option("--worker-rtt", help="round-trip time from workers to the control plane: 90ms")
+        str, typer.Option("--worker-rtt", help="assumed RTT from workers to the control plane, e.g. 90ms")
     ] = "",
     relay: Annotated[
-        bool, typer.Option("--relay", help="assume that peers relay traffic (KubeSpan does not)")
+        bool, typer.Option("--relay", help="assume that nodes relay around failed links (KubeSpan does not)")
     ] = False,
     samples: Samples = 20_000,
     seed: Seed = 0,
@@ -190,7 +190,9 @@ def capacity(
     samples: Samples = 20_000,
     seed: Seed = 0,
     as_json: Json = False,
-    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="also list limits decades away")] = False,
+    verbose: Annotated[
+        bool, typer.Option("--verbose", "-v", help="also list resources that last decades")
+    ] = False,
 ) -> None:
     """Check that workloads fit and when resources run out. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
     from meshlab.planning import fits, forecast, recoveries
@@ -255,7 +257,9 @@ def _capacity_told(
         lines.insert(len(said.short) or 1, f"first to run out: {what} of {where}, {when}")
         lines += ["", table("", columns, rows)]
     if hidden := len(resources) - len(rows):
-        lines.append(f"{hidden} limits are over {cutoff_days / 365.25:.0f} years away: --verbose shows them")
+        lines.append(
+            f"{hidden} more resources last over {cutoff_days / 365.25:.0f} years: --verbose shows them"
+        )
     if needs:
         lines += ["", _needs_told(needs, day)]
     rows = [[one.workload, one.after, _interval(one.seconds), one.way] for one in back]

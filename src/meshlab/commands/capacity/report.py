@@ -28,7 +28,7 @@ def report(
     ],
     horizon: Annotated[str, typer.Option("--horizon", help="planning period, such as 24mo or 3y")] = "24mo",
     growth: Annotated[
-        float, typer.Option("--growth", min=0, help="multiplier for the bundled growth rates")
+        float, typer.Option("--growth", min=0, help="multiplier for the default data growth rates")
     ] = 1,
     load: search.Load = 0,
     against: Annotated[

@@ -26,7 +26,9 @@ Vary = Annotated[
         " uplink=1Gbps,10Gbps; tor=shared,own (top-of-rack switches)",
     ),
 ]
-Horizon = Annotated[str, typer.Option("--horizon", help="period that all resources must last: 24mo, 3y")]
+Horizon = Annotated[
+    str, typer.Option("--horizon", help="no resource may run out within this period: 24mo, 3y")
+]
 Budget = Annotated[float | None, typer.Option("--budget", min=0, help="maximum median cost in USD per month")]
 Least = Annotated[
     list[str] | None,
@@ -37,9 +39,10 @@ Most = Annotated[
     typer.Option("--max-latency", metavar="KIND=50ms", help="maximum p99 latency (repeatable)"),
 ]
 On = Annotated[str, typer.Option("--on", metavar="DAY", help="evaluate as of YYYY-MM-DD (default: today)")]
-Service = Annotated[str, typer.Option("--service", help="compare by this service's downtime alone")]
+Service = Annotated[str, typer.Option("--service", help="compare designs by this service's downtime alone")]
 Load = Annotated[
-    float, typer.Option("--load", min=0, help="requests per second, for each type separately (0: idle)")
+    float,
+    typer.Option("--load", min=0, help="requests per second, for each request type separately (0: idle)"),
 ]
 
 

@@ -27,7 +27,7 @@ def collect(
     since: Annotated[
         str,
         typer.Option(
-            "--since", metavar="TIME", help="how far back: 2h, 90m, or a time: 2026-11-28T03:00:00Z"
+            "--since", metavar="TIME", help="period to collect: 2h, 90m, or a time: 2026-11-28T03:00:00Z"
         ),
     ] = "2h",
     output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("bundle"),

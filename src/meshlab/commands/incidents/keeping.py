@@ -31,14 +31,16 @@ def keep(
     from meshlab.incident import cases
 
     judged, scenario = cases.keep(folder, [cases.truth_of(one) for one in causes])
-    played = f"; as a scenario: {scenario}" if scenario else "; no scenario was saved"
+    played = f"; simulation scenario: {scenario}" if scenario else "; no scenario was saved"
     said = f"saved; rank of the confirmed cause: {_rank(judged)}; top diagnosis: {judged.first}{played}"
     answer({**asdict(judged), "scenario": str(scenario) if scenario else None}, as_json, said)
 
 
 def recheck(
     paths: Annotated[list[Path], typer.Argument(metavar="PATH", help="saved cases or their parent folders")],
-    accept: Annotated[bool, typer.Option("--accept", help="save the new ranks as the baseline")] = False,
+    accept: Annotated[
+        bool, typer.Option("--accept", help="save the causes' new ranks as the baseline")
+    ] = False,
     as_json: Json = False,
 ) -> None:
     """Diagnose saved cases again and compare the ranks. Example: `meshlab incident recheck incident`"""

@@ -27,7 +27,9 @@ class System(StrEnum):
 
 
 def validate(
-    system: Annotated[System, typer.Argument(help="etcd, vault, mesh or api")],
+    system: Annotated[
+        System, typer.Argument(help="system to compare with its model: etcd, vault, mesh, api")
+    ],
     members: Annotated[int | None, typer.Option(help="number of Raft voters (default: 3)")] = None,
     link_delay: Annotated[str, typer.Option(help="one-way delay between members, such as 10ms")] = "0s",
     jitter: Annotated[str, typer.Option(help="maximum deviation from the link delay")] = "0s",
@@ -36,31 +38,35 @@ def validate(
     fault: Annotated[
         str,
         typer.Option(
-            help="etcd: kill, kill-follower, pause, partition, partition-one-way, disk-stall; vault: kill, "
+            help="fault for etcd: kill, kill-follower, pause, partition, partition-one-way, disk-stall; "
+            "vault: kill, "
             "kill-before-promotion, full-restart, seal-after-restart; mesh: partition, partition-one-way, restart; "
             "api: kill, kill-machine"
         ),
     ] = "",
-    measure: Annotated[str, typer.Option(help="etcd: leadership, outage (what writers see) or commit")] = "",
+    measure: Annotated[
+        str, typer.Option(help="what to time in etcd: leadership, outage (of writes) or commit")
+    ] = "",
     clients: Annotated[
         int | None, typer.Option(help="concurrent writers for --measure commit (default: 1)")
     ] = None,
     client_timeout: Annotated[str, typer.Option(help="request timeout (default: 1s; api: 10s)")] = "",
-    poll: Annotated[str, typer.Option(help="interval between leadership checks; mesh: between packets")] = "",
+    poll: Annotated[str, typer.Option(help="time between leader checks (for mesh: probe packets)")] = "",
     server: Annotated[
         str,
         typer.Option(
-            help="api: `kube-apiserver` (default if installed) or `stand-in` (emulator); vault: `vault` to use"
+            help="server for api: `kube-apiserver` (default if installed) or `stand-in` (emulator); "
+            "vault: `vault` to use"
             " HashiCorp Vault instead of OpenBao"
         ),
     ] = "",
-    cut: Annotated[str, typer.Option(help="mesh: partition duration (default: 200s)")] = "",
+    cut: Annotated[str, typer.Option(help="duration of the mesh network partition (default: 200s)")] = "",
     repeats: Annotated[
-        int, typer.Option(help="number of real faults (commit: writes; mesh: peer pairs)")
+        int, typer.Option(help="real faults to inject (with --measure commit: writes; for mesh: peer pairs)")
     ] = 20,
     seed: Seed = 1,
     simulations: Annotated[
-        int, typer.Option(min=100, help="number of simulated faults (commit: writes)")
+        int, typer.Option(min=100, help="number of faults to simulate (writes with --measure commit)")
     ] = 4000,
     output: Annotated[
         Path | None, typer.Option("--output", "-o", help="directory for the JSON results")

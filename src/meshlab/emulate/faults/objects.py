@@ -45,7 +45,10 @@ async def restricted(world: World, asked: Asked) -> Struck:
         name = refused[0]["metadata"]["namespace"]
         before = level_of(await client.get(resource_named("namespaces"), "", name), name)
         if before == "restricted":
-            raise MeshlabError(f"namespace {name} is already restricted; run `meshlab emulate heal`")
+            raise MeshlabError(
+                f"cannot inject this fault: namespace {name} already enforces PodSecurity 'restricted'; "
+                "undo earlier faults with `meshlab emulate heal`"
+            )
         await client.patch(resource_named("namespaces"), "", name, _enforced("restricted"))
         await _delete(client, refused[:1])
     text = f"PodSecurity 'restricted' in namespace {name} rejects the pod on {machine.name}"

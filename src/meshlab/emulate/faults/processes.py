@@ -34,7 +34,7 @@ async def ends(world: World, asked: Asked) -> Struck:
     if component == KUBELET:
         host = powered(world, machine)
         if host.services.get(KUBELET) is None:
-            raise MeshlabError(f"no kubelet runs on {machine}: it has no configuration yet")
+            raise MeshlabError(f"no kubelet runs on {machine}: Talos has no configuration yet")
         kill, start = partial(_end_kubelet, world, host), partial(_start_kubelet, host)
     elif _within_the_supervisor(world, component, machine):
         host = powered(world, machine)

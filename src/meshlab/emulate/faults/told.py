@@ -62,7 +62,7 @@ async def _say(world: World, name: str, saying: Saying) -> None:
                 machine.kernel.put(line, "user" if line.startswith("[talos]") else "kern", "err")
         case "kubelet":
             if "kubelet" not in machine.services.logs:
-                raise MeshlabError(f"no kubelet runs on {name}: it has no configuration yet")
+                raise MeshlabError(f"no kubelet runs on {name}: Talos has no configuration yet")
             machine.services.logs["kubelet"].extend(lines())
         case "etcd":
             if machine.etcd is None or not world.hooks.etcd_log(machine).exists():

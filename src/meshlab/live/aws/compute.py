@@ -256,7 +256,7 @@ def run_instance(
         Neither or both of template and spec are given, or the user data is larger than 16 KiB.
     """
     if (template is None) == (spec is None):
-        raise ValueError("give either a launch template or a launch spec")
+        raise ValueError("launching an EC2 instance needs either a launch template or a launch spec")
     params: dict[str, Any] = dict(spec.data()) if spec else {"LaunchTemplate": {"LaunchTemplateId": template}}
     if volume is not None:
         params["BlockDeviceMappings"] = _mappings(volume, kms_key=kms_key)

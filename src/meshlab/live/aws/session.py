@@ -115,7 +115,7 @@ class AwsSession:
                 f"the AWS endpoint {endpoint_url} is not local; custom endpoints are only for the embedded cluster"
             )
         if profile and credentials:
-            raise ValueError("give either a profile or credentials, not both")
+            raise ValueError("an AWS session takes either a profile or credentials, not both")
         self.region = region
         self.endpoint_url = endpoint_url
         self.settle_s = settle_s
@@ -282,7 +282,7 @@ class AwsSession:
         raise AwsError(
             ErrorKind.INVALID,
             "DryRunIgnored",
-            "the call ran despite DryRun",
+            "the call ran despite DryRun and may have changed AWS resources",
             operation=f"{service}.{operation}",
         )
 
@@ -396,7 +396,7 @@ class AwsSession:
             code, message, request_id = type(error).__name__, str(error), ""
         if self._bound is not None and code in ("CredentialRetrievalError", "HTTPClientError"):
             # These quote the output of a credential process, or a rejected header.
-            message = "call the session directly to see the message"
+            message = "details may contain credentials; call the boto3 session directly to see the message"
         raise AwsError(kind, code, message, request_id=request_id, operation=operation) from None
 
     def _names_fresh(self, params: dict[str, Any]) -> bool:
@@ -435,7 +435,10 @@ def _require_token(client: Any, operation: str, params: dict[str, Any]) -> None:
     shape = client.meta.service_model.operation_model(name).input_shape
     token = shape.members.get("ClientToken") if shape is not None else None
     if token is not None and token.metadata.get("idempotencyToken"):
-        raise ValueError(f"{operation} requires ClientToken, or a retry could create a duplicate resource")
+        raise ValueError(
+            f"AWS call {operation} was not sent: it requires ClientToken (an idempotency token) so that "
+            "a retry cannot create a duplicate resource"
+        )
 
 
 def _texts(value: Any) -> Iterator[str]:

@@ -118,7 +118,7 @@ def existing(aws: AwsSession, ids: Iterable[str]) -> list[str]:
 
 def _described(aws: AwsSession, kind: str, filters: list[dict[str, Any]]) -> list[Any]:
     if kind not in _KINDS:
-        raise ValueError(f"unknown kind {kind!r}; one of {', '.join(sorted(_KINDS))}")
+        raise ValueError(f"unknown kind {kind!r} of AWS resource; one of {', '.join(sorted(_KINDS))}")
     how = _KINDS[kind]
     rows = aws.rows("ec2", how.operation, how.key, **({"Filters": filters} if filters else {}))
     if kind == "instance":

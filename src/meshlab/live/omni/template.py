@@ -210,7 +210,7 @@ def _patches(
         name = str(patch.get("name") or patch.get("file") or "")
         inline = patch.get("inline")
         if inline is None:
-            raise TemplateError([f"{prefix}: patch {name} has no inline content (files are not read here)"])
+            raise TemplateError([f"{prefix}: patch {name} has no inline content (files are unsupported)"])
         data = inline if isinstance(inline, str) else _dump(inline)
         id = str(patch.get("idOverride") or f"{weight + number:03d}-{prefix}-{name}")
         yield Wanted(types.CONFIG_PATCH, id, pb.ConfigPatchSpec(data=data), labels, {"name": name})

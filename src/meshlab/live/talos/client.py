@@ -143,7 +143,7 @@ class TalosClient:
             if failed is not None:
                 raise failed
             return message
-        raise TalosError("INTERNAL", "empty reply", self.name, method)
+        raise TalosError("INTERNAL", "empty reply from the Talos API", self.name, method)
 
     def fan_out(
         self, method: str, nodes: Sequence[str], request: Any = None, *, timeout_s: float | None = None
@@ -165,7 +165,7 @@ class TalosClient:
             node = item.metadata.hostname or self.name
             result[node] = _error_in(item, node, method) or item
         for node in nodes:
-            result.setdefault(node, TalosError("INTERNAL", "no reply for this node", node, method))
+            result.setdefault(node, TalosError("INTERNAL", "Talos sent no reply for this node", node, method))
         return result
 
     # --- what it is

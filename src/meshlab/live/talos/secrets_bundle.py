@@ -131,7 +131,7 @@ class SecretsBundle:
         machine, cluster = main.get("machine") or {}, main.get("cluster") or {}
         if cluster.get("aescbcEncryptionSecret"):
             raise SecretsBundleError(
-                "the API server of this cluster encrypts Secrets with aescbc; secretbox is needed"
+                "the API server of this cluster encrypts Secrets with aescbc; meshlab supports only secretbox"
             )
         bundle = {
             "cluster": {"id": cluster.get("id"), "secret": cluster.get("secret")},

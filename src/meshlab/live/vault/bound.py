@@ -30,11 +30,11 @@ class BoundVaultClient(VaultClient):
 
     def with_token(self, token: Secret[str] | Secret[bytes]) -> VaultClient:
         """Refuse: the user's client sends only its own token."""
-        raise VaultError("invalid", "a bound client cannot use another token", self.name)
+        raise VaultError("invalid", "the Vault client passed to bind() cannot use another token", self.name)
 
     def revoke_self(self) -> None:
         """Refuse: the token belongs to the user."""
-        raise VaultError("invalid", "the token of a bound client is never revoked", self.name)
+        raise VaultError("invalid", "the Vault token passed to bind() is never revoked", self.name)
 
 
 _PLACEHOLDER = "vault:"

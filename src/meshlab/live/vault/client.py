@@ -131,7 +131,7 @@ class InitKeys:
                 int(data.get("migrations", 0)),
             )
         except (ValueError, KeyError, TypeError, AttributeError):
-            raise VaultError("invalid", "the stored Vault init response cannot be read") from None
+            raise VaultError("invalid", "the stored Vault keys and root token cannot be read") from None
 
 
 INIT_TIMEOUT_S = 180.0

@@ -98,7 +98,7 @@ class Rekeying:
         for key in keys:
             if self._ask("POST", "verify", {"key": key.reveal(), "nonce": nonce}).get("complete"):
                 return
-        raise VaultError("invalid", "too few new keys to verify the rekey", self._client.name)
+        raise VaultError("invalid", "too few new keys to verify the rekey of Vault", self._client.name)
 
     def cancel(self) -> None:
         """Gives it up; the keys that were good before stay good. HashiCorp Vault wants to be told which one."""
