@@ -22,6 +22,8 @@ from typing import Any
 from own_time import PATIENCE_S
 
 START_S = PATIENCE_S
+POLL_MS = 200
+"""By default Playwright polls on every animation frame, which keeps the browser rendering."""
 
 
 def chromium() -> str | None:
@@ -61,9 +63,8 @@ class Lab:
         }
         quiet = Path(places["JUPYTER_CONFIG_DIR"]) / "labconfig" / "page_config.json"
         quiet.parent.mkdir(parents=True)
-        quiet.write_text(
-            json.dumps({"disabledExtensions": {"@jupyterlab/apputils-extension:announcements": True}})
-        )
+        disabled = {"@jupyterlab/apputils-extension:announcements": True}
+        quiet.write_text(json.dumps({"disabledExtensions": disabled, "buildCheck": False}))
         # Every cell stays in the page, also those that are scrolled away.
         tracker = Path(places["JUPYTERLAB_SETTINGS_DIR"]) / "@jupyterlab" / "notebook-extension"
         tracker.mkdir(parents=True)
@@ -79,6 +80,8 @@ class Lab:
             "--LabApp.expose_app_in_browser=True",
             "--LabApp.check_for_updates_class=jupyterlab.NeverCheckForUpdate",
             "--LabApp.news_url=None",
+            "--LabApp.extension_manager=readonly",
+            "--LanguageServerManager.autodetect=False",
         ]
         with self.log.open("wb") as log:
             self.process = subprocess.Popen(
@@ -149,7 +152,7 @@ def until(holds: Callable[[], bool], seconds: float, what: str, why: Callable[[]
     end = time.monotonic() + seconds
     while not holds():
         assert time.monotonic() < end, f"{what} took more than {seconds:.0f} s. {why()}"
-        time.sleep(0.1)
+        time.sleep(POLL_MS / 1000)
 
 
 @contextmanager
@@ -195,9 +198,7 @@ def page(
         shown.on("request", lambda request: asked.append(request.url))
         shown.goto(lab.url(notebook))
         shown.wait_for_selector(".jp-Notebook .jp-Cell")
-        shown.wait_for_function(
-            "() => window.jupyterapp.shell.currentWidget?.sessionContext?.session?.kernel?.status === 'idle'"
-        )
+        wait_for_kernel(shown)
         if not file_browser:
             shown.evaluate("() => window.jupyterapp.commands.execute('application:toggle-left-area')")
         yield shown
@@ -205,6 +206,14 @@ def page(
     local = ("http://127.0.0.1:", "ws://127.0.0.1:", "data:", "blob:", "about:")
     foreign = [url for url in asked if not url.startswith(local)]
     assert asked and not foreign, f"the page asked others: {foreign}"
+
+
+def wait_for_kernel(shown: Any) -> None:
+    """Wait until the notebook's kernel is idle."""
+    shown.wait_for_function(
+        "() => window.jupyterapp.shell.currentWidget?.sessionContext?.session?.kernel?.status === 'idle'",
+        polling=POLL_MS,
+    )
 
 
 def run_all(shown: Any, seconds: float = 2 * PATIENCE_S) -> None:
@@ -220,6 +229,7 @@ def run_all(shown: Any, seconds: float = 2 * PATIENCE_S) -> None:
                 && (cells.some(failed) || cells.every(c => c.executionCount > 0));
         }""",
         timeout=seconds * 1000,
+        polling=POLL_MS,
     )
 
 

@@ -20,7 +20,9 @@ class PlanPanel:
         self.node = page.locator(".meshlab-bringup-panel").last
 
     def status(self) -> str:
-        return str(self.node.locator(".meshlab-status").text_content())
+        # This is polled, and a locator would walk the whole page in search of shadow roots each time.
+        last = "[...document.querySelectorAll('.meshlab-bringup-panel .meshlab-status')].at(-1)?.textContent"
+        return str(self.page.evaluate(last) or self.node.locator(".meshlab-status").text_content())
 
     def destination(self) -> str:
         return str(self.node.locator(".meshlab-target", has_not_text="checking").text_content())
@@ -56,15 +58,15 @@ class PlanPanel:
         self.button("Pause").click()
         return self._stop_after(before)
 
-    def completed(self) -> int:
-        found = re.search(r"(\d+) of \d+ steps", self.status())
+    def completed(self, status: str = "") -> int:
+        found = re.search(r"(\d+) of \d+ steps", status or self.status())
         return int(found[1]) if found else 0
 
     def _stop_after(self, before: int) -> str:
         def stopped() -> bool:
-            advanced, status = self.completed() > before, self.status()
+            status = self.status()
             assert not status.startswith(("Failed", "Blocked", "Refused", "Verification")), status
-            return advanced and status.startswith(("Paused", "Done"))
+            return self.completed(status) > before and status.startswith(("Paused", "Done"))
 
         until(stopped, 2 * PATIENCE_S, "the next stop", self.status)
         if self.status().startswith("Done"):

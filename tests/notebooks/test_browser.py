@@ -206,10 +206,9 @@ def test_a_notebook_that_was_only_opened_is_not_changed(lab: Lab, running: Any) 
     (lab.root / VALIDATION).write_text(json.dumps(saved))
     with page(lab, VALIDATION, running) as shown:
         assert not shown.evaluate("() => window.jupyterapp.shell.currentWidget.context.model.dirty")
-        docs = shown.locator(".jp-MarkdownOutput a, .jp-RenderedMarkdown a", has_text="docs/validation.md")
-        docs.click()
+        shown.locator(".jp-RenderedMarkdown a", has_text="capacity planning").click()
         shown.wait_for_function(
-            "() => window.jupyterapp.shell.currentWidget?.context?.path === 'docs/validation.md'"
+            f"() => window.jupyterapp.shell.currentWidget?.context?.path === 'notebooks/{PLANNING}'"
         )
 
 

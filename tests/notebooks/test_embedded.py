@@ -18,7 +18,19 @@ from typing import Any
 
 import pytest
 from every_way import OUTPUT, hindrances, too_wide
-from notebook_lab import Lab, chromium, errors, inaccessible, look, outputs, page, run_all, unnamed, until
+from notebook_lab import (
+    Lab,
+    chromium,
+    errors,
+    inaccessible,
+    look,
+    outputs,
+    page,
+    run_all,
+    unnamed,
+    until,
+    wait_for_kernel,
+)
 from plan_panel import PlanPanel
 
 import meshlab
@@ -177,9 +189,7 @@ def by_hand(server: Lab, seen: Seen) -> None:
         dialog = shown.get_by_role("dialog")
         if dialog.count():
             shown.keyboard.press("Escape")
-        shown.wait_for_function(
-            "() => window.jupyterapp.shell.currentWidget.sessionContext.session?.kernel?.status === 'idle'"
-        )
+        wait_for_kernel(shown)
 
         run_all(shown)
         panel = shown.locator(".meshlab-bringup-panel")
@@ -310,11 +320,14 @@ def test_the_slider_shows_another_moment(by_browser: Seen, server: Lab, tmp_path
         panel = shown.locator(".meshlab-incident-panel")
         panel.scroll_into_view_if_needed()
         moment = panel.locator("table.meshlab-moment")
-        assert re.search(r"master-1\s*● up", moment.text_content())
         until(lambda: unnamed(shown, ".meshlab-incident-panel") == [], PATIENCE_S, "a name of each control")
         handle = panel.get_by_role("slider", name="time (s)")
         handle.focus()
-        for _ in range(6):
+        # At 0 s the first probe may not have been answered. Each key press is 2.5 s; the fault starts at 10 s.
+        for _ in range(3):
+            shown.keyboard.press("PageUp")
+        moment.filter(has_text=re.compile(r"master-1\s*● up")).wait_for()
+        for _ in range(3):
             shown.keyboard.press("PageUp")
         moved = lambda: "● up" not in row(moment.text_content())  # noqa: E731
         until(moved, PATIENCE_S, "the table of another moment", moment.text_content)

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
     from meshlab.live.target import Target
 
-POLL_S = 0.25
+POLL_S = 0.5
 IDLE_POLL_S = 1.0
 _ACTIVE = ("running", "pausing")
 
