@@ -205,7 +205,7 @@ def test_a_negation_makes_a_circuit_incoherent_and_a_dual_gate_does_not() -> Non
 def test_a_store_that_may_not_grow_says_so_and_stays_whole() -> None:
     store = Store(40, most_nodes=100)
     edges = [store.variable(i) for i in range(40)]
-    with pytest.raises(TooManyNodes, match="more than 100 nodes"):
+    with pytest.raises(TooManyNodes, match="more than 100 table entries"):
         for i in range(20):
             edges[i + 1] = store.either(store.both(edges[i], edges[39 - i]), edges[i + 1])
     assert store.both(edges[0], edges[0]) == edges[0]

@@ -300,7 +300,7 @@ def test_explore_tells_a_person_what_to_do_and_what_was_not_chosen(meshlab: Call
     )
     assert done.returncode == 0
     assert "recommended: spare-workers=1" in done.stdout
-    assert "per monthly dollar" in done.stdout
+    assert "for each extra USD per month" in done.stdout
     assert "alternative zones=1: " in done.stdout
     assert "selection rule: " in done.stdout
 

@@ -262,7 +262,7 @@ def test_a_limit_that_only_one_design_keeps_decides_the_recommendation() -> None
     asked = limits(12, None, ["etcd=0.999999"], [], ("etcd",))
     advice = explore(reference(), ["zones=3,regions", "masters=3,5"], asked=asked, samples=400).recommendation
     assert advice.design == "zones=regions"
-    assert "misses a limit" in advice.why
+    assert "misses a requirement" in advice.why
     assert advice.buys is not None
     assert advice.buys.saved["etcd"].low > 0
     assert advice.buys.quicker["etcd-put"].low > 0.1  # it is slower, and that is said

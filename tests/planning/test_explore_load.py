@@ -99,9 +99,9 @@ def test_where_no_design_carries_the_load_none_is_recommended() -> None:
     assert {one.rejected.constraint for one in found.designs if one.rejected} == {"load vault-write"}
     assert {one.constraint: one.verdict for one in bounds(found)} == {
         "fits": "met by all designs",
-        "load api-write": "missed only by designs already rejected",
+        "load api-write": "every design that fails this requirement was already rejected for another reason",
         "load vault-write": "rejects designs",
-        "load etcd-put": "missed only by designs already rejected",
+        "load etcd-put": "every design that fails this requirement was already rejected for another reason",
     }
 
 

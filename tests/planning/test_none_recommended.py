@@ -44,7 +44,7 @@ def test_each_limit_has_one_line_with_its_count(none: Exploration) -> None:
 def test_no_line_is_longer_than_somebody_reads(none: Exploration) -> None:
     lines = advice(none.recommendation)
     assert lines[:2] == [
-        "recommended: none, no design meets all limits",
+        "recommended: none, no design meets all requirements",
         "closest design: today, which misses horizon",
     ]
     assert "worker-1's memory" in lines[2] and "within 23." in lines[2]

@@ -36,7 +36,7 @@ def checks(document: dict[str, Any]) -> list[tuple[str, bool]]:
         ("every election finished within the time limit", all(t < LATE * election for t in times)),
         ("the Raft term increased with each election", all(terms >= 1 for terms in real["terms"])),
         (
-            "simulated elections are within the same bounds",
+            "simulated elections are within the same time bounds as real ones",
             all(earliest < t < LATE * election for t in simulated),
         ),
     ]

@@ -69,7 +69,7 @@ def quantiles(sample: Sequence[float], *, seed: int = 0) -> tuple[Quantile, ...]
 
     values = np.asarray(sample, dtype=float)
     if not values.size:
-        raise ValueError("an empty sample has no quantiles")
+        raise ValueError("cannot compute percentiles of an empty sample")
     rng = np.random.default_rng(seed)
     found = np.quantile(values, QUANTILES)
     low, high = np.quantile(_resampled(values, rng), (0.025, 0.975), axis=0)

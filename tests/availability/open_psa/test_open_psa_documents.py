@@ -84,8 +84,8 @@ def test_includes_that_double_at_every_level_are_beyond_the_limits(
     for i in range(30):
         written(tmp_path, document(*[f'<include file="{i + 1}.xml"/>'] * 2), f"{i}.xml")
     written(tmp_path, document(EVENTS), "30.xml")
-    assert refusal(tmp_path / "0.xml")[1] == "has more than 500 elements, counting included files"
+    assert refusal(tmp_path / "0.xml")[1] == "the XML has more than 500 elements, counting included files"
 
 
 def test_reading_is_within_the_time_that_is_given(tmp_path: Path) -> None:
-    assert refusal(written(tmp_path, TREE), timeout=0.0)[1] == "could not be read within 0 s"
+    assert refusal(written(tmp_path, TREE), timeout=0.0)[1] == "the fault tree could not be read within 0 s"

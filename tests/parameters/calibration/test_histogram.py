@@ -87,7 +87,7 @@ def test_two_buckets_need_the_sum() -> None:
 
 
 def test_a_histogram_that_is_none_is_refused() -> None:
-    with pytest.raises(ValueError, match="increasing edges"):
+    with pytest.raises(ValueError, match="increasing bucket boundaries"):
         Histogram((0.0, 2.0, 1.0), (1, 2))
     with pytest.raises(ValueError, match="negative"):
         Histogram((0.0, 1.0, 2.0), (1, -2))

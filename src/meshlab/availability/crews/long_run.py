@@ -60,7 +60,10 @@ def between_visits(chain: Chain, values: Columns) -> tuple[Columns, Columns]:
         row = chain.rates[[home]]
         total = values[home] + (row @ found)[0]
         return total, (row @ error)[0] + (row.nnz + 2) * _ROUNDING * total
-    raise NotSolved(f"the Markov chain of {chain.states:,} states did not converge")
+    raise NotSolved(
+        "cannot compute availability with limited repair crews: "
+        f"the Markov chain of {chain.states:,} states did not converge"
+    )
 
 
 def _solvers(chain: Chain) -> Iterator[tuple[int, Solver]]:

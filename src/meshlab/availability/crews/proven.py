@@ -176,7 +176,7 @@ class _Served:
 
         def told(done: float) -> None:
             if progress:
-                progress(f"mission analysis: {done:.0%}")
+                progress(f"computing outage risk over the period: {done:.0%}")
 
         chain, up = self.chain, ~self.down
         values = np.stack([self.down.astype(float), self.breaks, chain.leaving], axis=1)

@@ -193,7 +193,9 @@ def explored(
         before = len(number)
         at = np.array([number.setdefault(name, len(number)) for name in names.tolist()], np.int64)
         if len(number) > most:
-            raise TooManyStates(f"the Markov chain has more than {most:,} states")
+            raise TooManyStates(
+                f"too many failure combinations to solve exactly: the repair model has more than {most:,} states"
+            )
         seen.append(_Seen(moves.source, at[which], moves.rate, leaving, shop.down(block), shop.steps(block)))
         new = moves.rows[first[at >= before]]
         blocks.extend(new[i : i + _BLOCK] for i in range(0, len(new), _BLOCK))

@@ -123,9 +123,12 @@ class Store:
         from meshlab.availability.diagrams.bdd_kernels import FULL, GROW, STOPPED
 
         if code == STOPPED:
-            raise Stopped("stopped before the decision diagram was complete")
+            raise Stopped("the exact availability calculation was stopped before it finished")
         if code == FULL:
-            raise TooManyNodes(f"the decision diagram needs more than {int(self.control[1])} nodes")
+            raise TooManyNodes(
+                "the fault tree is too large to solve exactly: "
+                f"the solver needs more than {int(self.control[1])} table entries"
+            )
         if code == GROW:
             self._grow(first)
 

@@ -242,7 +242,8 @@ def module_diagram(core: Circuit, limits: Limits) -> tuple[Diagram, tuple[int, .
         keep = len(came) if i == 0 else (len(came) + 1) // 2
         candidates = [order for _, order in came[:keep]]
     raise TooManyNodes(
-        f"the decision diagram of {len(core.events)} events exceeds {limits.most_nodes:,} nodes"
+        f"the fault tree is too large to solve exactly: {len(core.events)} failure events "
+        f"need more than {limits.most_nodes:,} solver table entries"
     )
 
 
@@ -276,11 +277,15 @@ def _built(core: Circuit, order: tuple[int, ...], budget: int, limits: Limits) -
             except TooManyNodes:
                 edges = dict(zip(edges, store.collect(edges.values()), strict=True))
                 if 2 * store.nodes > budget:
-                    raise TooManyNodes(f"the decision diagram needs more than {budget:,} nodes", i) from None
+                    raise TooManyNodes(
+                        f"the fault tree is too large to solve exactly within {budget:,} table entries", i
+                    ) from None
                 try:
                     edges[node] = gate_edge(store, gate.op, gate.k, [of(arg) for arg in args])
                 except TooManyNodes:
-                    raise TooManyNodes(f"the decision diagram needs more than {budget:,} nodes", i) from None
+                    raise TooManyNodes(
+                        f"the fault tree is too large to solve exactly within {budget:,} table entries", i
+                    ) from None
             for arg in gate.args:
                 uses[abs(arg)] -= 1
                 if not uses[abs(arg)] and core.is_gate(abs(arg)):

@@ -114,7 +114,7 @@ class Formula:
                 if step is not None:
                     reached[j] = step if now is None else self.either([now, step])
         held = reached[k]
-        assert held is not None, "k must not exceed the number of arguments"
+        assert held is not None, "in an at-least-k fault tree gate, k must not exceed the number of arguments"
         return held
 
 

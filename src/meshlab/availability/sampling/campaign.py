@@ -41,7 +41,7 @@ def chunks(task: Task[T], workers: int = 1, scheduler: str = "") -> Generator[T,
         There is no such scheduler, it has no workers, or they do not have meshlab.
     """
     if workers < 1:
-        raise InputError.single("--workers", f"invalid worker count {workers}", "use 1 or more")
+        raise InputError.single("--workers", f"invalid worker process count {workers}", "use 1 or more")
     if scheduler:
         from meshlab.simulate.run.cluster import spread
 

@@ -45,7 +45,7 @@ class Crews:
 
     def __post_init__(self) -> None:
         if self.count < 0 or self.inspection < 0:
-            raise InputError.single("crews", "crew count or inspection time is negative", "use 0 or more")
+            raise InputError.single("crews", "negative repair crew count or inspection time", "use 0 or more")
         if self.order is Order.SEARCH and not (self.count and self.inspection):
             raise InputError.single(
                 "crews", "repair order 'search' needs a crew count and an inspection time", "set both above 0"

@@ -76,7 +76,8 @@ class HalfWidth:
             raise InputError.single(
                 "--half-width",
                 f"invalid confidence interval width {text!r}",
-                "use an absolute unavailability such as 1e-6, or a relative width such as 10%",
+                "give the margin of error at which sampling stops, such as "
+                "10% (of the estimated downtime) or 1e-6 (a fraction of total time)",
             )
         return cls(value, relative)
 

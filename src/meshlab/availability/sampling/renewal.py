@@ -196,6 +196,6 @@ def _task(
 def _repair(name: str, repair: Distribution) -> tuple[int, tuple[float, float]]:
     if repair.kind not in _KINDS:
         raise InputError.single(
-            name, f"cannot sample a {repair.kind} repair time", f"use one of {', '.join(_KINDS)}"
+            name, f"cannot sample a {repair.kind} repair time distribution", f"use one of {', '.join(_KINDS)}"
         )
     return _KINDS[repair.kind], (repair.a, repair.b)

@@ -106,7 +106,9 @@ def checked(samples: int | None, half_width: HalfWidth | None) -> None:
     """Raises where it is not clear when to stop."""
     if (samples is None) == (half_width is None):
         raise InputError.single(
-            "sampling", "sampling needs exactly one stop rule", "set samples or a half-width"
+            "sampling",
+            "sampling needs exactly one stop rule",
+            "set either a number of samples or a half-width (the margin of error at which to stop)",
         )
     if samples is not None and samples < 1:
         raise InputError.single("--samples", f"invalid sample count {samples}", "use 1 or more")

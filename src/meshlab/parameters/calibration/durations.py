@@ -99,7 +99,7 @@ def fit_durations(measured: Sequence[Measured], prior: Prior, confidence: float 
 
     for m in measured:
         if not (0 <= m.low <= m.high and m.high > 0):
-            raise ValueError(f"invalid duration bounds: {m.low:g} to {m.high:g} s")
+            raise ValueError(f"a measurement has invalid duration bounds: {m.low:g} to {m.high:g} s")
     finite = [math.log(max(x, 1e-9)) for m in measured for x in (m.low, m.high) if 0 < x < math.inf]
     centre = math.log(prior.median)
     lows, highs = [centre - 5 * prior.doubt, *finite], [centre + 5 * prior.doubt, *finite]

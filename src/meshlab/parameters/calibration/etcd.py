@@ -58,7 +58,7 @@ def _disk(
             return
         yield _fit(name, fitted, (place,), table, meaning)
         return
-    yield NotLearnt(name, f"the scrape has no {metric}", scrape.file)
+    yield NotLearnt(name, f"the /metrics scrape has no {metric}", scrape.file)
 
 
 def _fit(
@@ -80,7 +80,8 @@ def _fit(
         ""
         if fitted.goodness.distance < 0.05
         else (
-            f"; the fit is off by {fitted.goodness.distance:.0%} at a bucket boundary, so the tail is unreliable"
+            f"; the fit is off by {fitted.goodness.distance:.0%} at a bucket boundary, "
+            "so high percentiles are unreliable"
         )
     )
     tail = Estimate(fitted.p99.low * scale, fitted.p99.mid * scale, fitted.p99.high * scale)
@@ -132,8 +133,9 @@ def _round_trips(
     tunnel = table.value("kubespan.added-latency") if topology.overlay else 0.0
     half = fitted.value.mean / 2
     scale = 0.5 * max((half - tunnel) / half, 0.5)
-    note = "; half the peer round-trip time (including processing)" + (
-        ", minus the tunnel latency" if tunnel else ""
+    note = (
+        "; one-way latency is estimated as half the round-trip time between etcd peers (including processing)"
+        + (", minus the latency that KubeSpan adds" if tunnel else "")
     )
     yield _fit(name, fitted, evidence, table, "one-way latency in seconds", scale, note)
 
@@ -148,7 +150,7 @@ def summed(histograms: Iterable[Histogram]) -> Histogram:
     """
     found = list(histograms)
     if len({h.edges for h in found}) != 1:
-        raise ValueError("the histograms have different buckets")
+        raise ValueError("the scraped histograms have different buckets and cannot be combined")
     counts = tuple(sum(column) for column in zip(*(h.counts for h in found), strict=True))
     return Histogram(found[0].edges, counts, math.fsum(h.total for h in found))
 
@@ -168,7 +170,9 @@ def _leader_changes(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[F
     place = Evidence(scrape.file, LEADER_CHANGES, changes, scrape.date, scrape.line(LEADER_CHANGES))
     if scrape.exposure < LONG_ENOUGH:
         yield NotLearnt(
-            name, f"the scrape covers only {scrape.exposure:.0f} s; a rate needs at least an hour", str(place)
+            name,
+            f"the scrape covers only {scrape.exposure:.0f} s; estimating the leader change rate needs at least an hour",
+            str(place),
         )
         return
     rate = RatePrior(0.5, 0.0).after(changes, scrape.exposure)

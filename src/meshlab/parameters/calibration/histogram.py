@@ -44,7 +44,9 @@ class Histogram:
     def __post_init__(self) -> None:
         rising = all(a < b for a, b in zip(self.edges, self.edges[1:], strict=False))
         if len(self.edges) != len(self.counts) + 1 or not rising or min(self.counts, default=0) < 0:
-            raise ValueError("a histogram needs increasing edges and one non-negative count per bucket")
+            raise ValueError(
+                "a histogram needs increasing bucket boundaries and one non-negative count per bucket"
+            )
 
     @property
     def count(self) -> int:

@@ -59,7 +59,7 @@ def check_histories(histories: Sequence[History]) -> None:
             raise InputError.single(
                 history.file,
                 f"a {timeline.origin} timeline contains no measurements",
-                "use an observed or executed timeline",
+                "use a timeline recorded from a cluster (origin: observed or executed)",
             )
         if timeline.epoch is None and timeline.origin == "observed":
             raise InputError.single(
@@ -91,7 +91,7 @@ def learn_histories(
             raise InputError.single(
                 history.file,
                 f"none of the timeline's components is in {topology.name}: {', '.join(told[:3])}",
-                "check that it was recorded on this cluster",
+                "check that the timeline was recorded on this cluster",
             )
     for machine in topology.machines:
         seen = [found for history in histories for found in _boots(history, machine.name)]
@@ -250,7 +250,7 @@ def _catch_up(
         yield NotLearnt(
             name, f"{workload} was syncing {syncing} times, but no decreasing block lag was recorded"
         )
-    for fit in _duration(name, rates, table, "catch-up periods", "blocks processed per second when behind"):
+    for fit in _duration(name, rates, table, "catch-up periods", "blockchain sync speed in blocks/second"):
         if isinstance(fit, Fit):
             old = table.rows.get(name)
             yield Fit(

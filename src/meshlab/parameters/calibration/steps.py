@@ -46,7 +46,7 @@ def learn_steps(runs: Sequence[StepRun], table: Parameters) -> Iterator[Fit]:
             raise InputError.single(
                 run.file,
                 f"the step {run.kind} ended {run.start - run.end:.3g} s before it began: the clock was set back",
-                "omit this run",
+                "omit this provisioning run from the calibration",
                 run.line,
             )
         kinds.setdefault(run.kind, []).append(run)

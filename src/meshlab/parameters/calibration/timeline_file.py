@@ -58,7 +58,7 @@ def _problems(data: dict[str, Any]) -> Iterator[tuple[Where, str]]:
         yield ("epoch",), f"epoch must be a Unix timestamp, got {epoch!r}"
     last: dict[str, tuple[float, str]] = {}
     if not isinstance(data["intervals"], list):
-        yield ("intervals",), "intervals must be a list"
+        yield ("intervals",), "the timeline's intervals must be a list"
         return
     rows = [(i, row) for i, row in enumerate(data["intervals"]) if isinstance(row, dict)]
     for index, row in sorted(rows, key=lambda r: (str(r[1].get("component")), _start(r[1]))):

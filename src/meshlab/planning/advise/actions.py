@@ -98,7 +98,7 @@ def _bring_back(topology: Topology, parameters: Parameters, now: Situation, comp
     return Action(
         "bring-back",
         f"bring back {component}",
-        f"the data on {joined(back)} is intact: a short catch-up, no membership change",
+        f"the data on {joined(back)} is intact: only a short Raft catch-up is needed",
         tuple(steps),
         exposure(parts, now.breakers),
         then.margin,

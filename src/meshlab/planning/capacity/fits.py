@@ -57,7 +57,7 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
         found += _storage(machine, loads, needs)
         if machine.cores:
             pods, most = float(len(loads) + SYSTEM_PODS[machine.role]), float(min(110, 10 * machine.cores))
-            reason = "" if pods <= most else f"{machine.name} needs {pods:g} pods, its limit is {most:g}"
+            reason = "" if pods <= most else f"{machine.name} needs {pods:g} pods, its pod limit is {most:g}"
             found.append(Fit(machine.name, "pods", pods, most, pods <= most, reason))
         found += _writes(machine, loads, topology, needs, media)
         found[begin:] = [_as_stated(machine, fit) for fit in found[begin:]]

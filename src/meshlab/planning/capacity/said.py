@@ -25,7 +25,7 @@ class Room:
         """Everything fits only where everything was held against something."""
         if self.short:
             return f"does not fit: {'; '.join(self.short)}"
-        return "no shortfall found, but some inputs are unknown" if self.unknown else "everything fits"
+        return "no shortfall found, but some sizing inputs are unknown" if self.unknown else "everything fits"
 
 
 def lacking(fits: Iterable[Fit], resources: Iterable[Resource]) -> tuple[Fit | Resource, ...]:

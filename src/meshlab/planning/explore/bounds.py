@@ -31,7 +31,11 @@ class Bound:
         """Whether it binds: whether it rejects a design."""
         if self.rejects:
             return "rejects designs"
-        return "missed only by designs already rejected" if self.missing else "met by all designs"
+        return (
+            "every design that fails this requirement was already rejected for another reason"
+            if self.missing
+            else "met by all designs"
+        )
 
 
 def bounds(found: Exploration) -> tuple[Bound, ...]:
@@ -39,7 +43,7 @@ def bounds(found: Exploration) -> tuple[Bound, ...]:
     asked, none = found.limits, float("inf")
     words = {"fits": "every workload fits on its machine"}
     if any(miss.constraint == "price" for one in found.designs for miss in one.missed):
-        words["price"] = "adds no item with an unknown price"
+        words["price"] = "the design adds no item with an unknown price"
     if found.load:
         for kind in found.today.measures.latency:
             words[f"load {kind}"] = f"sustains {found.load:,g} requests per second"

@@ -51,7 +51,7 @@ def over_zones(topology: Topology, count: int) -> Topology:
         raise InputError.single(
             f"zones={count}",
             f"site {site} has only {len(zones)} zones",
-            "omit this value, or add zones to the site in the spec",
+            "omit this --vary value, or add zones to the site in the spec",
         )
     changed = topology
     for position, machine in enumerate(topology.control_plane):

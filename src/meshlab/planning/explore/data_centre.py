@@ -27,7 +27,7 @@ def vault_on(topology: Topology, role: str) -> Topology:
             raise InputError.single(
                 f"vault={role}",
                 f"Vault's {len(group.voters)} pods need one node each",
-                "add nodes or omit this value",
+                "add nodes or omit this value from --vary",
             )
         names = tuple(m.name for m in machines[: len(group.voters)])
         changed = changed.with_component(replace(group, voters=names))

@@ -47,8 +47,8 @@ def designs(
     if count > MOST:
         raise InputError.single(
             "--vary",
-            f"{count:,} combinations exceed the limit of {MOST:,}",
-            "vary fewer dimensions or values",
+            f"{count:,} combinations exceed the limit of {MOST:,} designs per search",
+            "pass fewer dimensions or values to --vary",
         )
     now = {name: DIMENSIONS[name].today(topology) or DIMENSIONS[name].values[0] for name in varied}
     said = [name for name in varied if _says_more(name, now[name], topology)]

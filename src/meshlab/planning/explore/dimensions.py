@@ -148,7 +148,7 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
             chosen[name] = tuple(dict.fromkeys((*chosen.get(name, ()), *found)))
     for name in chosen:
         if DIMENSIONS[name].today(topology) is None:
-            hint = "omit this dimension"
+            hint = "omit this dimension from --vary"
             problems.append(
                 Problem(f"--vary {name}", 0, 0, f"this dimension does not apply to {topology.name}", hint)
             )

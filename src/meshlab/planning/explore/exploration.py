@@ -173,7 +173,9 @@ def explore(
     asked = asked or Limits()
     if not 0 <= load < float("inf"):
         raise InputError.single(
-            "--load", f"must be finite and at least 0, got {load:g}", "for example --load 200"
+            "--load",
+            f"the request rate must be finite and at least 0, got {load:g}",
+            "for example --load 200",
         )
     _answerable(topology, service)
     if apart := [machine.name for machine in topology.machines if stranded(topology, machine)]:

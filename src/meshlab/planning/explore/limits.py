@@ -109,7 +109,7 @@ def missed(
     for what, count in measures.unpriced.items():
         there = today.unpriced.get(what, 0.0)
         if count > there:
-            words = f"cost unknown: adds {count - there:g} of an unpriced item ({what})"
+            words = f"cost unknown: the design adds {count - there:g} of an unpriced item ({what})"
             found.append(Rejected("price", count, there, words, count / there - 1 if there else float("inf")))
     for checks in (_overloads(measures), _checks(measures, asked)):
         out = sorted((pair for pair in checks if pair[0] > 0), key=lambda pair: -pair[0])

@@ -190,7 +190,7 @@ def recommend(
     allowed = [i for i, why in enumerate(out) if why is None and (i == today or i != base)]
     if not allowed:
         near = _nearest(designs, measured, misses)
-        return Recommendation(None, "no design meets all limits", None, (), _CHEAPEST, near)
+        return Recommendation(None, "no design meets all requirements", None, (), _CHEAPEST, near)
     losses = [_loss(m, measured[base], services, asked) for m in measured]
     missed = out[today]
     if missed is not None:
@@ -198,9 +198,11 @@ def recommend(
         chosen = min(
             harmless or allowed, key=lambda i: (round(measured[i].cost_mid), -options[i].saved_in_all.mid, i)
         )
-        rule, why = _CHEAPEST, f"the current design misses a limit: {missed.reason}"
+        rule, why = _CHEAPEST, f"the current design misses a requirement: {missed.reason}"
         if not harmless:
-            why += f"; every design within the limits has a regression, in this case: {losses[chosen]}"
+            why += (
+                f"; every design that meets the requirements has a regression, in this case: {losses[chosen]}"
+            )
     else:
         rule = _MOST_FOR_THE_MONEY
         better = [
@@ -221,7 +223,7 @@ def recommend(
             why = "it gives the best uptime per dollar without regressions"
         else:
             chosen = today
-            why = "no other design within the limits reliably reduces downtime without regressions"
+            why = "no other design that meets the requirements reliably reduces downtime without regressions"
     if chosen == today:  # it buys nothing, whatever its spec leaves out
         options[today] = replace(options[base], design=designs[today].name)
     others = _alternatives(designs, measured, out, options, losses, base if chosen == today else chosen)
@@ -252,10 +254,11 @@ def _nearest(
 
 
 _CHEAPEST = (
-    "if the current design misses a limit, pick the cheapest that meets all, without regressions if possible"
+    "if the current design misses a requirement, pick the cheapest design that meets them all, "
+    "without regressions if possible"
 )
 _MOST_FOR_THE_MONEY = (
-    f"a candidate meets all limits, is Pareto-optimal, saves at least {MATERIAL:g} minute of downtime per year "
+    f"a candidate meets all requirements, is Pareto-optimal, saves at least {MATERIAL:g} minute of downtime per year "
     f"(summed over services), beats the current design in {SURE:.0%} of samples, and has no regressions (lower "
     f"availability, a resource running out sooner, or a p99 over {SLOWER - 1:.0%} slower unless --max-latency allows "
     "it). Candidates at no extra cost rank first, by downtime saved; the rest by downtime saved per dollar"

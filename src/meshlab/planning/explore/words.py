@@ -142,7 +142,7 @@ def _bought(buys: Option) -> list[str]:
     if abs(buys.saved_in_all.mid) < 0.05:
         return [*lines, "same downtime as the current design"]
     if buys.per_dollar is not None:
-        lines.append(f"saves {buys.per_dollar:.2g} minutes of total annual downtime per monthly dollar")
+        lines.append(f"saves {buys.per_dollar:.2g} minutes of downtime per year for each extra USD per month")
     return [*lines, f"less downtime than the current design in {buys.sure:.0%} of samples"]
 
 

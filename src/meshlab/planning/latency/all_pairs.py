@@ -59,7 +59,7 @@ def all_pairs(direct: Matrix, *, threads: int = 0) -> Matrix:
     if direct.shape != (count, count) or count == 0:
         raise ValueError(f"delays must be a non-empty square matrix, got shape {direct.shape}")
     if not (direct >= 0).all():
-        raise ValueError("delays must be non-negative numbers")
+        raise ValueError("network delays must be non-negative numbers")
     size = -(-count // TILE) * TILE
     delay = np.full((size, size), np.inf)
     delay[:count, :count] = direct

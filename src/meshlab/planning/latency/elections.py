@@ -129,11 +129,13 @@ def _against(heartbeat: float, election: float, trip: float, served: float) -> s
     if served < 1:
         return f"no leader within a minute in {1 - served:.1%} of the failovers"
     if heartbeat < 0.5 * trip:
-        return f"heartbeat interval is below half the {trip * 1000.0:.0f} ms round-trip time"
+        return f"heartbeat interval is below half the {trip * 1000.0:.0f} ms round-trip time between voters"
     if heartbeat > max(0.1, 1.5 * trip):
-        return f"heartbeat interval is above 1.5 times the {trip * 1000.0:.0f} ms round-trip time"
+        return (
+            f"heartbeat interval is above 1.5 times the {trip * 1000.0:.0f} ms round-trip time between voters"
+        )
     if election < 10 * trip:
-        return f"election timeout is below 10 times the {trip * 1000.0:.0f} ms round-trip time"
+        return f"election timeout is below 10 times the {trip * 1000.0:.0f} ms round-trip time between voters"
     if election < 5 * heartbeat:
         return "election timeout is below 5 heartbeat intervals"
     return ""

@@ -65,7 +65,7 @@ def _threads(client: Any, address: str) -> list[int]:
         client.wait_for_workers(1, timeout=_PATIENCE)
     except TimeoutError:
         raise InputError.single(
-            "--scheduler", f"the scheduler at {address} has no workers", "run `dask worker ADDRESS`"
+            "--scheduler", f"the Dask scheduler at {address} has no workers", "run `dask worker ADDRESS`"
         ) from None
     try:
         versions = client.run(_version)

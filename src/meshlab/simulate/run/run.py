@@ -70,7 +70,9 @@ def simulate(
     True
     """
     if replicates < 1 or workers < 1:
-        raise InputError.single("simulate", f"replicates ({replicates}) and workers ({workers}) must be >= 1")
+        raise InputError.single(
+            "simulate", f"replicates ({replicates}) and worker processes ({workers}) must be >= 1"
+        )
     check_scenario(scenario, topology)
     table = (parameters or Parameters.defaults()).joined(topology)
     timelines: list[Timeline] = []

@@ -96,9 +96,13 @@ class _Reader:
         self._unknown_keys(root, _KEYS, ())
         horizon = self.duration(root, "horizon", ()) if "horizon" in root else 0.0
         if "horizon" not in root:
-            self.problem((), "'horizon' is missing in the scenario", "add it, for example horizon: 30m")
+            self.problem(
+                (), "'horizon' is missing in the scenario", "add the time to simulate, as in horizon: 30m"
+            )
         elif horizon == 0.0 and not self.problems:
-            self.problem(("horizon",), "the horizon must be positive", "for example horizon: 30m")
+            self.problem(
+                ("horizon",), "the horizon (simulated time) must be positive", "for example horizon: 30m"
+            )
         faults: list[Fault] = []
         places: list[tuple[str | int, ...]] = []
         listed = root.get("faults") or []
@@ -182,7 +186,11 @@ class _Reader:
         stagger = self.duration(item, "stagger", path) if "stagger" in item else 0.0
         keys = [key for key in (kind, "machine") if key in item]
         if "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
-            self.problem((*path, "stagger"), "'stagger' needs several targets", "for example $worker.all")
+            self.problem(
+                (*path, "stagger"),
+                "'stagger' needs several targets to fail in turn",
+                "for example $worker.all",
+            )
         faults: list[Fault] = []
         for values in product(*(self._select(item[key], (*path, key)) for key in keys)):
             fields = KINDS[kind].read(_Item({**item, **dict(zip(keys, values, strict=True))}, path, self))

@@ -91,9 +91,9 @@ class VaultProcesses:
             await self._start_keeper()
         await asyncio.gather(*(self.start_member(i) for i in range(len(self.names))))
         await self._until(self._initialised, 30, "the first Vault pod was not initialised")
-        await self._until(self._joined, 60, "the other pods did not join")
+        await self._until(self._joined, 60, "the other Vault pods did not join")
         if promoted:
-            await self._until(self._all_vote, 90, "the other pods were not promoted to voters")
+            await self._until(self._all_vote, 90, "the other Vault pods were not promoted to voters")
 
     async def start_member(self, i: int) -> None:
         host, name = self.hosts[i], self.names[i]

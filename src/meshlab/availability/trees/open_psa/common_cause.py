@@ -25,7 +25,9 @@ def common_causes(
     found = (names.events.find(text(one, "name"), group.scope, "event") for one in members(element))
     failing = [one.name for one in found if one]
     if len(failing) < 2:
-        raise wrong(element, f"group {group.name!r} has {len(failing)} members", "add at least two")
+        raise wrong(
+            element, f"common-cause group {group.name!r} has {len(failing)} members", "add at least two"
+        )
     total, factors, last = None, {}, _first_level(model, len(failing)) - 1
     for part in parts(element):
         if part.tag == "distribution":
@@ -33,10 +35,14 @@ def common_causes(
         for factor in parts(part) if part.tag == "factors" else [part] if part.tag == "factor" else []:
             last = whole(factor, "level") if text(factor, "level") else last + 1
             if last in factors:
-                raise wrong(factor, f"duplicate factor for level {last}", "keep one per level")
+                raise wrong(factor, f"duplicate common-cause factor for level {last}", "keep one per level")
             factors[last] = expressions.probability(only(factor), group.scope)
     if total is None:
-        raise wrong(element, f"group {group.name!r} has no distribution", "add the members' probability")
+        raise wrong(
+            element,
+            f"common-cause group {group.name!r} has no distribution",
+            "add a <distribution> with the members' failure probability",
+        )
     try:
         return spread(failing, shares(model, len(failing), factors), total)
     except ValueError as error:
@@ -80,11 +86,11 @@ def shares(model: str, members: int, factors: Mapping[int, float]) -> dict[int, 
         case "alpha-factor":
             total = fsum(k * factor for k, factor in factors.items())
             if not total:
-                raise ValueError("all factors are 0")
+                raise ValueError("all factors are 0; at least one <factor> must be positive")
             return {k: k * a / total / comb(members - 1, k - 1) for k, a in sorted(factors.items())}
         case _:
             if not isclose(fsum(factors.values()), 1, abs_tol=1e-4):
-                raise ValueError("the factors must add up to 1")
+                raise ValueError("the common-cause factors must add up to 1")
             return dict(sorted(factors.items()))
 
 

@@ -33,7 +33,9 @@ class Deadline:
         """Raises InputError when it has passed."""
         if self.left < 0:
             raise InputError.single(
-                file, f"could not be read within {duration(self._seconds)}", "increase --timeout"
+                file,
+                f"the fault tree could not be read within {duration(self._seconds)}",
+                "increase --timeout",
             )
 
 
@@ -83,7 +85,7 @@ class _Including:
             if self._elements > self._limits.values:
                 raise beyond(
                     element.file,
-                    f"has more than {self._limits.values} elements, counting included files",
+                    f"the XML has more than {self._limits.values} elements, counting included files",
                     "values",
                     element.line,
                 )

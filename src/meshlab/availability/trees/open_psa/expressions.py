@@ -89,7 +89,7 @@ class Expressions:
         name = text(reference, "name")
         found = self._names.parameter(name, scope)
         if found is None:
-            raise wrong(reference, f"parameter {name!r} is used but not defined", "define it")
+            raise wrong(reference, f"parameter {name!r} is used but not defined", "add a <define-parameter>")
         _same_unit(reference, text(found.element, "unit"))
         return found
 

@@ -61,7 +61,7 @@ def read_open_psa(path: Path, top: str | None = None) -> FaultTree:
     trees = fault_trees([path], top)
     if len(trees) > 1:
         tops = ", ".join(tree.top for tree in trees[:5])
-        raise InputError.single(path, f"found {len(trees)} top gates ({tops}, …)", "select one with top=")
+        raise InputError.single(path, f"found {len(trees)} top gates ({tops}, …)", "select a gate with top=")
     return trees[0]
 
 

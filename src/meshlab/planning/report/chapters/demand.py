@@ -56,7 +56,7 @@ def latency(a: Answers, s: Sources) -> Section:
         Figure("latency", ("Request latency by hop",)),
         Table(
             ("End-to-end request latency, ", *load(a, s)),
-            ("request", "p50", "p95", "p99", "slowest hop", "share of mean", "saturates at"),
+            ("request", "p50", "p95", "p99", "slowest hop", "share of mean latency", "saturates at"),
             tuple(rows),
         ),
     ]
@@ -271,7 +271,7 @@ def recovery(a: Answers, s: Sources) -> Section | None:
         )
     table = Table(
         ("Time to catch up, from the end of an outage or the loss of a disk",),
-        ("workload", "after", "time (p05 to p95)", "method", "risk that replay never catches up"),
+        ("workload", "after", "time (p05 to p95)", "method", "risk that block replay never catches up"),
         tuple(rows),
     )
     return Section("Recovery time", (table,))

@@ -61,7 +61,7 @@ def _limits(limits: Iterable[Bound], basis: Basis) -> Table:
     ]
     return Table(
         ("Limits applied to every design",),
-        ("limit", "requirement", "designs that miss it", "rejected by it", "miss only this", "verdict"),
+        ("limit", "requirement", "designs failing it", "rejected for it", "failing only it", "verdict"),
         _rows(rows, basis),
     )
 
@@ -78,7 +78,7 @@ def _rejected(found: Exploration, basis: Basis) -> list[Table]:
     caption = f"{len(rows)} of {len(found.designs)} designs are rejected"
     if len(rows) > MOST_ROWS:
         caption += f"; showing the first {MOST_ROWS}"
-    headings = ("design", "rejected by", "reason", "also misses")
+    headings = ("design", "rejected by", "reason", "other requirements missed")
     return [Table(numbered(caption, basis), headings, _rows(rows[:MOST_ROWS], basis))]
 
 

@@ -121,7 +121,7 @@ def margin(a: Answers, s: Sources) -> Section:
         )
     table = Table(
         ("Raft groups with nothing down",),
-        ("group", "voters up", "quorum", "can lose", "single points of failure", "their failure rate"),
+        ("group", "voters up", "quorum", "spare voters", "single points of failure", "their failure rate"),
         tuple(rows),
     )
     return Section("Quorum margin", (table,))

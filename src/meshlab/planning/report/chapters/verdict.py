@@ -233,13 +233,16 @@ def which(a: Answers, found: Exploration, s: Sources) -> Row:
     if advice.design is None:
         out = " and ".join(f"{n} by {limit}" for limit, n in rejected_by(found).items())
         near = advice.nearest
-        text = f"None of {count} designs meets all limits (rejected: {out})"
+        text = f"None of {count} designs meets all requirements (rejected: {out})"
         if near is not None:
             misses = f"misses {' and '.join(near.misses)}: {'; '.join(near.reasons)}"
             text += f". Closest: {phrase(found, found[near.design])}, which {misses}"
         mark = "✖ none"
     elif advice.design == found.today.design.name:
-        text, mark = f"Of {count} designs, none is reliably better value", "● as it is"
+        text, mark = (
+            f"Of {count} designs, none is reliably better value than the current design",
+            "● as it is",
+        )
     else:
         text, mark = f"{phrase(found, found[advice.design])}, out of {count} designs", "▲ another"
     line = numbered(text[:1].upper() + text[1:], basis)

@@ -22,7 +22,9 @@ class Narrow(OfPaths):
     def read(self, item: Item) -> dict[str, Any] | None:
         ends = item.values[self.name]
         if not isinstance(ends, list) or len(ends) != 2:
-            item.problem(self.name, "'narrow' needs two endpoints", "write narrow: [us-east-1, dc-1]")
+            item.problem(
+                self.name, "'narrow' (MTU black hole) needs two endpoints", "write narrow: [us-east-1, dc-1]"
+            )
             return None
         return {"groups": ((str(ends[0]),), (str(ends[1]),))}
 

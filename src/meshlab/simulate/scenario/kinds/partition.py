@@ -22,7 +22,7 @@ class Partition(OfPaths):
             near = "; did you mean 'forward'?" if direction in ("one-way", "forwards") else ""
             item.problem("direction", f"direction must be both or forward, got {direction!r}{near}")
         if direction == "forward" and len(groups) != 2:
-            item.problem(self.name, "a one-way partition needs two sides", "name two groups")
+            item.problem(self.name, "a one-way partition needs two sides", "name two groups of machines")
         return {"groups": groups, "direction": "forward" if direction == "forward" else "both"}
 
     def _groups(self, item: Item) -> tuple[tuple[str, ...], ...]:
@@ -30,7 +30,7 @@ class Partition(OfPaths):
         if not isinstance(given, list) or len(given) < 2:
             item.problem(
                 self.name,
-                "a partition needs at least two groups",
+                "a partition needs at least two groups of machines",
                 "write partition: [[us-east-1], [dc-1]]",
             )
             return ()

@@ -20,7 +20,7 @@ class Remove(OfMembers):
         if fault.machine:
             yield from super().clashes(fault, topology)
         else:
-            yield "'remove' needs the member to remove", "add machine: MACHINE"
+            yield "'remove' needs the member to remove from the Raft group", "add machine: MACHINE"
 
     def strike(self, fault: Given, topology: Topology, effects: Effects) -> None:
         (member,) = self.members(fault, topology)

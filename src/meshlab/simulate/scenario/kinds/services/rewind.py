@@ -22,7 +22,9 @@ class Rewind(FaultKind):
     def read(self, item: Item) -> dict[str, Any] | None:
         if "by" not in item.values:
             item.problem(
-                "", "'rewind' needs 'by', the age of the node's last saved state", "for example by: 4d"
+                "",
+                "'rewind' needs 'by', the age of the blockchain node's last saved state",
+                "for example by: 4d",
             )
             return None
         fields = super().read(item)
