@@ -188,8 +188,8 @@ class _Reader:
         if "stagger" in item and not any(is_selector(item[key]) and ".all" in item[key] for key in keys):
             self.problem(
                 (*path, "stagger"),
-                "'stagger' needs several targets to fail in turn",
-                "for example $worker.all",
+                "'stagger' is the delay between machines, but this fault has only one target",
+                "select all machines of a role, as in `restart: $worker.all`",
             )
         faults: list[Fault] = []
         for values in product(*(self._select(item[key], (*path, key)) for key in keys)):

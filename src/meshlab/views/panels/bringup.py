@@ -269,7 +269,7 @@ class BringUpPanel(Panel):
             return f"The run uses this kernel's clients and stops with it. {safe}"
         if not (command := self.hold_command()):
             return ADVICE
-        return f"The run does not depend on the kernel. {safe}\nTo pause it from a terminal: {command}"
+        return f"The run continues without the Jupyter kernel. {safe}\nTo pause it from a terminal: {command}"
 
     def regions(self) -> dict[str, str]:
         return {"meshlab-preview-box": "Step preview", "meshlab-log-box": "Run log, newest first"}

@@ -122,7 +122,7 @@ def _instance(
         zone = f"{region}{_letter(resources, subnets[0])}"
         doubts += (f"zone: the subnet has no zone; assuming {zone} for all of {subnets[0].called}",)
     if len(set(zones)) > 1:
-        doubts += (f"zone: {where} is in one of {', '.join(sorted(set(zones)))}; {zone} is assumed",)
+        doubts += (f"zone: the subnets of {where} span {', '.join(sorted(set(zones)))}; assuming {zone}",)
     said |= _place(region, zone, where, machines)
     if address := address_of(one.text("private_ip")):
         said["address"] = address
