@@ -45,6 +45,7 @@ settings.register_profile(
 settings.load_profile("meshlab")
 
 ROOT = Path(__file__).parent
+SLOW = {ROOT / line for line in (ROOT / "slow.txt").read_text().splitlines() if not line.startswith("#")}
 LONGEST_FIRST = (
     "notebooks/test_embedded.py",
     "provision/roads/test_bring_up_and_destroy.py",
@@ -59,7 +60,15 @@ LONGEST_FIRST = (
     "emulate/kubernetes/test_faults.py",
     "emulate/test_vault.py",
     "emulate/test_etcd.py",
+    "incident/causes/test_joined.py",
+    "project/test_scripts.py",
 )
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Mark the tests of slow files as long."""
+    if item.path in SLOW:
+        item.add_marker(pytest.mark.long)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

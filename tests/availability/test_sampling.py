@@ -232,7 +232,11 @@ def test_a_half_width_is_absolute_or_a_share() -> None:
 
 @pytest.mark.parametrize(
     ("how", "said"),
-    [({}, "stop rule"), ({"samples": 0}, "sample count 0"), ({"samples": 9, "workers": 0}, "process count 0")],
+    [
+        ({}, "stop rule"),
+        ({"samples": 0}, "sample count 0"),
+        ({"samples": 9, "workers": 0}, "process count 0"),
+    ],
 )
 def test_sampling_that_makes_no_sense_is_bad_input(how: dict[str, int], said: str) -> None:
     with pytest.raises(InputError, match=said):

@@ -237,7 +237,7 @@ READERS: dict[str, tuple[str, Callable[[Path], object]]] = {
     "case": ("incident/case.json", lambda path: noted(path.parent)),
     "collection": (
         "manifest.json",
-        lambda path: BEGINS.match(raw := path.read_bytes()) and lacking("m", [raw]),
+        lambda path: BEGINS.match(raw := path.read_bytes()) and lacking(path.name, [raw]),
     ),
     "calibration": ("calibration.json", lambda path: with_file(Parameters(), path)),
 }

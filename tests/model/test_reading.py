@@ -253,9 +253,7 @@ def test_a_merged_map_keeps_its_own_keys_and_the_places_of_the_others() -> None:
 def test_xml_that_nests_without_end_or_defines_entities_is_refused() -> None:
     refused(lambda: parse_xml(b"<a>" * 300, "f.xml"), "nests deeper than 100 elements")
     refused(lambda: parse_xml(b"<!DOCTYPE a [<!ENTITY b 'c'>]><a/>", "f.xml"), "entity 'b'")
-    refused(
-        lambda: parse_xml(b"<?xml version='1.0' encoding='utf-7'?><a/>", "f.xml"), "unsupported encoding"
-    )
+    refused(lambda: parse_xml(b"<?xml version='1.0' encoding='utf-7'?><a/>", "f.xml"), "unsupported encoding")
     refused(lambda: parse_xml(b"", "f.xml"), "not XML")
 
 

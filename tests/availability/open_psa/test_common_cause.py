@@ -62,7 +62,10 @@ def test_each_model_shares_out_a_members_probability(
         (group("phi-factor", {1: 0.5, 2: 0.2}), "group 'pumps': the common-cause factors must add up to 1"),
         (group("gamma", {1: 0.5}), "unsupported common-cause model 'gamma'"),
         (group("MGL", {2: 1.5}), "1.5 is not a probability between 0 and 1"),
-        (group("MGL", {2: 0.1}).replace("distribution", "label"), "common-cause group 'pumps' has no distribution"),
+        (
+            group("MGL", {2: 0.1}).replace("distribution", "label"),
+            "common-cause group 'pumps' has no distribution",
+        ),
     ],
 )
 def test_a_group_that_says_too_little_or_nonsense_is_refused(said: str, message: str, tmp_path: Path) -> None:

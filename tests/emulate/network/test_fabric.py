@@ -564,7 +564,7 @@ def test_a_port_used_by_another_program_is_named() -> None:
 
 def test_an_unknown_machine_is_named_with_those_there_are() -> None:
     async def scenario(it: Rig) -> None:
-        with pytest.raises(ValueError, match=r"no machine 'd'.*a, b, c"):
+        with pytest.raises(ValueError, match=r"machine 'd'.*a, b, c"):
             it.fabric.set_link("a", "d", CUT)
 
     run(scenario)

@@ -303,10 +303,7 @@ def test_etcd_on_machines_of_its_own_is_said_and_not_taken_for_the_masters(tmp_p
     listed = import_design(file).topology
 
     for topology in (drawn, listed):
-        assert (
-            sum("separate etcd" in gap for part in topology.components for gap in part.gaps)
-            == 1
-        )
+        assert sum("separate etcd" in gap for part in topology.components for gap in part.gaps) == 1
     assert [machine.name for machine in listed.machines] == ["m1", "w1"]
     assert any("lb1" in line for line in listed.left_out)
 

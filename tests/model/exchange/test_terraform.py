@@ -131,9 +131,7 @@ def test_what_a_plan_ties_through_a_local_value_is_told_as_left_out() -> None:
         "configuration": {"root_module": {"resources": configuration}},
     }
     (told,) = read(json.dumps(plan)).left_out
-    assert (
-        "aws_instance.worker: vpc_security_group_ids is local.groups," in told
-    )
+    assert "aws_instance.worker: vpc_security_group_ids is local.groups," in told
 
 
 def test_what_a_module_gets_from_another_ties_resources_too() -> None:

@@ -28,10 +28,7 @@ def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_
     assert len(few) == len(many)
     assert "found in lyon: 60 workers (worker-0, worker-1, worker-2 and 57 more)" in many
     assert any(line.startswith("left out: design.mmd:") and "Tape robot" in line for line in many)
-    assert any(
-        "worker-0, worker-1, worker-2 and 57 more, address: not specified" in line
-        for line in many
-    )
+    assert any("worker-0, worker-1, worker-2 and 57 more, address: not specified" in line for line in many)
 
 
 @pytest.mark.parametrize(
@@ -40,7 +37,10 @@ def test_a_person_reads_each_assumption_once_however_many_machines_it_is_of(tmp_
         ("nat: not specified; assuming the machine is behind NAT", ("nat",)),
         ("role: the design does not say; a worker is assumed", ("role",)),
         ("zone: the design names none; us-east-1a is assumed", ("zone",)),
-        ("cores: the design gives no cores or memory; assumed as in meshlab's reference cluster", ("cores", "memory")),
+        (
+            "cores: the design gives no cores or memory; assumed as in meshlab's reference cluster",
+            ("cores", "memory"),
+        ),
     ],
 )
 def test_gaps_are_understood_in_current_and_released_wording(gap: str, fields: tuple[str, ...]) -> None:
