@@ -127,7 +127,7 @@ def _break(topology: Topology, target: Target, state: Path, output: Path, say: S
     def progress(now: float, end: float, silent: str) -> None:
         if silent and now < CALM_S and not waited:
             waited.append(now)
-            say(f"  waiting to inject the fault: some probes get no response; this host may be too busy")
+            say("  waiting to inject the fault: some probes get no response; this host may be too busy")
         if now >= CALM_S and not killed:
             killed.append(now)
             say(f"  {Control.of(state).call('/fault', {'fault': 'fail', 'component': VICTIM})['text']}")
