@@ -67,7 +67,7 @@ def test_snapshot_names_a_file_only_in_a_recovery() -> None:
 def test_capacity_hides_distant_limits(meshlab: Callable[..., Done]) -> None:
     words = ("capacity", "reference", "--samples", "100")
     brief, full = meshlab(*words).stdout, meshlab(*words, "--verbose").stdout
-    hidden = int(re.findall(r"(\d+) limits", brief)[0])
+    hidden = int(re.findall(r"(\d+) .*--verbose", brief)[0])
     assert len(re.findall(r"\d%", full)) - len(re.findall(r"\d%", brief)) == hidden > 0
 
 

@@ -113,5 +113,5 @@ def test_a_gamma_distribution_has_its_mean_shape_and_quantiles_and_comes_back_fr
     assert gamma.scaled(0.5) == Distribution.gamma(2.0, 2.0)
     assert parse_distribution(write_distribution(gamma)) == gamma
     assert distribution({"mean": "4s", "shape": 2.0}) == gamma
-    with pytest.raises(ValueError, match="not a distribution"):
+    with pytest.raises(ValueError, match=r"non-negative.*b=0\.0"):
         Distribution.gamma(1.0, 0.0)
