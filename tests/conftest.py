@@ -40,7 +40,10 @@ os.environ["MESHLAB_PUBLISHED"] = "ghcr.io/siderolabs/installer:v1.13.10"
 os.environ["SOURCE_DATE_EPOCH"] = "1796083200"
 # Explaining a failure traces every line of every example, which makes parsing a spec twenty times slower.
 settings.register_profile(
-    "meshlab", deadline=None, phases=[phase for phase in Phase if phase is not Phase.explain]
+    "meshlab",
+    deadline=None,
+    derandomize=True,
+    phases=[phase for phase in Phase if phase is not Phase.explain],
 )
 settings.load_profile("meshlab")
 

@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from ruamel.yaml import YAML
 
@@ -182,6 +182,8 @@ SIGNS = st.sampled_from([*" :#-'\"\\\n.e1_x[&~\x85\ud7ff\ufeff", "0", "no", "nul
 TEXTS = st.lists(SIGNS, max_size=5).map("".join) | st.text(max_size=5)
 
 
+@example(":...", 0.0)
+@example("and so on...", 0.0)
 @given(TEXTS, st.floats(allow_nan=False) | st.integers() | st.booleans())
 def test_every_text_and_number_is_written_so_that_both_versions_of_yaml_read_it_back(
     text: str, number: float

@@ -16,7 +16,8 @@ def written(value: Any, *, style: str | None = None) -> str:
     import yaml
 
     how = {"default_flow_style": False, "sort_keys": False, "allow_unicode": True, "width": WIDTH}
-    return str(yaml.dump(value, Dumper=_dumper(), default_style=style, **how)).removesuffix("...\n")
+    text = str(yaml.dump(value, Dumper=_dumper(), default_style=style, **how))
+    return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
 @cache
