@@ -25,7 +25,7 @@ from pathlib import Path
 
 from common import Document, Row, best, options, said
 
-from meshlab.incident.evidence.ingest import Ingested, ingest
+from meshlab.incident.store.ingest import Ingested, ingest
 
 RUNS = 2
 LINES, SMALL_LINES = 4_000_000, 6_000

@@ -11,12 +11,12 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from meshlab.incident.causes.faults import chains, etcd, kubernetes, machines, network, vault
-from meshlab.incident.causes.faults.interface import Fault
-from meshlab.incident.causes.faults.played import PLAYED, Played
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.watched import word_of
-from meshlab.incident.explain.candidates import candidates
+from meshlab.incident.catalogue import chains, etcd, kubernetes, machines, network, vault
+from meshlab.incident.catalogue.interface import Fault
+from meshlab.incident.catalogue.played import PLAYED, Played
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.watched import word_of
 from meshlab.model.spec import reference
 
 PAGE = Path(__file__).parents[1] / "docs" / "faults.md"

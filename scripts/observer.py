@@ -19,15 +19,15 @@ from statistics import median
 import numpy as np
 
 from meshlab.incident.cases import NOTHING, Truth, cases_in, noted
-from meshlab.incident.causes.faults.played import BEHIND
-from meshlab.incident.causes.watched import word_of
-from meshlab.incident.explain.candidates import Candidate, candidates
-from meshlab.incident.explain.explain import staged
-from meshlab.incident.explain.likelihood import Seen, seen
-from meshlab.incident.explain.looks import ANSWERED, SIGNS, Looks, sorts_of
-from meshlab.incident.explain.scores import Scales, Score
-from meshlab.incident.explain.search import Search
-from meshlab.incident.explain.window import Window, with_parts, without_stalls
+from meshlab.incident.catalogue.played import BEHIND
+from meshlab.incident.rank.simulation.candidates import Candidate, candidates
+from meshlab.incident.rank.simulation.explain import staged
+from meshlab.incident.rank.simulation.likelihood import Seen, seen
+from meshlab.incident.rank.simulation.looks import ANSWERED, SIGNS, Looks, sorts_of
+from meshlab.incident.rank.simulation.scores import Scales, Score
+from meshlab.incident.rank.simulation.search import Search
+from meshlab.incident.rank.simulation.window import Window, with_parts, without_stalls
+from meshlab.incident.rank.watched import word_of
 from meshlab.incident.record import Incident
 from meshlab.model import State, Topology
 from meshlab.parameters import Parameters

@@ -15,6 +15,35 @@ from types import CodeType, ModuleType
 from typing import Any
 
 MOVED = {
+    "meshlab.incident.causes": "meshlab.incident.rank",
+    "meshlab.incident.causes.faults": "meshlab.incident.catalogue",
+    "meshlab.incident.condition": "meshlab.incident.advise.condition",
+    "meshlab.incident.evidence.beside": "meshlab.incident.parse.parallel",
+    "meshlab.incident.evidence.blocks": "meshlab.incident.parse.blocks",
+    "meshlab.incident.evidence.careful": "meshlab.incident.parse.tolerant",
+    "meshlab.incident.evidence.clocks": "meshlab.incident.clocks",
+    "meshlab.incident.evidence.collect": "meshlab.incident.collect.collection",
+    "meshlab.incident.evidence.collectors": "meshlab.incident.collect.collectors",
+    "meshlab.incident.evidence.findings": "meshlab.incident.detect",
+    "meshlab.incident.evidence.ingest": "meshlab.incident.store.ingest",
+    "meshlab.incident.evidence.kept": "meshlab.incident.store",
+    "meshlab.incident.evidence.kinds": "meshlab.incident.parse.kinds",
+    "meshlab.incident.evidence.layouts": "meshlab.incident.parse.layouts",
+    "meshlab.incident.evidence.names": "meshlab.incident.parse.names",
+    "meshlab.incident.evidence.pieces": "meshlab.incident.parse.records",
+    "meshlab.incident.evidence.reached": "meshlab.incident.collect.systems",
+    "meshlab.incident.evidence.readers": "meshlab.incident.parse.parsers",
+    "meshlab.incident.evidence.rows": "meshlab.incident.store.rows",
+    "meshlab.incident.evidence.seen": "meshlab.incident.store.topology",
+    "meshlab.incident.evidence.sources": "meshlab.incident.collect.files",
+    "meshlab.incident.evidence.stamps": "meshlab.incident.parse.timestamps",
+    "meshlab.incident.evidence.standing": "meshlab.incident.detect.state",
+    "meshlab.incident.evidence.timeline": "meshlab.incident.detect.timeline",
+    "meshlab.incident.explain": "meshlab.incident.rank.simulation",
+    "meshlab.incident.facts": "meshlab.incident.detect.observations",
+    "meshlab.incident.gathered": "meshlab.incident.pipeline",
+    "meshlab.incident.observe": "meshlab.incident.collect.observe",
+    "meshlab.incident.parse.parsers.interface:Said": "meshlab.incident.parse.parsers.interface:LogRecord",
     "meshlab.incident.observed": "meshlab.incident.observe.observed",
     "meshlab.incident.observer": "meshlab.incident.observe.observer",
     "meshlab.incident.replay": "meshlab.incident.explain.replay",
@@ -43,6 +72,9 @@ MOVED = {
 A package's row covers its submodules, and the longest match wins. Rows may form a chain, so a second move does not
 change earlier rows. A method (``module:Class.method``) also needs a body that calls `replacement`.
 """
+
+SPLIT = {"meshlab.incident.evidence"}
+"""Packages whose modules moved to several places. They import as empty packages."""
 
 
 def install() -> None:
@@ -106,6 +138,8 @@ class _Finder:
     ) -> ModuleSpec | None:
         if not name.startswith("meshlab."):
             return None
+        if name in SPLIT:
+            return ModuleSpec(name, None, is_package=True)
         if (new := _current(name)) != name:
             from importlib.util import find_spec
 

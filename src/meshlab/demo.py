@@ -18,8 +18,8 @@ from meshlab.model.spec import data_file, load
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from meshlab.incident.explain.replay import Replay
     from meshlab.incident.post_mortem import PostMortem
+    from meshlab.incident.rank.simulation.replay import Replay
     from meshlab.incident.record import Incident
     from meshlab.live.target import Target
     from meshlab.model import Topology
@@ -148,7 +148,7 @@ def _break(topology: Topology, target: Target, state: Path, output: Path, say: S
 
 def _predict(topology: Topology, incident: Incident, killed_at: float) -> Replay:
     """What the model says of the fault that was injected, on the same zero as what was observed."""
-    from meshlab.incident.explain.replay import replay
+    from meshlab.incident.rank.simulation.replay import replay
     from meshlab.parameters import Parameters
     from meshlab.simulate import Fault, Scenario
 

@@ -11,9 +11,9 @@ from typing import Any
 import pytest
 from command_line import Done
 
-from meshlab.incident.evidence import collect as collecting
-from meshlab.incident.evidence.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.observe.probes import Silent
+from meshlab.incident.collect import collection as collecting
+from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
+from meshlab.incident.collect.observe.probes import Silent
 from meshlab.model import Topology
 
 REFERENCE = "data/reference.yaml"
@@ -37,7 +37,7 @@ def asked(monkeypatch: pytest.MonkeyPatch) -> list[Sources]:
         Holder("master-1", lambda: [Piece("log", "etcd-master-1.log", lambda: [b"said\n"])]),
         Holder("master-2", gone),
     )
-    monkeypatch.setattr("meshlab.incident.evidence.reached.reached", reached)
+    monkeypatch.setattr("meshlab.incident.collect.systems.reached", reached)
     monkeypatch.setattr("meshlab.commands.incidents.collecting.target_of", lambda *_: None)
     monkeypatch.setattr(collecting, "COLLECTORS", (lambda sources: holders,))
     return seen

@@ -247,7 +247,7 @@ def test_observe_without_for_watches_until_it_is_stopped(
     meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     import meshlab.incident.watch as watching
-    from meshlab.incident.observe.connections import Connections
+    from meshlab.incident.collect.observe.connections import Connections
 
     asked: list[float] = []
 
@@ -276,7 +276,7 @@ def test_an_incident_that_is_watched_is_kept_at_ctrl_c(
     meshlab: Callable[..., Done], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, as_json: bool
 ) -> None:
     import meshlab.incident.watch as watching
-    from meshlab.incident.observe.connections import Connections
+    from meshlab.incident.collect.observe.connections import Connections
 
     def watch(topology, target, folder, *, seconds, progress, anyway, **_):  # type: ignore[no-untyped-def]
         assert anyway, "an incident is watched also where nothing answers yet"

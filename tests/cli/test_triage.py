@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 from command_line import Done
 
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
 from own_time import PATIENCE_S, until
 from saved_night import saved
 

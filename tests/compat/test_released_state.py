@@ -15,11 +15,11 @@ import pytest
 from record_state import contents
 
 from meshlab.incident.cases import noted
-from meshlab.incident.evidence.kept.store import table
-from meshlab.incident.evidence.sources.manifest import BEGINS, lacking
-from meshlab.incident.evidence.sources.store import changed
-from meshlab.incident.gathered import gather, gathered_in, read_incident
-from meshlab.incident.observe.samples import read_samples
+from meshlab.incident.collect.files.manifest import BEGINS, lacking
+from meshlab.incident.collect.files.store import changed
+from meshlab.incident.collect.observe.samples import read_samples
+from meshlab.incident.pipeline import gather, gathered_in, read_incident
+from meshlab.incident.store.store import table
 from meshlab.live.secret import Secret
 from meshlab.live.target import DialRule, Target
 from meshlab.model import InputError

@@ -24,9 +24,9 @@ from pathlib import Path
 
 from spoiling import spoiled
 
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.gathered import gather
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import Pieces
+from meshlab.incident.pipeline import gather
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 

@@ -69,7 +69,7 @@ def _drawing(path: Path) -> None:
 
 
 def _bundle(path: Path) -> None:
-    from meshlab.incident.gathered import gather
+    from meshlab.incident.pipeline import gather
 
     gather([path], path.parent / "gathered")
 

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 from evidence import file_of, sound, take
 
-from meshlab.incident.evidence.kept.events import events
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.gathered import gather
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.pipeline import gather
+from meshlab.incident.store.events import events
 
 SOUND = {"level": "warn", "ts": "2026-03-04T10:26:22.6Z", "caller": "wal/wal.go:805", "msg": "slow fdatasync"}
 

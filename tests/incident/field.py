@@ -83,7 +83,7 @@ class Verdict:
 
 def judge(case: Path, folder: Path) -> Verdict:
     """Reads the files of a case and judges what is said of them."""
-    from meshlab.incident.gathered import gather
+    from meshlab.incident.pipeline import gather
 
     told = json.loads((case / "case.json").read_text(encoding="utf-8"))["expect"]
     found = gather([path for path in sorted(case.iterdir()) if path.name != "case.json"], folder).to_dict()
@@ -119,7 +119,7 @@ def _unadvised(wanted: str, advice: Sequence[Mapping[str, str]], own: Mapping[st
 
 
 def _events(folder: Path) -> list[dict[str, Any]]:
-    from meshlab.incident.evidence.kept.events import events
+    from meshlab.incident.store.events import events
 
     return [event for event in events(folder) if event["kind"]]
 

@@ -6,10 +6,10 @@ import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from meshlab.incident.evidence.findings.interface import Evidence, Finding, Rule
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.kept.events import rows
-from meshlab.incident.evidence.rows import ordered
+from meshlab.incident.detect.interface import Evidence, Finding, Rule
+from meshlab.incident.store.events import rows
+from meshlab.incident.store.ingest import ingest
+from meshlab.incident.store.rows import ordered
 from meshlab.model import Topology
 
 NOTHING_DRAWN = Topology("", ())

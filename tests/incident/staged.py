@@ -10,10 +10,10 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from random import Random
 
-from meshlab.incident.explain.candidates import Candidate
-from meshlab.incident.explain.hypotheses import Part, scenario_of
-from meshlab.incident.observe.live_probes import BLOCK_S
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.collect.observe.live_probes import BLOCK_S
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.rank.simulation.candidates import Candidate
+from meshlab.incident.rank.simulation.hypotheses import Part, scenario_of
 from meshlab.model import State, Timeline, Topology, Workload
 from meshlab.parameters import Parameters
 from meshlab.simulate import Scenario

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from meshlab.incident.condition import Condition, advised, watched
-from meshlab.incident.explain.explain import explain
-from meshlab.incident.observe.samples import Samples
+from meshlab.incident.advise.condition import Condition, advised, watched
+from meshlab.incident.collect.observe.samples import Samples
+from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.record import Incident, from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.model import Topology

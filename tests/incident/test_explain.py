@@ -8,13 +8,13 @@ from itertools import cycle, pairwise
 import pytest
 from staged import incident_of
 
-from meshlab.incident import condition
-from meshlab.incident.explain.candidates import NOTHING, candidates
-from meshlab.incident.explain.explain import explain
-from meshlab.incident.explain.replay import replay
-from meshlab.incident.explain.window import without_stalls
-from meshlab.incident.observe.margin import margins
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.advise import condition
+from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
+from meshlab.incident.rank.simulation.explain import explain
+from meshlab.incident.rank.simulation.replay import replay
+from meshlab.incident.rank.simulation.window import without_stalls
 from meshlab.incident.report import sections
 from meshlab.incident.report.words import UNKNOWN_CAUSE, answer_line
 from meshlab.model import Interval, State, Timeline

@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 from staged import incident_of
 
-from meshlab.incident.causes.watched import document
-from meshlab.incident.explain.candidates import candidates
-from meshlab.incident.explain.explain import Cause, Explanation, explain
-from meshlab.incident.explain.reasons import Reasons
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.simulation.explain import Cause, Explanation, explain
+from meshlab.incident.rank.simulation.reasons import Reasons
+from meshlab.incident.rank.watched import document
 from meshlab.incident.report.words import ALL_SILENT, answer_line
 from meshlab.model import Event, InputError, Interval, State, Timeline
 from meshlab.simulate import Fault, Scenario

@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from meshlab.commands.incidents.screen import screen
-from meshlab.incident.evidence.kept.events import events
-from meshlab.incident.gathered import GATHERED, gather, gathered_in, read_incident
+from meshlab.incident.pipeline import GATHERED, gather, gathered_in, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES, Incident, begin
 from meshlab.incident.report.files.facts import facts_page
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.store.events import events
 from meshlab.model import InputError
 from meshlab.model.spec import reference
 from watching import raw_folder

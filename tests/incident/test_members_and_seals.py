@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
 from meshlab.model import Topology
 
 SEALED = "2026-05-02T03:{}:00.000Z [INFO]  core: vault is {}\n"

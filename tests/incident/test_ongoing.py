@@ -8,11 +8,11 @@ from pathlib import Path
 import pytest
 
 from meshlab.commands.incidents.ongoing import cause, changes, screen
-from meshlab.incident.explain.explain import Explanation, explain
-from meshlab.incident.observe.samples import Sample, Samples
+from meshlab.incident.collect.observe.samples import Sample, Samples
 from meshlab.incident.ongoing.judge import Judge
 from meshlab.incident.ongoing.outlook import SETTLED_S, Course, joined, state
 from meshlab.incident.ongoing.silence import heard, silences
+from meshlab.incident.rank.simulation.explain import Explanation, explain
 from meshlab.incident.record import begin
 from meshlab.model import Topology
 from own_time import until

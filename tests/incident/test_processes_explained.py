@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 from staged import incident_of
 
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.watched import document
-from meshlab.incident.explain.candidates import candidates
-from meshlab.incident.explain.explain import explain
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.simulation.explain import explain
+from meshlab.incident.rank.watched import document
 from meshlab.model import Interval, State
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Scenario

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.incident.gathered import of_watch, read_incident
-from meshlab.incident.observe.connections import Connections
-from meshlab.incident.observe.probes import Silent
-from meshlab.incident.observe.samples import read_samples
+from meshlab.incident.collect.observe.connections import Connections
+from meshlab.incident.collect.observe.probes import Silent
+from meshlab.incident.collect.observe.samples import read_samples
+from meshlab.incident.pipeline import of_watch, read_incident
 from meshlab.incident.record import Incident, begin, from_samples
 from meshlab.incident.watch import NOT_CALM, watch_through
 from meshlab.model import InputError

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.evidence.rows import Row, events, ordered, read_rows, write_rows
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
+from meshlab.incident.store.rows import Row, events, ordered, read_rows, write_rows
 
 MEMBERS = {"8e9e05c52164694d": "master-1", "3b9c6f21d07e5a84": "master-2"}
 

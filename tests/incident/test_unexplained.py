@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 from meshlab.commands.incidents.screen import screen
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
 
 AT = "2026-05-02T03:00:{:02}.000Z"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from meshlab.incident.observe.samples import Outcome, Sample, SampleLog, Samples
+from meshlab.incident.collect.observe.samples import Outcome, Sample, SampleLog, Samples
 
 Answer = tuple[Outcome, Mapping[str, Any], float]
 """Outcome, answer, seconds that it took."""

@@ -6,7 +6,7 @@ import json
 from html.parser import HTMLParser
 from pathlib import Path
 
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
 from meshlab.views.panels.lines import LinesPanel
 
 HOSTILE = '"></iframe></script><img src=x onerror=alert(1)>'

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from meshlab import demo
-from meshlab.incident.explain.replay import Replay, outages
+from meshlab.incident.rank.simulation.replay import Replay, outages
 from meshlab.model import State, Timeline
 from meshlab.model.timeline import Lane
 from meshlab.simulate import Prediction, Scenario

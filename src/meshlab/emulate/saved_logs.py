@@ -8,10 +8,10 @@ from dataclasses import dataclass
 from datetime import datetime
 
 from meshlab.emulate.kubernetes.objects import status
-from meshlab.incident.evidence.kept.events import rfc3339, rows, speakers
-from meshlab.incident.evidence.kept.store import FILE
-from meshlab.incident.evidence.rows import Row
 from meshlab.incident.record import Incident
+from meshlab.incident.store.events import rfc3339, rows, speakers
+from meshlab.incident.store.rows import Row
+from meshlab.incident.store.store import FILE
 from meshlab.model.plain_text import plain
 
 NO_TIME = "0001-01-01T00:00:00.000000Z"

@@ -9,7 +9,7 @@ from typing import Any
 
 from meshlab.emulate.kubernetes.node.podstatus import stamp
 from meshlab.emulate.saved_logs import who_spoke
-from meshlab.incident.evidence.findings.chains.nodes import chain
+from meshlab.incident.detect.chains.nodes import chain
 from meshlab.incident.record import Incident
 from meshlab.model import State
 from meshlab.model.review.interface import stated

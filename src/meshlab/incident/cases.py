@@ -11,14 +11,14 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.joined import explained
-from meshlab.incident.causes.scenario import NotPlayedError, fact_of, staged
-from meshlab.incident.causes.watched import document, word_of
-from meshlab.incident.evidence.sources.store import SOURCES
-from meshlab.incident.explain.candidates import Candidate, candidates
-from meshlab.incident.gathered import gather, gathered_in, read_incident
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.loading import stored_options
+from meshlab.incident.pipeline import gather, gathered_in, read_incident
+from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.scenario import NotPlayedError, fact_of, staged
+from meshlab.incident.rank.simulation.candidates import Candidate, candidates
+from meshlab.incident.rank.watched import document, word_of
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
 from meshlab.model.formats import check_document

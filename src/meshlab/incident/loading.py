@@ -8,10 +8,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.evidence.ingest import Progress
-from meshlab.incident.evidence.sources.store import SOURCES, is_ours
-from meshlab.incident.gathered import asked_within, gather, gathered_in
+from meshlab.incident.collect.files.store import SOURCES, is_ours
+from meshlab.incident.pipeline import asked_within, gather, gathered_in
 from meshlab.incident.record import ABOUT, SAMPLES, Incident
+from meshlab.incident.store.ingest import Progress
 from meshlab.model import InputError
 
 

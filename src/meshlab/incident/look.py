@@ -8,10 +8,10 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from meshlab.incident.condition import ETCD, Condition, doubts_of, found, watched
-from meshlab.incident.observe.credible import credible
-from meshlab.incident.observe.observed import about_the_observer, observed, so_at_the_end
-from meshlab.incident.observe.samples import Samples, read_samples
+from meshlab.incident.advise.condition import ETCD, Condition, doubts_of, found, watched
+from meshlab.incident.collect.observe.credible import credible
+from meshlab.incident.collect.observe.observed import about_the_observer, observed, so_at_the_end
+from meshlab.incident.collect.observe.samples import Samples, read_samples
 from meshlab.incident.record import SAMPLES
 from meshlab.model import State, Timeline, Topology
 
@@ -24,7 +24,7 @@ PATIENCE = 3
 
 def at_the_end(folder: Path, topology: Topology) -> tuple[Condition, tuple[str, ...]]:
     """Gives how the parts of a design stood when an incident's evidence ended, and what is to be doubted of that."""
-    from meshlab.incident.gathered import read_incident
+    from meshlab.incident.pipeline import read_incident
 
     incident = read_incident(folder)
     if (seen := incident.watched) is not None:

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.causes.joined import explained
-from meshlab.incident.causes.watched import document
-from meshlab.incident.explain.explain import Explanation
-from meshlab.incident.explain.hypotheses import Progress
-from meshlab.incident.explain.replay import Replay, replay
-from meshlab.incident.gathered import read_incident
+from meshlab.incident.pipeline import read_incident
+from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.simulation.explain import Explanation
+from meshlab.incident.rank.simulation.hypotheses import Progress
+from meshlab.incident.rank.simulation.replay import Replay, replay
+from meshlab.incident.rank.watched import document
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
 from meshlab.model import InputError

@@ -8,12 +8,12 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.evidence.findings.interface import Finding
-from meshlab.incident.evidence.findings.table import in_order
-from meshlab.incident.evidence.rows import Row, read_rows, write_rows
-from meshlab.incident.facts import facts
-from meshlab.incident.observe.observed import observed
-from meshlab.incident.observe.samples import Samples
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.samples import Samples
+from meshlab.incident.detect.interface import Finding
+from meshlab.incident.detect.observations import facts
+from meshlab.incident.detect.table import in_order
+from meshlab.incident.store.rows import Row, read_rows, write_rows
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.formats import check_document
 from meshlab.model.reading import read_json, read_text

@@ -9,14 +9,14 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.evidence.collect import collect
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.evidence.reached import reached
-from meshlab.incident.evidence.sources.store import LOGS
-from meshlab.incident.gathered import of_watch
-from meshlab.incident.observe.connections import Connections, connect
-from meshlab.incident.observe.observed import observed
-from meshlab.incident.observe.observer import Observer, Progress
+from meshlab.incident.collect.collection import collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.files.store import LOGS
+from meshlab.incident.collect.observe.connections import Connections, connect
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.observer import Observer, Progress
+from meshlab.incident.collect.systems import reached
+from meshlab.incident.pipeline import of_watch
 from meshlab.incident.record import SAMPLES, Incident, begin
 from meshlab.live.target import Target
 from meshlab.model import State, Timeline, Topology

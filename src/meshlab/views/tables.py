@@ -14,8 +14,8 @@ from meshlab.reporting.blocks import plain
 from meshlab.reporting.html import html_table
 
 if TYPE_CHECKING:
-    from meshlab.incident.explain.explain import Explanation
-    from meshlab.incident.explain.replay import Outage
+    from meshlab.incident.rank.simulation.explain import Explanation
+    from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.incident.report.document import Report
     from meshlab.model import Estimate
     from meshlab.model.review import Finding

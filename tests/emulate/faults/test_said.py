@@ -20,8 +20,8 @@ from meshlab.emulate.faults.said import sayings
 from meshlab.emulate.faults.told import words
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.talos.log import KernelLog
-from meshlab.incident.causes.faults.played import PLAYED
-from meshlab.incident.gathered import gather
+from meshlab.incident.catalogue.played import PLAYED
+from meshlab.incident.pipeline import gather
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
 

@@ -17,8 +17,8 @@ import pytest
 
 from meshlab.emulate.processes.binaries import find
 from meshlab.emulate.saved_logs import NO_TIME, Asked
-from meshlab.incident.evidence.rows import Row
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
+from meshlab.incident.store.rows import Row
 from meshlab.model.spec import reference
 from needs import lacking, vendor
 from own_time import PATIENCE_S, until

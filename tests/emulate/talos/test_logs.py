@@ -17,7 +17,7 @@ from meshlab.emulate.processes import log_file
 from meshlab.emulate.talos.api.calls import MachineCalls
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.site import NoHooks, Running
-from meshlab.incident.evidence.readers.sidero.machine import xid_seconds
+from meshlab.incident.parse.parsers.sidero.machine import xid_seconds
 from meshlab.live._generated import common_pb2, machine_pb2
 from meshlab.live.talos.errors import TalosError
 from own_addresses import network

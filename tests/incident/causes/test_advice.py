@@ -6,10 +6,10 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.condition import DEAD, Condition, advised, to_wake, watched
-from meshlab.incident.gathered import gather
+from meshlab.incident.advise.condition import DEAD, Condition, advised, to_wake, watched
+from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.look import at_the_end, enough, looked
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.pipeline import gather
 from meshlab.model import Topology
 from meshlab.planning.advise.people import DATA_OWNER, KEY_HOLDERS, OPERATOR
 from watching import IDS, MACHINES, MASTERS, REFUSES, SILENT, UP, asked, situation, written

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from meshlab.incident.cases import CASE, Truth, cases_in, keep, recheck, truth_of
-from meshlab.incident.explain.candidates import candidates
-from meshlab.incident.gathered import gather, of_watch
+from meshlab.incident.pipeline import gather, of_watch
+from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.model import InputError, Topology
 from meshlab.model.spec import data_file
 from meshlab.simulate import load_scenario, parse_scenario

@@ -10,19 +10,19 @@ from typing import Any
 
 import pytest
 
+from meshlab.incident.advise.condition import advised, watched
 from meshlab.incident.cases import entries_of
-from meshlab.incident.causes.joined import _each_once, explained
-from meshlab.incident.causes.watched import document
-from meshlab.incident.condition import advised, watched
-from meshlab.incident.evidence.kept.events import events
-from meshlab.incident.gathered import gather, of_watch, read_incident
-from meshlab.incident.observe.margin import margins
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.pipeline import gather, of_watch, read_incident
 from meshlab.incident.post_mortem import post_mortem
+from meshlab.incident.rank.joined import _each_once, explained
+from meshlab.incident.rank.watched import document
 from meshlab.incident.record import Incident, from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.quotes import CHANGED, quoted
+from meshlab.incident.store.events import events
 from meshlab.model import InputError, Topology
 from watching import BEGINS_S, IDS, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
 

@@ -8,9 +8,9 @@ from itertools import product
 import numpy as np
 import pytest
 
-from meshlab.incident.explain.likelihood import Points, Stretch, log_likelihoods, points_of, stretches
-from meshlab.incident.explain.looks import SIGNS, fitted, sign
-from meshlab.incident.explain.window import Window
+from meshlab.incident.rank.simulation.likelihood import Points, Stretch, log_likelihoods, points_of, stretches
+from meshlab.incident.rank.simulation.looks import SIGNS, fitted, sign
+from meshlab.incident.rank.simulation.window import Window
 from meshlab.model import Interval, State
 
 UP, DOWN, SILENT = State.UP, State.DOWN, State.UNREACHABLE

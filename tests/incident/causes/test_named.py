@@ -8,11 +8,11 @@ import pytest
 from found_in import evidence
 
 from meshlab.emulate.faults.said import sayings
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.ranking import rank
-from meshlab.incident.causes.watched import word_of
-from meshlab.incident.evidence.findings.table import findings
-from meshlab.incident.explain.candidates import candidates
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.table import findings
+from meshlab.incident.rank.ranking import rank
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.watched import word_of
 from meshlab.live import yaml_text
 from meshlab.model import Topology
 

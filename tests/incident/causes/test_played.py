@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.incident.causes.faults.played import PLAYED, Played
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.watched import kind_of, word_of
-from meshlab.incident.explain.candidates import candidates
+from meshlab.incident.catalogue.played import PLAYED, Played
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.watched import kind_of, word_of
 from meshlab.model import State, Topology
 from meshlab.simulate import Scenario, parse_scenario, simulate
 from meshlab.simulate.scenario.kinds.table import KINDS

@@ -9,11 +9,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.ranking import Ranking, document, rank
-from meshlab.incident.evidence.findings.interface import UNKNOWN, Evidence, Finding
-from meshlab.incident.evidence.kinds import KINDS
-from meshlab.incident.evidence.names import Names
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.parse.kinds import KINDS
+from meshlab.incident.parse.names import Names
+from meshlab.incident.rank.ranking import Ranking, document, rank
 from meshlab.model import Topology
 from meshlab.model.states import State
 

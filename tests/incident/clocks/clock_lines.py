@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from meshlab.incident.evidence.clocks import Clocks, Settled
-from meshlab.incident.evidence.pieces import Piece
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.stamps import Stamp, dateless, full, time_of_day, yearless
+from meshlab.incident.clocks import Clocks, Settled
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Piece
+from meshlab.incident.parse.timestamps import Stamp, dateless, full, time_of_day, yearless
 
 
 def stamp(text: str) -> Stamp:
@@ -27,8 +27,8 @@ def stamp(text: str) -> Stamp:
     return found
 
 
-def said(when: str, text: str, program: str = "", kind: str = "", of: str = "", **fields: Any) -> Said:
-    return Said(text, stamp(when) if when else None, "", program, of, kind, fields)
+def said(when: str, text: str, program: str = "", kind: str = "", of: str = "", **fields: Any) -> LogRecord:
+    return LogRecord(text, stamp(when) if when else None, "", program, of, kind, fields)
 
 
 class Evidence:
@@ -39,7 +39,7 @@ class Evidence:
         self._seen: dict[str, tuple[str, Stamp]] = {}
         self._settled: Settled | None = None
 
-    def file(self, source: str, machine: str, lines: Sequence[Said | list[Said]]) -> Evidence:
+    def file(self, source: str, machine: str, lines: Sequence[LogRecord | list[LogRecord]]) -> Evidence:
         """Adds a file; a line is what was said, or a list of all its layers, outermost first."""
         for number, line in enumerate(lines, 1):
             layers = line if isinstance(line, list) else [line]

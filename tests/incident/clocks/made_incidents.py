@@ -14,10 +14,10 @@ from datetime import UTC, datetime
 from statistics import median
 from typing import NamedTuple
 
-from meshlab.incident.evidence.clocks import Clocks
-from meshlab.incident.evidence.pieces import Piece
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.stamps import LEAP_YEAR, Stamp
+from meshlab.incident.clocks import Clocks
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.records import Piece
+from meshlab.incident.parse.timestamps import LEAP_YEAR, Stamp
 
 HOUR = 3600.0
 _ETCD = Etcd()

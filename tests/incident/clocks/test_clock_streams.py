@@ -10,11 +10,11 @@ from clock_lines import Evidence, holds, said
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.clocks import Clocks
-from meshlab.incident.evidence.clocks.witnesses.table import WITNESSES
-from meshlab.incident.evidence.pieces import Piece
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.stamps import Stamp
+from meshlab.incident.clocks import Clocks
+from meshlab.incident.clocks.witnesses.table import WITNESSES
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Piece
+from meshlab.incident.parse.timestamps import Stamp
 from meshlab.model import InputError
 
 
@@ -71,12 +71,12 @@ def test_a_zone_that_is_none_is_refused():
 def test_memory_does_not_grow_with_the_log():
     clocks = Clocks(now=0.0)
     for number in range(60_000):
-        line = Said(f"line {number}", Stamp(1.77e9 + number / 10, 1e-6), program="p")
+        line = LogRecord(f"line {number}", Stamp(1.77e9 + number / 10, 1e-6), program="p")
         clocks.see(Piece(line, (), "", number, 1, 0, 0), "a.log", "m")
     assert len(clocks._ledger.others._lines) <= 5_000  # the one thing that is kept of lines of no note
 
 
-def anything(dice: random.Random) -> Said:
+def anything(dice: random.Random) -> LogRecord:
     """Gives something said that no program would say."""
     year_2000 = 946_684_800.0
     lacks, most = dice.choice((("", 0), ("zone", 0), ("year", 366 * 86400 - 1), ("date", 86399)))
@@ -110,7 +110,7 @@ def anything(dice: random.Random) -> Said:
         {"term": 3, "leader": "ab"},
         {"boot_id": 4},
     )
-    return Said(
+    return LogRecord(
         dice.choice(
             (
                 "ab became candidate at term 3",

@@ -9,10 +9,10 @@ from pathlib import Path
 from typing import Any
 
 from awslab import Lab, lab, make_lab
-from meshlab.incident.evidence.collect import Outcome, collect
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.kept.events import rows
+from meshlab.incident.collect.collection import Outcome, collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.store.events import rows
+from meshlab.incident.store.ingest import ingest
 from meshlab.live.aws import trail
 from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology

@@ -12,13 +12,13 @@ import pytest
 
 from meshlab.commands.bringup.plans import bring_up
 from meshlab.emulate import lifecycle
-from meshlab.incident.evidence import collect as collecting
-from meshlab.incident.evidence import reached as reaching
-from meshlab.incident.evidence.collect import Collected, Outcome
-from meshlab.incident.evidence.collectors import machines
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.sources.places import about
+from meshlab.incident.collect import collection as collecting
+from meshlab.incident.collect import systems as reaching
+from meshlab.incident.collect.collection import Collected, Outcome
+from meshlab.incident.collect.collectors import machines
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.files.places import about
+from meshlab.incident.store.ingest import ingest
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import data_file, load

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.incident.evidence.collect import collect
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.sources.places import about
-from meshlab.incident.gathered import gather
+from meshlab.incident.collect.collection import collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.files.places import about
+from meshlab.incident.pipeline import gather
+from meshlab.incident.store.ingest import ingest
 from meshlab.live.talos.client import TalosClient
 from meshlab.model import Topology
 from own_addresses import network

@@ -11,11 +11,11 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.evidence import collect as collecting
-from meshlab.incident.evidence.collect import MANIFEST, Collected, Outcome, Result
-from meshlab.incident.evidence.collectors.interface import Holder, Nothing, Piece, Sources
-from meshlab.incident.evidence.sources import opened
-from meshlab.incident.observe.probes import Refused, Silent
+from meshlab.incident.collect import collection as collecting
+from meshlab.incident.collect.collection import MANIFEST, Collected, Outcome, Result
+from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
+from meshlab.incident.collect.files import opened
+from meshlab.incident.collect.observe.probes import Refused, Silent
 from meshlab.model import Topology
 from own_time import PATIENCE_S
 

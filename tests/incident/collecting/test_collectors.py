@@ -15,11 +15,11 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 
-from meshlab.incident.evidence.collect import Collected, Outcome, collect
-from meshlab.incident.evidence.collectors import machines
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.observe.api_door import Reply
+from meshlab.incident.collect.collection import Collected, Outcome, collect
+from meshlab.incident.collect.collectors import machines
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.observe.api_door import Reply
+from meshlab.incident.store.ingest import ingest
 from meshlab.live._generated import machine_pb2
 from meshlab.live.metrics import MetricsError
 from meshlab.live.omni.client import OmniError

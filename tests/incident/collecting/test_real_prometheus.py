@@ -16,10 +16,10 @@ import pytest
 
 import needs
 from meshlab.emulate.network.ports import free_port
-from meshlab.incident.evidence.collect import Collected, Outcome, collect
-from meshlab.incident.evidence.collectors import prometheus
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.gathered import gather
+from meshlab.incident.collect.collection import Collected, Outcome, collect
+from meshlab.incident.collect.collectors import prometheus
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.pipeline import gather
 from meshlab.live.metrics import MetricsError, query_range
 from meshlab.model import Topology
 from meshlab.validation.etcd.group import EtcdProcesses

@@ -20,10 +20,10 @@ import pytest
 from test_collect_machines import MASTERS, founded, led
 
 from meshlab.emulate.network.addresses import loopback
-from meshlab.incident.evidence.collect import collect
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, table
+from meshlab.incident.collect.collection import collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.store.ingest import ingest
+from meshlab.incident.store.store import CONCLUDED, FILE, table
 from meshlab.live.talos.client import TalosClient
 from meshlab.model import Topology
 from own_addresses import network

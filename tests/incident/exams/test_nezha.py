@@ -13,7 +13,7 @@ from marks import Mark, calibration_error, reliability, share
 from nezha import Labelled, labelled, topology_of, write_clock, write_incident
 
 from meshlab.incident.cases import entries_of
-from meshlab.incident.gathered import gather
+from meshlab.incident.pipeline import gather
 from needs import lacking
 
 NEZHA = os.environ.get("NEZHA")

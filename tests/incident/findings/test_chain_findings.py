@@ -7,8 +7,8 @@ import json
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings.chains import heights, limits, partners, refusals, rewinds, stores
-from meshlab.incident.evidence.findings.machines import kills
+from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds, stores
+from meshlab.incident.detect.machines import kills
 from meshlab.model.spec import reference
 from meshlab.model.states import State
 

@@ -6,7 +6,7 @@ import json
 
 from found_in import found
 
-from meshlab.incident.evidence.findings import changes
+from meshlab.incident.detect import changes
 
 
 def trail(event: str, second: int = 5, **asked: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from found_in import found
 
-from meshlab.incident.evidence.findings import certificates, clocks
+from meshlab.incident.detect import certificates, clocks
 
 
 def refused(now: str, way: str, limit: str) -> str:

@@ -9,8 +9,8 @@ from typing import Any
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings.etcd import clients, disk, leaders, learners, members, peers, storage
-from meshlab.incident.gathered import gather
+from meshlab.incident.detect.etcd import clients, disk, leaders, learners, members, peers, storage
+from meshlab.incident.pipeline import gather
 from meshlab.model.states import State
 
 ONE, TWO, THREE = "1ad0c5b7a2d4c311", "2bf21d07e5a84c22", "3c710e9b35f26c33"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from meshlab.incident.evidence.kept.folded import ALONE, Line, folded
+from meshlab.incident.store.folded import ALONE, Line, folded
 
 
 def said(at: float, text: str) -> Line:

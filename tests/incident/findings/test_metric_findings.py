@@ -8,8 +8,8 @@ from collections.abc import Sequence
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings import measures, metrics, ways
-from meshlab.incident.evidence.findings.etcd import peers
+from meshlab.incident.detect import measures, metrics, ways
+from meshlab.incident.detect.etcd import peers
 
 CHANGES = "etcd_server_leader_changes_seen_total"
 LOST_PEERS = "etcd_network_disconnected_peers_total"

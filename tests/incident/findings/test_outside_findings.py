@@ -7,7 +7,7 @@ import json
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings import certificates, harmless, outside
+from meshlab.incident.detect import certificates, harmless, outside
 
 
 def vault(second: int, text: str, level: str = "ERROR") -> str:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings import paths
+from meshlab.incident.detect import paths
 from meshlab.model.spec import reference
 from meshlab.model.states import State
 

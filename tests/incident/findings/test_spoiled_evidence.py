@@ -8,7 +8,7 @@ from found_in import found
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.findings.table import RULES
+from meshlab.incident.detect.table import RULES
 
 LINES = (
     "2026-05-02T03:00:00+00:00 node-7 kernel: [9000.000000] Out of memory: Killed process 7 (geth) total-vm:9kB",

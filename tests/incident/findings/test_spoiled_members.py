@@ -9,7 +9,7 @@ from found_in import found
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.findings.table import RULES
+from meshlab.incident.detect.table import RULES
 
 ID = "5be1f0c2a7d94c31"
 ETCD = {"level": "warn", "ts": "2026-05-02T03:04:05Z", "local-member-id": ID}

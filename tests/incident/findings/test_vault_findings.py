@@ -6,7 +6,7 @@ import json
 
 from found_in import found
 
-from meshlab.incident.evidence.findings.vault import audit, peers, seals, servers, terms
+from meshlab.incident.detect.vault import audit, peers, seals, servers, terms
 from meshlab.model.states import State
 
 PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"

@@ -19,9 +19,9 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from meshlab.incident.observe.api_door import ApiDoor, Reply, hedge_after
-from meshlab.incident.observe.live_probes import ChainProbe, PodLine, VaultProbe, WriteProbe
-from meshlab.incident.observe.probes import NoPath, Refused, Silent
+from meshlab.incident.collect.observe.api_door import ApiDoor, Reply, hedge_after
+from meshlab.incident.collect.observe.live_probes import ChainProbe, PodLine, VaultProbe, WriteProbe
+from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
 from meshlab.live.secret import Secret
 from meshlab.model import InputError
@@ -149,7 +149,7 @@ def test_a_silent_endpoint_costs_less_than_a_clients_patience(certificate, monke
     with serving(certificate, {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}) as door:
         assert door.ask("GET", "/livez").endpoint == GOOD
         monkeypatch.setattr(
-            "meshlab.incident.observe.api_door.HEDGE_S", PATIENCE_S
+            "meshlab.incident.collect.observe.api_door.HEDGE_S", PATIENCE_S
         )  # one is asked, no second
         assert door.ask("GET", "/livez", patience_s=60.0).endpoint == GOOD
 

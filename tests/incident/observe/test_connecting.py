@@ -7,9 +7,9 @@ from pathlib import Path
 import pytest
 
 from fake_world import kubeconfig
-from meshlab.incident.observe.connections import Connections, connect
-from meshlab.incident.observe.live_probes import TalosLine
-from meshlab.incident.observe.probes import NoPath
+from meshlab.incident.collect.observe.connections import Connections, connect
+from meshlab.incident.collect.observe.live_probes import TalosLine
+from meshlab.incident.collect.observe.probes import NoPath
 from meshlab.live.no_way import NoWay
 from meshlab.live.reach.private import Private
 from meshlab.live.reach.table import WAYS

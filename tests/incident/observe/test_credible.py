@@ -8,12 +8,12 @@ from pathlib import Path
 
 import pytest
 
-from meshlab.incident.causes.joined import explained
-from meshlab.incident.causes.watched import document
-from meshlab.incident.condition import Condition
+from meshlab.incident.advise.condition import Condition
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.look import looked
-from meshlab.incident.observe.observed import observed
-from meshlab.incident.observe.samples import read_samples
+from meshlab.incident.rank.joined import explained
+from meshlab.incident.rank.watched import document
 from meshlab.incident.record import SAMPLES, from_samples
 from meshlab.incident.report.actions import NOT_THROUGH_OMNI, actions
 from meshlab.incident.report.words import answer_line

@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from kubelab import Lab
-from meshlab.incident.observe.api_door import ApiDoor
-from meshlab.incident.observe.live_probes import PodLine, WriteProbe
-from meshlab.incident.observe.probes import NoPath, Refused, Silent
+from meshlab.incident.collect.observe.api_door import ApiDoor
+from meshlab.incident.collect.observe.live_probes import PodLine, WriteProbe
+from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.secret import Secret
 
 

@@ -15,12 +15,12 @@ from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.processes.processes import ProcessTable
 from meshlab.emulate.processes.tasks import again_and_again, end
 from meshlab.emulate.talos.machine import Machine
-from meshlab.incident.evidence.collect import collect
-from meshlab.incident.evidence.collectors.interface import Sources
-from meshlab.incident.explain.explain import explain
-from meshlab.incident.observe.connections import Connections
-from meshlab.incident.observe.observed import initial_leaders, observed
-from meshlab.incident.observe.observer import Observer
+from meshlab.incident.collect.collection import collect
+from meshlab.incident.collect.collectors.interface import Sources
+from meshlab.incident.collect.observe.connections import Connections
+from meshlab.incident.collect.observe.observed import initial_leaders, observed
+from meshlab.incident.collect.observe.observer import Observer
+from meshlab.incident.rank.simulation.explain import explain
 from meshlab.live.talos.client import TalosClient
 from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.model import State, Timeline, Topology

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.incident.observe.observed import initial_leaders, observed
-from meshlab.incident.observe.samples import Sample
+from meshlab.incident.collect.observe.observed import initial_leaders, observed
+from meshlab.incident.collect.observe.samples import Sample
 from meshlab.model import Interval, State, Topology
 from meshlab.parameters.calibration.timeline_file import parse_history
 from watching import SILENT, UP, Answer, asked, master_1_dies, member, written

@@ -12,9 +12,9 @@ from typing import Any
 
 import pytest
 
-from meshlab.incident.observe.observer import Observer
-from meshlab.incident.observe.probes import NoPath, Refused, Silent
-from meshlab.incident.observe.samples import Sample, SampleLog, read_samples
+from meshlab.incident.collect.observe.observer import Observer
+from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
+from meshlab.incident.collect.observe.samples import Sample, SampleLog, read_samples
 from meshlab.model import InputError
 from own_time import PATIENCE_S, until
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.collect.observe.observed import observed
 from meshlab.model import State, Timeline, Topology
 from watching import BEGINS_S, IDS, MACHINES, MASTERS, REFUSES, SILENT, Changes, asked, situation, written
 

@@ -8,10 +8,10 @@ import json
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.aws import Aws
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.readers.interface import Said
+from meshlab.incident.parse.parsers.aws import Aws
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Piece, Pieces
 from spoiled_lines import misfitting, spoiled
 
 INSTANCE = "i-0123456789abcdef0"
@@ -36,7 +36,7 @@ ENDED = {
 SEVEN = 1_772_694_069.0
 
 
-def of(item: object) -> list[Said]:
+def of(item: object) -> list[LogRecord]:
     assert isinstance(item, dict)
     return list(Aws().item(item) or ())
 

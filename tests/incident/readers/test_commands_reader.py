@@ -7,8 +7,8 @@ import io
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.commands.reader import Commands
+from meshlab.incident.parse.parsers.commands.reader import Commands
+from meshlab.incident.parse.records import Piece, Pieces
 from spoiled_lines import misfitting, spoiled
 
 PING = "PING 10.7.0.9 (10.7.0.9) {}({}) bytes of data.\n"

@@ -10,10 +10,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.containers import Containers
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.readers.interface import Said
+from meshlab.incident.parse.parsers.containers import Containers
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Piece, Pieces
 
 LINE = "2026-03-05 07:01:09.250000 I | raft: ab12 became leader at term 9"
 NANO = "2026-03-05T08:01:09.250000001+01:00"
@@ -23,7 +23,7 @@ def read(text: str) -> list[Piece]:
     return list(Pieces([Etcd(), Containers()]).read(io.BytesIO(text.encode())))
 
 
-def when(said: Said) -> tuple[str, str] | None:
+def when(said: LogRecord) -> tuple[str, str] | None:
     stamp = said.stamp
     return stamp and (f"{datetime.fromtimestamp(stamp.seconds, UTC):%Y-%m-%d %H:%M:%S}", stamp.lacks)
 

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.readers.table import READERS
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import Pieces
 from spoiled_lines import misfitting, spoiled
 
 ONE, OTHER = "5be1f0c2a7d94c31", "c21d07e5a8439b6f"
@@ -22,17 +22,17 @@ STORED = (
 )
 
 
-def read(text: str) -> Said:
+def read(text: str) -> LogRecord:
     pieces = Pieces(READERS)
     (piece,) = pieces.read(io.BytesIO(text.encode()))
     return piece.said
 
 
-def old(text: str, level: str = "W") -> Said:
+def old(text: str, level: str = "W") -> LogRecord:
     return read(f"2026-05-02 03:04:05.250001 {level} | {text}\n")
 
 
-def new(message: str, **fields: Any) -> Said:
+def new(message: str, **fields: Any) -> LogRecord:
     line = {"level": "warn", "ts": "2026-05-02T03:04:05.250001Z", "msg": message, **fields}
     return read(json.dumps(line) + "\n")
 
@@ -64,9 +64,9 @@ def new(message: str, **fields: Any) -> Said:
         (new("rejected Raft message from removed member", **{"removed-member-id": OTHER}), "refused", False),
         (new("recovered/added member from store", **{"recovered-remote-peer-id": OTHER}), "found", False),
     ],
-    ids=lambda value: value.text[:40] if isinstance(value, Said) else str(value),
+    ids=lambda value: value.text[:40] if isinstance(value, LogRecord) else str(value),
 )
-def test_a_change_of_the_members_says_who_became_what(said: Said, change: str, learner: bool) -> None:
+def test_a_change_of_the_members_says_who_became_what(said: LogRecord, change: str, learner: bool) -> None:
     assert said.kind == "membership"
     assert (said.fields["change"], said.fields["member"], said.fields["learner"]) == (change, OTHER, learner)
 
@@ -85,9 +85,9 @@ def test_a_member_that_is_found_in_the_store_is_told_with_name_and_address() -> 
         (new("alarm raised", alarm="CORRUPT", **{"from": OTHER}), "corrupt"),
         (new("alarm disarmed", alarm="NOSPACE", **{"from": OTHER}), "healthy"),
     ],
-    ids=lambda value: value.text[:40] if isinstance(value, Said) else str(value),
+    ids=lambda value: value.text[:40] if isinstance(value, LogRecord) else str(value),
 )
-def test_an_alarm_is_told_by_what_it_is_for_and_whose_it_is(said: Said, kind: str) -> None:
+def test_an_alarm_is_told_by_what_it_is_for_and_whose_it_is(said: LogRecord, kind: str) -> None:
     assert said.kind == kind
     assert said.fields["member"] == OTHER
 
@@ -114,7 +114,7 @@ def test_a_slow_sync_lasted_and_a_late_heartbeat_says_by_how_much() -> None:
     ],
     ids=lambda said: said.text[:40],
 )
-def test_a_lost_peer_is_named(said: Said) -> None:
+def test_a_lost_peer_is_named(said: LogRecord) -> None:
     assert (said.kind, said.fields["peer"]) == ("peer-lost", OTHER)
 
 

@@ -9,14 +9,14 @@ from datetime import UTC, datetime
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers.chains.ethereum import Ethereum
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.readers.table import READERS
+from meshlab.incident.parse.parsers.chains.ethereum import Ethereum
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import Pieces
 from spoiled_lines import misfitting, spoiled
 
 
-def said(line: str) -> Said:
+def said(line: str) -> LogRecord:
     found = Ethereum().line(line)
     assert found is not None
     return found
@@ -243,7 +243,7 @@ def test_the_json_of_lighthouse_is_not_taken_for_that_of_etcd():
 
 
 def test_an_answer_of_the_api_says_where_the_node_is_and_has_no_time():
-    def answer(result: object) -> Said:
+    def answer(result: object) -> LogRecord:
         (found,) = Ethereum().item({"jsonrpc": "2.0", "id": 1, "result": result}) or ()
         assert found.stamp is None
         return found

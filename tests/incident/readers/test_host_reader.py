@@ -10,14 +10,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.host import Host
-from meshlab.incident.evidence.readers.interface import Said
+from meshlab.incident.parse.parsers.host import Host
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Piece, Pieces
 
 OOM = "Out of memory: Killed process 812 (reth) total-vm:2048kB, anon-rss:1024kB, file-rss:0kB"
 
 
-def said(line: str) -> Said:
+def said(line: str) -> LogRecord:
     found = Host().line(line)
     assert found is not None
     return found
@@ -27,7 +27,7 @@ def read(data: bytes) -> list[Piece]:
     return list(Pieces([Host()]).read(io.BytesIO(data)))
 
 
-def when(found: Said) -> tuple[str, str]:
+def when(found: LogRecord) -> tuple[str, str]:
     assert found.stamp is not None
     return f"{datetime.fromtimestamp(found.stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:22], found.stamp.lacks
 

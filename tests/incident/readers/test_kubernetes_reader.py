@@ -11,15 +11,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.host import Host
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.readers.kubernetes import Kubernetes
+from meshlab.incident.parse.parsers.host import Host
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.kubernetes import Kubernetes
+from meshlab.incident.parse.records import Piece, Pieces
 
 KLOG = "0305 07:01:09.250000       1 a.go:7] "
 
 
-def said(line: str) -> Said:
+def said(line: str) -> LogRecord:
     found = Kubernetes().line(line)
     assert found is not None
     return found
@@ -29,11 +29,11 @@ def read(text: str) -> list[Piece]:
     return list(Pieces([Kubernetes(), Host()]).read(io.BytesIO(text.encode())))
 
 
-def items(item: dict[str, Any]) -> list[Said]:
+def items(item: dict[str, Any]) -> list[LogRecord]:
     return list(Kubernetes().item(item) or ())
 
 
-def when(found: Said) -> tuple[str, str] | None:
+def when(found: LogRecord) -> tuple[str, str] | None:
     stamp = found.stamp
     return stamp and (f"{datetime.fromtimestamp(stamp.seconds, UTC):%Y-%m-%d %H:%M:%S.%f}"[:23], stamp.lacks)
 
@@ -236,7 +236,7 @@ def test_a_table_of_events_has_ages_and_no_time():
     }
 
 
-def audit(verb: str, uri: str, code: int = 200, **more: Any) -> Said:
+def audit(verb: str, uri: str, code: int = 200, **more: Any) -> LogRecord:
     entry = {
         "apiVersion": "audit.k8s.io/v1",
         "auditID": "1",

@@ -9,10 +9,10 @@ from typing import Any
 
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.own import Own
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.observe.samples import Sample, SampleLog
+from meshlab.incident.collect.observe.samples import Sample, SampleLog
+from meshlab.incident.parse.parsers.own import Own
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import Piece, Pieces
 from spoiled_lines import misfitting
 
 

@@ -9,14 +9,14 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.readers.prometheus import Prometheus, stretches
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.prometheus import Prometheus, stretches
 from spoiled_lines import misfitting, spoiled
 
 NAN = math.nan
 
 
-def series(name: str, *values: float | str, **labels: str) -> list[Said]:
+def series(name: str, *values: float | str, **labels: str) -> list[LogRecord]:
     """Gives what a series says that has a sample every 10 s from 1000 s on; ``None`` is a missing one."""
     samples = [[1000 + 10 * place, str(value)] for place, value in enumerate(values) if value != "-"]
     answer = {"metric": {"__name__": name, "instance": "m1:2381", **labels}, "values": samples}

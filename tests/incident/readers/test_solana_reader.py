@@ -7,9 +7,9 @@ import io
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers.chains.solana import Solana
-from meshlab.incident.evidence.readers.interface import Said
+from meshlab.incident.parse.parsers.chains.solana import Solana
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Pieces
 from spoiled_lines import misfitting, spoiled
 
 BEGIN = "[2026-03-05T07:01:09.250000001Z WARN  solana_core::x] "
@@ -53,7 +53,7 @@ LINES = {
 }
 
 
-def said(line: str) -> Said:
+def said(line: str) -> LogRecord:
     found = Solana().line(line)
     assert found is not None
     return found

@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.evidence.readers.talos import Talos
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.talos import Talos
+from meshlab.incident.parse.records import Piece, Pieces
 from spoiled_lines import misfitting, spoiled
 
 NODE = "10.8.0.4"
@@ -26,7 +26,7 @@ def pieces(text: str) -> list[Piece]:
     return found
 
 
-def read(text: str) -> list[Said]:
+def read(text: str) -> list[LogRecord]:
     return [piece.said for piece in pieces(text)]
 
 

@@ -7,8 +7,8 @@ import io
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Piece, Pieces
-from meshlab.incident.evidence.readers.chains.tron import Tron
+from meshlab.incident.parse.parsers.chains.tron import Tron
+from meshlab.incident.parse.records import Piece, Pieces
 from spoiled_lines import misfitting, spoiled
 
 BEGIN = "07:01:09.250 ERROR [main] [net](A.java:7) "

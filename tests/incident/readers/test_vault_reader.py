@@ -10,23 +10,23 @@ from typing import Any
 import pytest
 from hypothesis import given
 
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers.interface import Said
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.evidence.readers.vault import Vault
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.vault import Vault
+from meshlab.incident.parse.records import Pieces
 from spoiled_lines import misfitting, spoiled
 
 PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"
 
 
-def read(text: str) -> list[Said]:
+def read(text: str) -> list[LogRecord]:
     pieces = Pieces(READERS)
     found = [piece.said for piece in pieces.read(io.BytesIO(text.encode()))]
     assert pieces.tally.listed == []
     return found
 
 
-def logged(rest: str, level: str = "INFO ") -> Said:
+def logged(rest: str, level: str = "INFO ") -> LogRecord:
     (said,) = read(f"2026-05-02T03:04:05.250Z [{level.strip()}]{' ' * (6 - len(level.strip()))}{rest}")
     return said
 

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import needs
-from meshlab.incident.gathered import gather, gathered_in
+from meshlab.incident.pipeline import gather, gathered_in
 from meshlab.incident.record import Incident
 from meshlab.incident.report.files.facts import Facts, facts_page
 from meshlab.incident.report.html import html

@@ -11,11 +11,10 @@ from pathlib import Path
 import pytest
 
 from meshlab.incident.cases import Truth, keep
-from meshlab.incident.causes.faults.played import PLAYED
-from meshlab.incident.causes.scenario import NotPlayedError, staged
-from meshlab.incident.evidence.findings.interface import Finding
-from meshlab.incident.evidence.rows import Row
-from meshlab.incident.gathered import Gathered, gather
+from meshlab.incident.catalogue.played import PLAYED
+from meshlab.incident.detect.interface import Finding
+from meshlab.incident.pipeline import Gathered, gather
+from meshlab.incident.rank.scenario import NotPlayedError, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.files.costs import shorter
@@ -24,6 +23,7 @@ from meshlab.incident.report.files.impact import Impact, impacts
 from meshlab.incident.report.files.simulated import simulated
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
+from meshlab.incident.store.rows import Row
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import reference
 from meshlab.reporting.blocks import Statement

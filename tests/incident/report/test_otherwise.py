@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.incident.explain.candidates import NOTHING, candidates
+from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.report.otherwise import otherwise, section
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.simulate import Fault, Scenario

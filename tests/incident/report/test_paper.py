@@ -12,7 +12,7 @@ import matplotlib
 import pytest
 
 import needs
-from meshlab.incident.gathered import gather, gathered_in, of_watch
+from meshlab.incident.pipeline import gather, gathered_in, of_watch
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
 from meshlab.parameters import Parameters

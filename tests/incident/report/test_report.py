@@ -10,14 +10,13 @@ from html.parser import HTMLParser
 import matplotlib
 import pytest
 
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.causes.watched import kind_of
-from meshlab.incident.evidence.rows import Row
-from meshlab.incident.explain.candidates import candidates
-from meshlab.incident.explain.replay import Outage
-from meshlab.incident.gathered import of_watch
-from meshlab.incident.observe.margin import margins
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.pipeline import of_watch
 from meshlab.incident.post_mortem import post_mortem
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.simulation.replay import Outage
+from meshlab.incident.rank.watched import kind_of
 from meshlab.incident.record import from_samples
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import actions
@@ -27,6 +26,7 @@ from meshlab.incident.report.markdown import markdown
 from meshlab.incident.report.otherwise import CHANGES, IN_THE_SPEC, Otherwise
 from meshlab.incident.report.sections import _at_the_end
 from meshlab.incident.report.words import blur, outage_lines, percent, through_the_cluster
+from meshlab.incident.store.rows import Row
 from meshlab.model import Estimate, Interval, State, Timeline
 from meshlab.parameters import Parameters
 from meshlab.reporting.blocks import Section, Statement, Table

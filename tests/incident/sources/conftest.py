@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 import pytest
 
-from meshlab.incident.evidence.sources import EVIDENCE, Source, opened
+from meshlab.incident.collect.files import EVIDENCE, Source, opened
 from meshlab.model.reading import Limits
 
 

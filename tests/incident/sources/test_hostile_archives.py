@@ -18,7 +18,7 @@ from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from made_archives import other, tar_of, zip_of
 
-from meshlab.incident.evidence.sources import EVIDENCE, opened, store, unfolded
+from meshlab.incident.collect.files import EVIDENCE, opened, store, unfolded
 from meshlab.model import InputError
 from meshlab.model.reading import Limits
 

@@ -11,8 +11,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.sources.masking import masked as module
-from meshlab.incident.evidence.sources.masking.masked import masked
+from meshlab.incident.collect.files.masking import masked as module
+from meshlab.incident.collect.files.masking.masked import masked
 
 KEY = "-----BEGIN EC PRIVATE KEY-----\nMHcCAQEEIBq3pT9d\nm2Zt0A==\n-----END EC PRIVATE KEY-----\n"
 CERTIFICATE = "-----BEGIN CERTIFICATE-----\nMIIBxTCCAWugAwIB\n-----END CERTIFICATE-----\n"

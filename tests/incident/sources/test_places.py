@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from meshlab.incident.evidence.sources.places import LONGEST, PLACES, about
+from meshlab.incident.collect.files.places import LONGEST, PLACES, about
 from own_time import PATIENCE_S
 
 HASH = "0123456789abcdef" * 4

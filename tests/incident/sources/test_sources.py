@@ -16,7 +16,7 @@ import pyarrow
 import pytest
 from made_archives import tar_of, zip_of
 
-from meshlab.incident.evidence.sources import opened, opening
+from meshlab.incident.collect.files import opened, opening
 from meshlab.model import InputError
 
 LINE = b'{"level":"warn","ts":"2026-03-04T10:26:22.623307Z","msg":"slow fdatasync","took":"2.1s"}\n'

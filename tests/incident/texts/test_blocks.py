@@ -6,9 +6,9 @@ import io
 import json
 from collections.abc import Iterable, Mapping
 
-from meshlab.incident.evidence.pieces import Piece, Pieces, Tally
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.readers.interface import Family, Item, Reader, Said
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, Reader
+from meshlab.incident.parse.records import Piece, Pieces, Tally
 
 ELECTION = "2026-02-11 10:33:15.822471 I | raft: 3b9c6f21d07e5a84 became leader at term 42"
 TABLE = "NODE       MEMBER   ALARM\n10.8.0.4   5d       NOSPACE\n"
@@ -25,18 +25,18 @@ class Everything(Family):
     def afresh(self) -> Reader:
         return Everything()
 
-    def line(self, text: str) -> Said | None:
+    def line(self, text: str) -> LogRecord | None:
         self._lines += 1
         if text.startswith("named: "):
-            return Said("named", inner=text[7:])
-        return Said(str(self._lines), kind="counted") if text == "count" else None
+            return LogRecord("named", inner=text[7:])
+        return LogRecord(str(self._lines), kind="counted") if text == "count" else None
 
-    def item(self, item: Item) -> Iterable[Said] | None:
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
         known = item.keys() & {"name", "Sealed", "Healthy", "ID"}
-        return (Said("item", kind="item", fields=item),) if known else None
+        return (LogRecord("item", kind="item", fields=item),) if known else None
 
-    def row(self, cells: Mapping[str, str]) -> Said | None:
-        return Said("row", kind="row", fields=cells, inner=cells.get("dated", ""))
+    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+        return LogRecord("row", kind="row", fields=cells, inner=cells.get("dated", ""))
 
 
 READERS = (Etcd(), Everything())

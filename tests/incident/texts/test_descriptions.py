@@ -5,8 +5,8 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.layouts.descriptions import begin_description
-from meshlab.incident.evidence.layouts.interface import Record
+from meshlab.incident.parse.layouts.descriptions import begin_description
+from meshlab.incident.parse.layouts.interface import Record
 
 NODE = """Name:               node-a
 Roles:              <none>

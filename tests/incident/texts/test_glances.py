@@ -13,22 +13,22 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence import beside
-from meshlab.incident.evidence import pieces as of_pieces
-from meshlab.incident.evidence.blocks import Lines
-from meshlab.incident.evidence.ingest import ingest
-from meshlab.incident.evidence.kept.events import events, rows
-from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, Entry, table
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers import etcd, failures, vault
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.readers.interface import NAMES, NOTHING, Reader, Said
-from meshlab.incident.evidence.readers.kubernetes import Kubernetes, messages
-from meshlab.incident.evidence.readers.shapes import NUMBERS_THAT_TELL, Shapes
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.evidence.readers.vault import Vault
-from meshlab.incident.evidence.readers.words import Words
-from meshlab.incident.evidence.stamps import Stamp
+from meshlab.incident.parse import parallel as beside
+from meshlab.incident.parse import records as of_pieces
+from meshlab.incident.parse.blocks import Lines
+from meshlab.incident.parse.parsers import etcd, failures, vault
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, LogRecord, Reader
+from meshlab.incident.parse.parsers.kubernetes import Kubernetes, messages
+from meshlab.incident.parse.parsers.shapes import NUMBERS_THAT_TELL, Shapes
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.vault import Vault
+from meshlab.incident.parse.parsers.words import Words
+from meshlab.incident.parse.records import Pieces
+from meshlab.incident.parse.timestamps import Stamp
+from meshlab.incident.store.events import events, rows
+from meshlab.incident.store.ingest import ingest
+from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, Entry, table
 from spoiled_lines import misfitting, spoiled
 
 ETCD = (
@@ -53,17 +53,19 @@ LINES = (
 )
 
 
-def glanced(reader: Reader, first: str, line: str = "") -> Said | None:
+def glanced(reader: Reader, first: str, line: str = "") -> LogRecord | None:
     """Gives what a glance at a line tells, where it is of the shape of another that was seen before."""
     found = Shapes([reader.glance]).glance(Lines(f"{first}\n{line or first}".encode(), 1, 0, False))
     if found.codes[-1] < 0:
         return None
     shape, seconds, took = found.shapes[found.codes[-1]], found.seconds.item(-1), found.took.item(-1)
     stamp = Stamp(seconds, shape.resolution, shape.lacks)
-    return Said("", stamp, shape.level, shape.program, found.names[found.about[-1]], shape.kind, took=took)
+    return LogRecord(
+        "", stamp, shape.level, shape.program, found.names[found.about[-1]], shape.kind, took=took
+    )
 
 
-def read(reader: Reader, text: str) -> Said | None:
+def read(reader: Reader, text: str) -> LogRecord | None:
     """Gives what reading a line tells."""
     if text[:1] != "{":
         return reader.line(text)
@@ -73,7 +75,7 @@ def read(reader: Reader, text: str) -> Said | None:
         return None
 
 
-def agree(glance: Said, read: Said | None) -> None:
+def agree(glance: LogRecord, read: LogRecord | None) -> None:
     assert read is not None
     assert glance == read._replace(text="", fields=NOTHING)
     assert read.text

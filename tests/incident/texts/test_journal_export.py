@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.layouts.journal_export import begin_entry
+from meshlab.incident.parse.layouts.journal_export import begin_entry
 
 
 @given(st.binary(max_size=600), st.text(st.characters(exclude_characters="\n\r", codec="utf-8")))

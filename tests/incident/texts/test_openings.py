@@ -8,8 +8,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.readers.chains.openings import Openings
-from meshlab.incident.evidence.readers.chains.pairs import entries, number, pairs
+from meshlab.incident.parse.parsers.chains.openings import Openings
+from meshlab.incident.parse.parsers.chains.pairs import entries, number, pairs
 
 TABLE = (
     ("old", "warning", (r"Imported block (?P<block>\d+) age=", r"Lost (?P<peer>\S+)")),

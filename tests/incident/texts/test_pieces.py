@@ -10,9 +10,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.pieces import Piece, Pieces, Tally
-from meshlab.incident.evidence.readers.etcd import Etcd
-from meshlab.incident.evidence.readers.interface import Family, Said
+from meshlab.incident.parse.parsers.etcd import Etcd
+from meshlab.incident.parse.parsers.interface import Family, LogRecord
+from meshlab.incident.parse.records import Piece, Pieces, Tally
 from own_time import PATIENCE_S
 
 JSON_LINE = json.dumps(
@@ -26,11 +26,11 @@ class Wrapper(Family):
 
     name = "wrapper"
 
-    def line(self, text: str) -> Said | None:
+    def line(self, text: str) -> LogRecord | None:
         name, sign, rest = text[:1], text[1:2], text[2:]
         if sign not in ("|", ">"):
             return None
-        return Said(rest, None, "", "wrapper", name, inner=rest, cut=sign == ">")
+        return LogRecord(rest, None, "", "wrapper", name, inner=rest, cut=sign == ">")
 
 
 def read(text: str | bytes) -> tuple[list[Piece], Tally]:
@@ -55,8 +55,8 @@ def test_what_says_how_long_it_took_began_so_long_before():
 
 
 def test_of_a_line_that_is_too_long_the_beginning_is_read_where_it_stands(monkeypatch):
-    monkeypatch.setattr("meshlab.incident.evidence.blocks.LONGEST_LINE", 200)
-    monkeypatch.setattr("meshlab.incident.evidence.blocks._CHUNK", 100)
+    monkeypatch.setattr("meshlab.incident.parse.blocks.LONGEST_LINE", 200)
+    monkeypatch.setattr("meshlab.incident.parse.blocks._CHUNK", 100)
     found, tally = read(f"{TEXT_LINE}{' and so on' * 90}\n{TEXT_LINE}\n")
     assert [(piece.line, piece.offset) for piece in found] == [(1, 0), (2, len(TEXT_LINE) + 901)]
     assert (tally.lines, tally.cut) == (2, 1)
@@ -189,10 +189,12 @@ class Count(Family):
 
     name = "count"
 
-    def line(self, text: str) -> Said | None:
+    def line(self, text: str) -> LogRecord | None:
         if text[:5] != "count":
             return None
-        return Said(text.split("\n")[-1], fields={"lines": text.count("\n")}, more=re.compile(r"\d+\b|end$"))
+        return LogRecord(
+            text.split("\n")[-1], fields={"lines": text.count("\n")}, more=re.compile(r"\d+\b|end$")
+        )
 
 
 def test_lines_that_only_the_reader_knows_to_belong_to_one_above_are_read_with_it():
@@ -208,8 +210,8 @@ class Parcel(Family):
 
     name = "parcel"
 
-    def line(self, text: str) -> Said | None:
-        return Said(text, inner=text[3:]) if text[:3] == "1: " else None
+    def line(self, text: str) -> LogRecord | None:
+        return LogRecord(text, inner=text[3:]) if text[:3] == "1: " else None
 
 
 def test_lines_with_a_wrapper_of_their_own_do_not_belong_to_one_above():

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.stamps import dateless, full, in_year, span, time_of_day, utc, yearless
+from meshlab.incident.parse.timestamps import dateless, full, in_year, span, time_of_day, utc, yearless
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from meshlab.incident.evidence.layouts.tables import begin_box, begin_narrow
+from meshlab.incident.parse.layouts.tables import begin_box, begin_narrow
 
 TITLE = "----------------\n|  ListThings  |\n+------+-------+\n"
 

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.evidence.readers.words import Words, plain_texts
+from meshlab.incident.parse.parsers.words import Words, plain_texts
 
 TABLE = Words(
     (

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 
-from meshlab.incident.evidence.readers.table import READERS
+from meshlab.incident.parse.parsers.table import READERS
 from meshlab.model.exchange import table as notations
 from meshlab.model.reading import parse_yaml, plain
 from meshlab.model.review import table as rules

@@ -126,7 +126,7 @@ def every_command() -> set[str]:
 @pytest.fixture(scope="module")
 def incident(tmp_path_factory: pytest.TempPathFactory) -> Path:
     from meshlab import reference
-    from meshlab.incident.gathered import of_watch
+    from meshlab.incident.pipeline import of_watch
 
     folder = raw_folder(tmp_path_factory.mktemp("incident"))
     of_watch(folder, reference(), "night")

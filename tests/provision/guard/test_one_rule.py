@@ -12,9 +12,9 @@ from test_brute_force import decides, only_etcd, taking
 from test_guard import five_masters
 
 from fake_world import World
-from meshlab.incident.condition import DEAD, Condition, advised, watched
-from meshlab.incident.observe.margin import margins
-from meshlab.incident.observe.observed import observed
+from meshlab.incident.advise.condition import DEAD, Condition, advised, watched
+from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.collect.observe.observed import observed
 from meshlab.model import Timeline, Topology
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import Members

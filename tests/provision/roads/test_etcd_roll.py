@@ -28,8 +28,8 @@ import pytest
 
 from meshlab.emulate import lifecycle
 from meshlab.emulate.processes import binaries
-from meshlab.incident.evidence.collectors.etcd import etcd
-from meshlab.incident.evidence.reached import reached
+from meshlab.incident.collect.collectors.etcd import etcd
+from meshlab.incident.collect.systems import reached
 from meshlab.live.kubernetes import KubernetesApi, KubernetesError, Timeouts, connect
 from meshlab.live.target import Target
 from meshlab.model import Topology

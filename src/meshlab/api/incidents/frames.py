@@ -11,7 +11,7 @@ import pandas as pd
 from meshlab.incident.report.files.known import parted
 
 if TYPE_CHECKING:
-    from meshlab.incident.explain.replay import Outage
+    from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.incident.report.files.impact import Impact
 
 TIME, TEXT, NUMBER = "datetime64[us, UTC]", "string", "float64"

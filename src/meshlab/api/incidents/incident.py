@@ -18,13 +18,13 @@ from meshlab.api.incidents.inputs import PathArgument, TimeArgument, source_path
 from meshlab.api.incidents.logs import LogTable
 from meshlab.api.result import Result, Table, listed, plotted
 from meshlab.incident import record
-from meshlab.incident.causes.scenario import designed
-from meshlab.incident.evidence.findings.words import counted
-from meshlab.incident.evidence.kept.events import insist_unchanged
-from meshlab.incident.gathered import asked_within
+from meshlab.incident.detect.words import counted
 from meshlab.incident.loading import open_incident
+from meshlab.incident.pipeline import asked_within
+from meshlab.incident.rank.scenario import designed
 from meshlab.incident.report.files.known import WORTH, clock_lines, covered
 from meshlab.incident.report.words import ALL_SILENT, percent, unasked_line
+from meshlab.incident.store.events import insist_unchanged
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
@@ -454,7 +454,7 @@ class Incident(Result):
         return text + (" .logs(parsed=False) lists the rest." if unparsed else "")
 
     def _caveats(self) -> Iterator[str]:
-        from meshlab.incident.observe.observed import about_the_observer
+        from meshlab.incident.collect.observe.observed import about_the_observer
 
         summary, stored = self._summary, self._stored
         machines = {machine.name for machine in stored.topology.machines}

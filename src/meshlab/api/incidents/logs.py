@@ -12,14 +12,14 @@ from typing import Any
 import numpy as np
 import pandas as pd
 
-from meshlab.incident.evidence.kept.events import LONGEST_RAW, insist_unchanged, said_at
-from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, table
-from meshlab.incident.evidence.names import program_of
-from meshlab.incident.evidence.pieces import Pieces
-from meshlab.incident.evidence.readers.table import READERS
-from meshlab.incident.evidence.rows import ALWAYS
-from meshlab.incident.evidence.sources.places import about
-from meshlab.incident.evidence.sources.store import SOURCES
+from meshlab.incident.collect.files.places import about
+from meshlab.incident.collect.files.store import SOURCES
+from meshlab.incident.parse.names import program_of
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import Pieces
+from meshlab.incident.store.events import LONGEST_RAW, insist_unchanged, said_at
+from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, table
 from meshlab.model.topology import UnknownComponent
 
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")

@@ -15,7 +15,7 @@ from meshlab.model import InputError, Topology
 from meshlab.model.near import near_names
 
 if TYPE_CHECKING:
-    from meshlab.incident.condition import Condition
+    from meshlab.incident.advise.condition import Condition
     from meshlab.planning.advise import Action, Advice, Wake
 
 MOST_DEAD = 9
@@ -56,7 +56,7 @@ def advise(
     as_json: Json = False,
 ) -> None:
     """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
-    from meshlab.incident.condition import Condition, advised, to_wake
+    from meshlab.incident.advise.condition import Condition, advised, to_wake
 
     if incident and target:
         raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
@@ -101,7 +101,7 @@ def _look(topology: Topology, target: str, seconds: float) -> tuple[Condition, t
 
 def _states(text: str, topology: Topology) -> list[tuple[str, str]]:
     """Gives what ``--state`` says: NAME=STATE, separated by commas. A group that is sealed is so on all its voters."""
-    from meshlab.incident.condition import DEAD, STATES
+    from meshlab.incident.advise.condition import DEAD, STATES
 
     groups = {one.name: one.voters for one in topology.raft_groups}
     found = []

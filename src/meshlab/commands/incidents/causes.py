@@ -34,7 +34,7 @@ def explain(
     Recordings are compared with simulations. Imported logs are ranked by their messages, and the report simulates the
     top cause.
     """
-    from meshlab.incident.gathered import gathered_in, read_incident
+    from meshlab.incident.pipeline import gathered_in, read_incident
     from meshlab.incident.post_mortem import post_mortem
     from meshlab.incident.record import ABOUT, SAMPLES, begin
 

@@ -19,7 +19,7 @@ from meshlab.model.units import size
 from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
-    from meshlab.incident.evidence.collect import Collected
+    from meshlab.incident.collect.collection import Collected
 
 
 def collect(
@@ -45,9 +45,9 @@ def collect(
 
     Read-only; finishes within a minute even if machines are unreachable. Secrets are masked before writing.
     """
-    from meshlab.incident.evidence.collect import MANIFEST
-    from meshlab.incident.evidence.collect import collect as gather
-    from meshlab.incident.evidence.reached import reached
+    from meshlab.incident.collect.collection import MANIFEST
+    from meshlab.incident.collect.collection import collect as gather
+    from meshlab.incident.collect.systems import reached
 
     begin = moment("--since", since)
     topology = topology_of(spec)
@@ -71,7 +71,7 @@ def collect(
 
 def _said(collected: Collected, spec: Path) -> str:
     """Gives the manifest in short: a row for each who was asked, and for each other way in which a question ended."""
-    from meshlab.incident.evidence.collect import Outcome
+    from meshlab.incident.collect.collection import Outcome
 
     holders = list(dict.fromkeys(one.holder for one in collected.results))
     outcomes = list(Outcome)

@@ -18,7 +18,7 @@ from meshlab.model import InputError
 from meshlab.model.plain_text import plain
 
 if TYPE_CHECKING:
-    from meshlab.incident.gathered import Gathered
+    from meshlab.incident.pipeline import Gathered
 
 Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")]
 Paths = Annotated[
@@ -59,7 +59,7 @@ def triage(
     For an incident directory, shows the stored findings.
     """
     from meshlab.commands.incidents.screen import document, screen
-    from meshlab.incident.gathered import gathered_in
+    from meshlab.incident.pipeline import gathered_in
 
     folder = Path(paths[0])
     alone = len(paths) == 1 and folder.is_dir()
@@ -121,9 +121,9 @@ def events(
     """
     import json
 
-    from meshlab.incident.evidence.kept.events import events as said
-    from meshlab.incident.gathered import read_incident
+    from meshlab.incident.pipeline import read_incident
     from meshlab.incident.record import SAMPLES
+    from meshlab.incident.store.events import events as said
 
     if (folder / SAMPLES).exists():
         read_incident(folder)
@@ -141,7 +141,7 @@ def _reading(
     spec: Path | None, given: Sequence[str] | None, zone: str, year: int | None, since: str, until: str
 ) -> Callable[..., Gathered]:
     """Gives `gather` with what the options say; a mistake in them is told before anything is written."""
-    from meshlab.incident.gathered import gather
+    from meshlab.incident.pipeline import gather
 
     names, within, topology = _named(given or ()), window(since, until), topology_of(spec) if spec else None
     return partial(gather, topology=topology, given=names, zone=zone, year=year, within=within, progress=say)

@@ -145,7 +145,7 @@ def cause(ranking: Known | None) -> Iterator[str]:
 
 def _silent(told: str) -> str:
     """Gives the first of what is silent now, and how many more there are."""
-    from meshlab.incident.evidence.findings.words import first
+    from meshlab.incident.detect.words import first
 
     return first(told.split(", "), MOST_SILENT)
 

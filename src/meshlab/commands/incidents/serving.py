@@ -25,8 +25,8 @@ def serve(
     port: Annotated[int, typer.Option(min=0, max=65535, help="port to listen on (0: any free port)")] = 0,
 ) -> None:
     """Serve a saved incident to kubectl, k9s and stern, read-only. Example: `meshlab incident serve incident`"""
-    from meshlab.incident.evidence.kept.events import insist_unchanged
-    from meshlab.incident.gathered import read_incident
+    from meshlab.incident.pipeline import read_incident
+    from meshlab.incident.store.events import insist_unchanged
 
     if output.exists() or output.is_symlink():
         raise InputError.single(output, "already exists and would be deleted on exit", "name a new file")

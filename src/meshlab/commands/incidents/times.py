@@ -10,7 +10,7 @@ from meshlab.model import InputError
 
 def moment(option: str, text: str) -> float:
     """Gives the Unix time of so long ago, or of a stamp."""
-    from meshlab.incident.evidence.stamps import rfc3339
+    from meshlab.incident.parse.timestamps import rfc3339
     from meshlab.model.units import UnitError, parse
 
     hint = "for example 2h, 90m, or 2026-11-28T03:00:00Z"

@@ -57,7 +57,7 @@ class Counting(_Line):
 
 def found(result: PostMortem, every: bool) -> str:
     """Gives the answer: cause, outages, what to do now, the likeliest causes."""
-    from meshlab.incident.observe.observed import about_the_observer
+    from meshlab.incident.collect.observe.observed import about_the_observer
     from meshlab.incident.report import words
 
     causes = result.explanation.causes

@@ -16,7 +16,7 @@ from meshlab.model.units import duration
 from meshlab.views.text_table import text_table as table
 
 if TYPE_CHECKING:
-    from meshlab.incident.observe.observer import Progress
+    from meshlab.incident.collect.observe.observer import Progress
     from meshlab.model import Timeline
 
 Seconds = Annotated[
@@ -102,7 +102,7 @@ def _watched(
 
 def _seen(timeline: Timeline, output: Path) -> str:
     """Gives what was not up, and where all of it is kept."""
-    from meshlab.incident.observe.observed import about_the_observer
+    from meshlab.incident.collect.observe.observed import about_the_observer
 
     rows = [
         [i.component, i.state.value, f"{i.start:.1f} s", duration(i.length), i.cause]

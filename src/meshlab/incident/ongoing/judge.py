@@ -18,11 +18,11 @@ from types import TracebackType
 from typing import Any
 
 from meshlab.garbage import look_seldom
-from meshlab.incident.explain.explain import explain
-from meshlab.incident.explain.hypotheses import Memory
-from meshlab.incident.observe.samples import read_samples
+from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.ongoing.outlook import Course, causes, joined, state
 from meshlab.incident.ongoing.silence import heard
+from meshlab.incident.rank.simulation.explain import explain
+from meshlab.incident.rank.simulation.hypotheses import Memory
 from meshlab.incident.record import ABOUT, SAMPLES, TOPOLOGY
 from meshlab.model.reading import read_json
 from meshlab.model.spec import load

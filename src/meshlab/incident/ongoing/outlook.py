@@ -8,13 +8,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from meshlab.incident.causes.watched import document
-from meshlab.incident.condition import advised, watched
-from meshlab.incident.evidence.kept.events import rfc3339
-from meshlab.incident.explain.explain import Explanation
-from meshlab.incident.observe.observed import busy
-from meshlab.incident.observe.samples import Samples
+from meshlab.incident.advise.condition import advised, watched
+from meshlab.incident.collect.observe.observed import busy
+from meshlab.incident.collect.observe.samples import Samples
 from meshlab.incident.ongoing.silence import goes_on, silences
+from meshlab.incident.rank.simulation.explain import Explanation
+from meshlab.incident.rank.watched import document
+from meshlab.incident.store.events import rfc3339
 from meshlab.model import State, Timeline, Topology
 from meshlab.planning.advise import Advice
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from itertools import pairwise
 
-from meshlab.incident.observe.observed import observed
-from meshlab.incident.observe.samples import Samples
+from meshlab.incident.collect.observe.observed import observed
+from meshlab.incident.collect.observe.samples import Samples
 from meshlab.model import Timeline, Topology
 
 SILENT_S = 5.0

@@ -6,14 +6,14 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
-from meshlab.incident.causes.faults.table import FAULTS
-from meshlab.incident.condition import STATES, advised, to_wake, watched
-from meshlab.incident.explain.candidates import candidates
-from meshlab.incident.explain.explain import Cause, Explanation
-from meshlab.incident.explain.replay import Outage
-from meshlab.incident.explain.together import machines_of
-from meshlab.incident.explain.window import BLIP_S
-from meshlab.incident.observe.margin import margins
+from meshlab.incident.advise.condition import STATES, advised, to_wake, watched
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.rank.simulation.candidates import candidates
+from meshlab.incident.rank.simulation.explain import Cause, Explanation
+from meshlab.incident.rank.simulation.replay import Outage
+from meshlab.incident.rank.simulation.together import machines_of
+from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
 from meshlab.incident.report.otherwise import BY_KMS, IN_THE_SPEC, Otherwise, worthwhile

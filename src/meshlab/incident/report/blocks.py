@@ -8,7 +8,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
 
-from meshlab.incident.evidence.rows import Row
+from meshlab.incident.store.rows import Row
 from meshlab.reporting.blocks import Block, Fact, Section, Statement, Table, plain
 
 RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")

@@ -6,16 +6,16 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.evidence.kept.store import FILE
-from meshlab.incident.evidence.sources.store import SOURCES
-from meshlab.incident.explain.explain import Explanation
-from meshlab.incident.explain.replay import Outage, Replay, outages
+from meshlab.incident.collect.files.store import SOURCES
+from meshlab.incident.rank.simulation.explain import Explanation
+from meshlab.incident.rank.simulation.replay import Outage, Replay, outages
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise, sections
 from meshlab.incident.report.actions import Action, actions
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, blameless
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
+from meshlab.incident.store.store import FILE
 from meshlab.model import Estimate, Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.simulate import Prediction

@@ -5,9 +5,9 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.evidence.findings.words import short
-from meshlab.incident.evidence.kept.events import said_at
-from meshlab.incident.evidence.kept.store import CONCLUDED, FILE, Concluded, table
+from meshlab.incident.detect.words import short
+from meshlab.incident.store.events import said_at
+from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, table
 from meshlab.reporting.blocks import Figure
 
 if TYPE_CHECKING:

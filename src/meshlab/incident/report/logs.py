@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from meshlab.incident.evidence.rows import Row
+from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 
 GAP_S = 10.0

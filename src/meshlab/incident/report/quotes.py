@@ -6,9 +6,9 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping
 from pathlib import Path
 
-from meshlab.incident.evidence.blocks import blocks
-from meshlab.incident.evidence.kept.store import FILE
-from meshlab.incident.evidence.sources.store import LIST, changed
+from meshlab.incident.collect.files.store import LIST, changed
+from meshlab.incident.parse.blocks import blocks
+from meshlab.incident.store.store import FILE
 
 CHANGED = "(this file is gone, or was changed since it was read)"
 LONGEST = 1_200

@@ -5,14 +5,13 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping, Sequence
 
-from meshlab.incident.evidence.findings.changes import LANE
-from meshlab.incident.evidence.findings.interface import Finding
-from meshlab.incident.evidence.rows import Row
-from meshlab.incident.explain.explain import Cause, Explanation
-from meshlab.incident.explain.replay import Outage
-from meshlab.incident.explain.window import BLIP_S
-from meshlab.incident.observe.margin import margins
-from meshlab.incident.observe.observed import SPARE, about_the_observer
+from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.collect.observe.observed import SPARE, about_the_observer
+from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.interface import Finding
+from meshlab.incident.rank.simulation.explain import Cause, Explanation
+from meshlab.incident.rank.simulation.replay import Outage
+from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, last_troubles
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
@@ -34,6 +33,7 @@ from meshlab.incident.report.words import (
     unasked_line,
     unknown_share,
 )
+from meshlab.incident.store.rows import Row
 from meshlab.model import Interval, State, Timeline
 from meshlab.model.units import duration
 from meshlab.reporting.blocks import Block, Figure, Section, Statement, Table

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from meshlab.incident.explain.explain import Cause, Explanation, Named
-from meshlab.incident.explain.replay import Outage
+from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named
+from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.report.actions import Action
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration

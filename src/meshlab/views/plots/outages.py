@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
-    from meshlab.incident.explain.replay import Outage
+    from meshlab.incident.rank.simulation.replay import Outage
 
 
 def plot_comparison(outages: Sequence[Outage], ax: Axes | None = None) -> Figure:

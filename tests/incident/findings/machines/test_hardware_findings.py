@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from found_in import found
 
-from meshlab.incident.evidence.findings import outside
-from meshlab.incident.evidence.findings.chains import stores
-from meshlab.incident.evidence.findings.machines import ends, hardware
+from meshlab.incident.detect import outside
+from meshlab.incident.detect.chains import stores
+from meshlab.incident.detect.machines import ends, hardware
 
 
 def kernel(second: int, text: str) -> str:

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings.machines import instances
+from meshlab.incident.detect.machines import instances
 from meshlab.model.states import State
 
 OLD, NEW = "i-0123456789abcdef0", "i-0fedcba9876543210"

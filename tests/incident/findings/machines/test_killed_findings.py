@@ -7,7 +7,7 @@ import json
 import pytest
 from found_in import evidence
 
-from meshlab.incident.evidence.findings.table import findings
+from meshlab.incident.detect.table import findings
 
 KILLED = (
     "2026-05-02T03:00:10+0000 m-1 systemd[1]: etcd.service: Main process exited, code=killed, status=9/KILL\n"

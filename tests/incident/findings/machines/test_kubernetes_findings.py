@@ -7,9 +7,9 @@ from typing import Any
 
 from found_in import NOTHING_DRAWN, found
 
-from meshlab.incident.evidence.findings.interface import Evidence
-from meshlab.incident.evidence.findings.kubernetes import api, nodes, pods
-from meshlab.incident.evidence.rows import Row
+from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.detect.kubernetes import api, nodes, pods
+from meshlab.incident.store.rows import Row
 
 CONTROLLER = "system:serviceaccount:kube-system:cloud-controller-manager"
 

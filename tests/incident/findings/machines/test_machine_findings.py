@@ -6,8 +6,8 @@ from itertools import permutations
 
 from found_in import found
 
-from meshlab.incident.evidence.findings import mesh
-from meshlab.incident.evidence.findings.machines import ends, hardware, kills, talos
+from meshlab.incident.detect import mesh
+from meshlab.incident.detect.machines import ends, hardware, kills, talos
 from meshlab.model import Topology
 
 KILLED = (

@@ -7,7 +7,7 @@ import json
 import pytest
 from found_in import found
 
-from meshlab.incident.evidence.findings.kubernetes import api, nodes, pods
+from meshlab.incident.detect.kubernetes import api, nodes, pods
 from meshlab.model import Topology
 
 

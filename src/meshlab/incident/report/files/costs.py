@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
 
-from meshlab.incident.evidence.findings.words import joined
+from meshlab.incident.detect.words import joined
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise
 from meshlab.incident.report.actions import changes

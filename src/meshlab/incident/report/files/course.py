@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from meshlab.incident.causes.consequences import SLACK_S
-from meshlab.incident.causes.scenario import designed
-from meshlab.incident.evidence.findings.changes import LANE
-from meshlab.incident.evidence.findings.interface import UNKNOWN, Finding
-from meshlab.incident.evidence.kept.events import rfc3339
+from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.interface import UNKNOWN, Finding
+from meshlab.incident.rank.consequences import SLACK_S
+from meshlab.incident.rank.scenario import designed
 from meshlab.incident.record import Incident
 from meshlab.incident.report.files.impact import Impact
 from meshlab.incident.report.files.known import Known, Times, brief
 from meshlab.incident.report.files.simulated import changed_since, trigger
 from meshlab.incident.report.words import percent
+from meshlab.incident.store.events import rfc3339
 from meshlab.model.units import duration
 from meshlab.reporting.blocks import Section, Statement
 

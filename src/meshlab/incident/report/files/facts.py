@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
-from meshlab.incident.evidence.findings.changes import LANE
-from meshlab.incident.evidence.findings.words import counted, joined
-from meshlab.incident.evidence.findings.words import first as first_few
-from meshlab.incident.evidence.rows import Row
-from meshlab.incident.evidence.sources.store import SOURCES
+from meshlab.incident.collect.files.store import SOURCES
+from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.words import counted, joined
+from meshlab.incident.detect.words import first as first_few
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import Page, blameless
 from meshlab.incident.report.files import costs
@@ -37,6 +36,7 @@ from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import percent
+from meshlab.incident.store.rows import Row
 from meshlab.reporting.blocks import Block, Fact, Figure, Section, Statement, Table
 
 MOST_ROWS = 200

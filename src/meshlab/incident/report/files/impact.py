@@ -8,11 +8,11 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Any
 
-from meshlab.incident.causes.scenario import designed, services
-from meshlab.incident.evidence.findings.interface import UNKNOWN, Finding, Moment, gap
-from meshlab.incident.evidence.rows import Row
+from meshlab.incident.detect.interface import UNKNOWN, Finding, Moment, gap
+from meshlab.incident.rank.scenario import designed, services
 from meshlab.incident.record import Incident
 from meshlab.incident.report.words import BUDGET_S, budget
+from meshlab.incident.store.rows import Row
 from meshlab.model import State, Topology
 from meshlab.model.states import SERVICES
 from meshlab.model.units import duration

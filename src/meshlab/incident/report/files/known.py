@@ -10,11 +10,11 @@ from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
-from meshlab.incident.evidence.findings.changes import LANE
-from meshlab.incident.evidence.findings.words import between, counted, joined
-from meshlab.incident.evidence.kept.events import rfc3339
-from meshlab.incident.evidence.rows import Row
+from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.words import between, counted, joined
 from meshlab.incident.report.words import NOT_QUIET, UNKNOWN_CAUSE, percent
+from meshlab.incident.store.events import rfc3339
+from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 
 Known = Mapping[str, Any]

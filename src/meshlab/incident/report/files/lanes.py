@@ -7,7 +7,7 @@ from datetime import datetime
 from itertools import pairwise
 from typing import Any, NamedTuple
 
-from meshlab.incident.evidence.findings.changes import LANE
+from meshlab.incident.detect.changes import LANE
 from meshlab.incident.report.files.known import CHANGES
 from meshlab.model.states import State
 

@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.incident.causes.scenario import NO_DESIGN, NotPlayedError, Staged, designed, fact_of, staged
-from meshlab.incident.evidence.findings.changes import LANE
-from meshlab.incident.evidence.findings.interface import UNKNOWN, Finding
+from meshlab.incident.detect.changes import LANE
+from meshlab.incident.detect.interface import UNKNOWN, Finding
+from meshlab.incident.rank.scenario import NO_DESIGN, NotPlayedError, Staged, designed, fact_of, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY

@@ -1,0 +1,1 @@
+"""Recommend what to check and what to do."""

@@ -1,1 +1,0 @@
-"""The cause of an incident that was read from files: which fault explains what was found, and what to do about it."""

@@ -1,1 +1,0 @@
-"""The faults that evidence can name, a file for each system."""

@@ -1,0 +1,1 @@
+"""Collect evidence from files, archives and live systems, with secrets masked."""

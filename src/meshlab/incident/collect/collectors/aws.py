@@ -1,0 +1,53 @@
+"""What AWS holds: the instances, who changed what, what Auto Scaling groups did, and the consoles."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING
+
+from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
+from meshlab.incident.collect.collectors.written import line
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.session import AwsSession
+
+
+def aws(sources: Sources) -> Iterable[Holder]:
+    """Gives AWS, where machines of the design are in it."""
+    regions = {site.name for site in sources.topology.sites if site.place == "aws-region"}
+    if sources.aws is not None and any(machine.site in regions for machine in sources.topology.machines):
+        yield Holder("AWS", partial(_pieces, sources, sources.aws))
+
+
+def _pieces(sources: Sources, make: Callable[[], AwsSession]) -> Iterator[Piece]:
+    from meshlab.live.aws import compute, trail
+
+    session, topology = make(), sources.topology
+    session.identity()  # is anybody there? Everybody may ask this
+    since, until = (datetime.fromtimestamp(one, UTC) for one in (sources.since, sources.until))
+    changes = partial(_lines, lambda: trail.changes(session, since, until))
+    yield Piece("changes in the account", "aws/cloudtrail.json", changes)
+    activities = partial(_lines, lambda: trail.activities(session, since))
+    yield Piece("what Auto Scaling groups did", "aws/scaling-activities.json", activities)
+
+    addresses = [machine.address for machine in topology.machines]
+    reservations = trail.reservations(session, addresses, {"meshlab:cluster": topology.name})
+    yield Piece("instances", "aws/instances.json", partial(_lines, lambda: reservations))
+    ids = sorted(one["InstanceId"] for reservation in reservations for one in reservation["Instances"])
+    if ids:
+        checks = partial(_lines, lambda: trail.statuses(session, ids))
+        yield Piece("status checks of the instances", "aws/instance-status.json", checks)
+
+    def console(instance: str) -> Iterator[bytes]:
+        output = compute.console(session, instance)
+        if output:
+            yield line({"InstanceId": instance, "Output": output})
+
+    for instance in ids:
+        yield Piece(f"the console of {instance}", f"aws/console-{instance}.json", partial(console, instance))
+
+
+def _lines(rows: Callable[[], Iterable[dict[str, object]]]) -> Iterator[bytes]:
+    return map(line, rows())

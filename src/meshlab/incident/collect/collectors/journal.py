@@ -1,0 +1,36 @@
+"""What we hold ourselves: the journal of the runs that were made from here."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import partial
+from pathlib import Path
+
+from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
+from meshlab.incident.collect.collectors.written import line
+
+
+def journal(sources: Sources) -> Iterable[Holder]:
+    """Gives the journal, where there is one."""
+    path = sources.journal
+    if path is not None and path.exists():
+        piece = Piece("our journal", "journal.json", partial(_journal, path, sources.since))
+        yield Holder("meshlab", partial(iter, (piece,)))
+
+
+def _journal(path: Path, since: float) -> Iterator[bytes]:
+    from meshlab.provision.cluster.journal import Journal
+
+    with Journal(path, read_only=True) as journal:
+        for record in journal.records():
+            if record.time >= since:
+                yield line(
+                    {
+                        "run": record.run,
+                        "step": record.step,
+                        "kind": str(record.kind),
+                        "time": record.time,
+                        "text": record.text,
+                        "request_id": record.request_id,
+                    }
+                )

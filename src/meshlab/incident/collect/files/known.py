@@ -1,0 +1,123 @@
+"""What a stream is, by its first bytes: text in some encoding, something packed, or what is no evidence to read."""
+
+from __future__ import annotations
+
+import codecs
+import re
+from collections.abc import Iterable, Iterator
+
+from meshlab.incident.collect.files.archives.members import BY_HAND
+from meshlab.incident.collect.files.streams import Stream
+
+HEAD = 4096
+"""Bytes that are looked at."""
+OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-)')
+"""How a file begins that meshlab wrote about an incident; an observer's samples are evidence."""
+
+_ENCRYPTED = (
+    "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "
+    "or make it again with --no-encryption"
+)
+_JOURNAL = "is systemd's journal in its own format: journalctl --file FILE -o json gives text of it"
+_CAPTURE = "is a capture of packets: tcpdump -tttt -n -r FILE gives text of it"
+_FOREIGN: tuple[tuple[int, bytes, str], ...] = (
+    (0, b"age-encryption.org/", _ENCRYPTED),
+    (0, b"-----BEGIN AGE ENCRYPTED", _ENCRYPTED),
+    (0, b"LPKSHHRH", _JOURNAL),
+    (0, b"\xd4\xc3\xb2\xa1", _CAPTURE),
+    (0, b"\x0a\x0d\x0d\x0a", _CAPTURE),
+    (0, b"ElfFile\0", "is a Windows event log: wevtutil qe FILE /lf /f:text gives text of it"),
+    (0, b"PAR1", "is a Parquet file: a table, as meshlab itself writes them, and no log"),
+    (0, b"SQLite format 3\0", "is a database (SQLite)"),
+    (16, b"\xed\xda\x0c\xed", "is a database (bbolt, as etcd and Vault keep theirs)"),
+    (0, b"\x7fELF", "is a program or a core dump"),
+    (0, b"JAVA PROFILE", "is a memory dump (Java)"),
+    (0, b"\x89PNG", "is an image"),
+    (0, b"\xff\xd8\xff", "is an image"),
+    (0, b"GIF8", "is an image"),
+    (0, b"%PDF-", "is a PDF: save its text"),
+    (0, b"7z\xbc\xaf\x27\x1c", f"is a 7z archive: {BY_HAND}"),
+    (0, b"Rar!\x1a\x07", f"is a rar archive: {BY_HAND}"),
+    (0, b"MSCF", f"is a cab archive: {BY_HAND}"),
+    (0, b"!<arch>\n", f"is an ar archive: {BY_HAND}"),
+)
+_MARKS = (
+    (codecs.BOM_UTF32_LE, "utf-32"),
+    (codecs.BOM_UTF32_BE, "utf-32"),
+    (codecs.BOM_UTF16_LE, "utf-16"),
+    (codecs.BOM_UTF16_BE, "utf-16"),
+)
+_CONTROL = re.compile(rb"[\0-\x06\x0e-\x1a\x1c-\x1f]")
+_ZEROS = re.compile(rb"\0{16,}")
+"""A machine that lost its power leaves them in its logs."""
+_MOST_ZEROS = 4 << 30
+_EXPORTED = re.compile(rb"__CURSOR=|__REALTIME_TIMESTAMP=")
+"""`journalctl -o export` writes text with the lengths of some fields in binary."""
+
+
+def no_evidence(head: bytes) -> str:
+    """Gives why a file that begins so is not read; nothing where it is text."""
+    for at, magic, why in _FOREIGN:
+        if head.startswith(magic, at):
+            return why
+    if OURS.match(head):
+        return "is meshlab's own file about an incident"
+    if encoding(head):
+        return ""
+    text = _ZEROS.sub(b"", head)
+    few = len(text) // 4 if _EXPORTED.match(head) else len(text) // 32 + 4
+    return "is no text: it is binary" if not text or len(_CONTROL.findall(text)) > few else ""
+
+
+def past_zeros(stream: Stream) -> None:
+    """Leaves zeros at the beginning behind: a log has them that was emptied while its writer went on where it was."""
+    while stream.came < _MOST_ZEROS and (head := stream.peek(HEAD)) and not head.strip(b"\0"):
+        stream.take(len(head))
+    zeros = _ZEROS.match(stream.peek(HEAD))
+    if zeros:
+        stream.take(zeros.end())
+
+
+def encoding(head: bytes) -> str:
+    """Gives the encoding of two or four bytes a letter that a file is written in; nothing for all others.
+
+    PowerShell's ``>`` writes UTF-16 with a mark at the beginning; without one, it shows by every other byte being zero.
+    """
+    for mark, name in _MARKS:
+        if head.startswith(mark):
+            return name
+    pairs = len(head) // 2
+    if pairs >= 8:
+        for first, name in ((1, "utf-16-le"), (0, "utf-16-be")):
+            letters = head[1 - first : 2 * pairs : 2]
+            if head[first : 2 * pairs : 2].count(0) > 0.9 * pairs and letters.count(0) == 0:
+                return name
+    return ""
+
+
+def as_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
+    """Gives a text that begins so as UTF-8; a byte that is none is taken as Latin-1, as Windows has it.
+
+    Text that is UTF-8 already, with or without a mark at its beginning, stays as it is to the byte.
+    """
+    if _EXPORTED.match(head):
+        yield from parts
+        return
+    encoded = encoding(head)
+    decoder = codecs.getincrementaldecoder(encoded or "utf-8")("replace" if encoded else _LATIN)
+    for part in parts:
+        if not encoded and part.isascii() and not decoder.getstate()[0]:
+            yield part
+        else:
+            yield decoder.decode(part).encode("utf-8", "replace")
+    yield decoder.decode(b"", final=True).encode("utf-8", "replace")
+
+
+def _latin(error: UnicodeError) -> tuple[str, int]:
+    assert isinstance(error, UnicodeDecodeError)
+    wrong = error.object[error.start : error.end]
+    return wrong.decode("cp1252", "replace"), error.end
+
+
+_LATIN = "meshlab.latin"
+codecs.register_error(_LATIN, _latin)

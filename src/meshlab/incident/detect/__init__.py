@@ -1,0 +1,1 @@
+"""Detect findings and the state at capture in stored log records."""

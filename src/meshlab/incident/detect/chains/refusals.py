@@ -1,0 +1,194 @@
+"""Blocks that a node refuses: because it is too old for what the network has decided, or for another reason."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from meshlab.incident.detect.chains.nodes import called, component, nodes, program
+from meshlab.incident.detect.chains.rewinds import long
+from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places, span
+from meshlab.incident.detect.values import whole
+from meshlab.incident.detect.words import at, day, joined, times
+from meshlab.incident.store.rows import Row
+from meshlab.model.states import State
+
+SLOT_S = 12.0
+"""Seconds between two blocks of Ethereum."""
+MANY = 3
+AGAIN_S = 60.0
+"""A block that is refused again after so long is not just offered by two others at once."""
+_EXECUTES = ("geth", "erigon", "reth", "nethermind", "besu")
+"""The clients of Ethereum that execute blocks; the others tell them which."""
+_OTHER = re.compile(
+    r"resultCode|invalid (?:merkle root|gas used|receipt root|bloom)|state root mismatch|mismatched block state root"
+    r"|^Processed block .* is not valid|insufficient (?:bandwidth|balance|energy)|is not sufficient"
+    r"|^Validate \w+ error",
+    re.I,
+)
+"""Errors of clients that executed a block and came to something else (java-tron, geth, Reth, Nethermind).
+
+A transaction that the network took was paid for: who finds no balance for it has another state.
+"""
+_BEHIND = ("chain-behind", "chain-stands")
+_KINDS = ("bad-block", "unhealthy", "crash", "state", "timeout", "started", *_BEHIND)
+
+
+class _Refused(NamedTuple):
+    """The block that a node refused last: the lines that say so, and the one that shows that it got past it.
+
+    `unit` is ``slot`` where it is told by its slot alone, as consensus clients do.
+    """
+
+    unit: str
+    block: int
+    rows: Sequence[Row]
+    over: Row | None
+
+    @property
+    def again(self) -> bool:
+        if self.rows[0].dated:
+            return gap(self.rows[0], self.rows[-1])[0] >= AGAIN_S
+        # Of a log without a date no times are known: what it says twice in the same words it met twice.
+        return len({(row.source, row.text.partition("\n")[0]) for row in self.rows}) < len(self.rows)
+
+
+def too_old(evidence: Evidence) -> Iterator[Finding]:
+    """A node whose software does not know a fork or a rule that the network has taken: it stands until it is upgraded.
+
+    The error itself says that it does not know it (``UnknownFork``, ``Bad chain parameter id``); a single such line of
+    a node that follows is that of a stray peer. What else goes wrong then follows from it: a consensus client that
+    cannot follow asks its execution client for what that cannot do either, and gets no answer in time
+    (sigp/lighthouse#4202).
+    """
+    for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
+        unknown = [row for row in rows if row.keys.get("too_old")]
+        behind = [row for row in rows if row.kind in _BEHIND]
+        refused = _refused(rows)
+        if not unknown or not (behind or (refused and refused.again)):
+            continue
+        fork = unknown[0].keys["too_old"] == "fork"
+        what = "the fork that the network has taken" if fork else "a rule that the network has put in force"
+        error = unknown[0].keys.get("error") or unknown[0].keys.get("cause")
+        who = called(unknown[0], node)
+        text = f"{who} {_stands(refused, rows) if refused else _follows_not(behind)}"
+        text += f"; {program(unknown[0])}{_version(rows, unknown[-1])} does not know {what}"
+        text += f" ({error})" if error else ""
+        text += f": it is too old, an upgrade is what helps{_consequence(rows)}"
+        silent = [row for row in rows if row.kind == "timeout"]
+        start, _ = span(refused.rows if refused else (*unknown, *behind, *silent))
+        over = moment(refused.over) if refused and refused.over else None
+        proof = places([unknown[0], *(refused.rows[::-1] if refused else ()), *behind, *silent, *unknown])
+        kind = "missed-fork" if fork else "missed-upgrade"
+        yield Finding(kind, component(evidence, node), text, start, over, State.SYNCING, proof)
+
+
+def incompatible(evidence: Evidence) -> Iterator[Finding]:
+    """A node that one peer after another sends away for its version: it finds nobody to follow until it is upgraded.
+
+    A single one may be old itself (``ReasonCode.INCOMPATIBLE_VERSION`` of java-tron).
+    """
+    refused = [row for row in evidence.of("peer-lost") if row.keys.get("refused")]
+    for node, rows in nodes(evidence, refused).items():
+        if len(rows) >= MANY:
+            text = f"{called(rows[0], node)} is too old: its peers send it away for its version ({times(len(rows))})"
+            start, _ = span(rows)
+            name, proof = component(evidence, node), places(rows)
+            yield Finding("missed-upgrade", name, text, start, None, State.SYNCING, proof)
+
+
+def same_block(evidence: Evidence) -> Iterator[Finding]:
+    """A node that refuses one block again and again, for a reason that does not say that it is too old.
+
+    Then its own state differs from that of the network, or its software does (tronprotocol/java-tron#5681: an upgrade
+    changed nothing, a new copy of the database did). Which of the two it is these lines do not tell.
+    """
+    for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
+        refused = _refused(rows)
+        if (
+            refused is None
+            or not (refused.again or _own_result(refused))
+            or any(row.keys.get("too_old") for row in rows)
+        ):
+            continue
+        text = f"{called(refused.rows[0], node)} {_stands(refused, rows)}"
+        reason = max((str(row.keys.get("error", "")) for row in refused.rows), key=len)
+        text += f"; the reason that it gives: {reason}" if reason else ""
+        own = {row.actor for row in refused.rows}
+        versions = list(
+            dict.fromkeys(
+                str(row.keys["version"]) for row in rows if row.keys.get("version") and row.actor in own
+            )
+        )
+        text += f"; versions {joined(versions)} do so alike" if len(versions) > 1 and not refused.over else ""
+        start, over = moment(refused.rows[0]), moment(refused.over) if refused.over else None
+        proof = places([refused.rows[0], *refused.rows[::-1]])
+        fault = "too-slow" if "OUT_OF_TIME" in reason else ""
+        yield Finding("bad-block", component(evidence, node), text, start, over, State.SYNCING, proof, fault)
+
+
+def _own_result(refused: _Refused) -> bool:
+    """Tells whether a node came to another result than the block says: it does so each time, however often it tries."""
+    return refused.over is None and any(map(_computed, refused.rows))
+
+
+def _computed(row: Row) -> bool:
+    return _OTHER.search(str(row.keys.get("error", ""))) is not None
+
+
+def _refused(rows: Sequence[Row]) -> _Refused | None:
+    refused = [row for row in rows if row.kind == "bad-block"]
+    unit, blocks = "block", [row for row in refused if whole(row, "block")]
+    if not blocks:
+        unit, blocks = "slot", [row for row in refused if whole(row, "slot") and _computed(row)]
+    blocks = [row for row in blocks if row.dated] or blocks
+    if not blocks:
+        return None
+    block = whole(blocks[-1], unit)
+    past = (row for row in rows if row.kind != "bad-block" and whole(row, unit) >= block)
+    over = next((row for row in past if row.dated and blocks[-1].dated and gap(blocks[-1], row)[0] > 0), None)
+    return _Refused(unit, block, [row for row in blocks if whole(row, unit) == block], over)
+
+
+def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
+    """Says at which block a node stands, since when, and that it tried again."""
+    first, last = refused.rows[0], refused.rows[-1]
+    stands, refuses = ("stood", "refused") if refused.over else ("stands", "refuses")
+    block = f"{refused.unit} {refused.block}"
+    text = f"{stands} at {refused.unit} {refused.block - 1}{at(first, 'since')}: it {refuses} {block}"
+    if refused.again:
+        started = any(
+            row.kind == "started" and row.dated and first.time < row.time < last.time for row in rows
+        )
+        text += f", and the same {refused.unit} {'after a restart' if started else 'again'}"
+        if not first.dated:
+            return text
+        if day(last.time) == day(first.time):
+            text += at(last)
+        elif at(last):
+            text += f" on {day(last.time)}{at(last)}"
+    return text + (f"; it went on{at(refused.over, 'by')}" if refused.over else "")
+
+
+def _follows_not(behind: Sequence[Row]) -> str:
+    slots = max((whole(row, "behind") for row in behind), default=0)
+    return "does not follow" + (f", {slots:,} slots ({long(slots * SLOT_S)}) behind" if slots else "")
+
+
+def _version(rows: Sequence[Row], unknown: Row) -> str:
+    """Gives the version that a program had when it met what it does not know, where one line says it."""
+    told = {
+        str(row.keys["version"]) for row in rows if row.keys.get("version") and row.actor == unknown.actor
+    }
+    return f" {told.pop()}" if len(told) == 1 else ""
+
+
+def _consequence(rows: Sequence[Row]) -> str:
+    """Says what time-outs between the two clients of Ethereum come from, and that the one asked is there."""
+    silent = [row for row in rows if row.kind == "timeout" and row.actor not in _EXECUTES]
+    if not silent:
+        return ""
+    asked = sorted({row.actor for row in rows if row.actor in _EXECUTES and row.kind != "crash"})
+    there = f": {joined(asked)} runs" if asked else ""
+    return f"; the timeouts of the engine call ({times(len(silent))}) are a consequence{there}"

@@ -1,0 +1,180 @@
+"""Who led etcd from when on, and for how long nobody did.
+
+The messages are those of etcd-io/raft (raft.go, node.go). Terms only grow, so they order leaders without any clock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+
+from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places
+from meshlab.incident.detect.words import between, counted, first, joined
+from meshlab.incident.store.rows import Row
+from meshlab.model.states import State
+
+MOST_TOLD = 8
+"""Changes of the leader that are told one by one; more of them are one fact."""
+NOTICED_S = 30.0
+"""A member that lost its leader calls an election within seconds; what it lost long before is another story."""
+
+HANDED_S = 5.0
+"""Leadership is handed over within an election time-out, or not at all."""
+
+
+@dataclass
+class Term:
+    """A term that somebody led: by whom, since when, who led before as far as a line says it."""
+
+    number: int
+    leader: str
+    since: Row
+    before: str = ""
+    rows: list[Row] = field(default_factory=list)
+
+
+def terms(evidence: Evidence) -> list[Term]:
+    """Gives the terms that had a leader, in their order."""
+    found: dict[int, Term] = {}
+    for row in evidence.of("election", "leader-known"):
+        number, leader = row.keys.get("term"), row.keys.get("leader", row.keys.get("member"))
+        if row.actor != "etcd" or not row.dated or not isinstance(number, int) or not leader:
+            continue
+        term = found.setdefault(number, Term(number, evidence.name(leader), row))
+        term.rows.append(row)
+        if (not _itself(row), row.time) < (not _itself(term.since), term.since.time):
+            term.since = row
+        if row.keys.get("old"):
+            term.before = evidence.name(row.keys["old"])
+    for row in evidence.of("leader-lost"):
+        if row.actor == "etcd" and row.keys.get("old"):
+            old, number = evidence.name(row.keys["old"]), row.keys.get("term", 0)
+            # With pre-vote (etcd 3.5) a leader is lost in its own term, before it in the next one.
+            later = [found[one] for one in (number, number + 1) if one in found and found[one].leader != old]
+            if later:
+                later[0].before = later[0].before or old
+    ordered = [found[number] for number in sorted(found)]
+    for term, after in pairwise(ordered):
+        if after.number == term.number + 1:
+            after.before = after.before or term.leader
+    return ordered
+
+
+def changes(evidence: Evidence) -> Iterator[Finding]:
+    """Each change of etcd's leader: who led before and after, and how long nobody did.
+
+    Nothing is committed without a leader: every request of the API waits. How long is taken from one member's log where
+    that has both ends, as its own clock measures that exactly.
+    """
+    changed = [
+        term
+        for term in terms(evidence)
+        if _itself(term.since) or (term.before and term.before != term.leader)
+    ]
+    if len(changed) > MOST_TOLD:
+        yield _many(changed)
+        return
+    for term in changed:
+        since = term.since
+        lost = _lost(evidence, term)
+        text = f"{term.leader} leads etcd from term {term.number} on"
+        if term.before and term.before != term.leader:
+            text += f", in place of {term.before}{', which handed over' * _handed_over(evidence, since)}"
+        elif not term.before and (peers := _peers_lost(evidence, since)):
+            text += f", elected after it lost {joined(peers)}"
+        if lost is None:
+            yield Finding(
+                "election", "etcd", text, moment(since), moment(since), None, places([since, *term.rows])
+            )
+            continue
+        text += f"; nobody led for {between(*gap(lost, since))}"
+        state = State.NO_LEADER
+        if lost.kind == "no-quorum":
+            text += f": {evidence.name(lost.keys.get('member', lost.component))} stepped down, too few answered it"
+            state = State.NO_QUORUM
+        yield Finding(
+            "election", "etcd", text, moment(lost), moment(since), state, places([lost, since, *term.rows])
+        )
+
+
+def leaderless(evidence: Evidence) -> Iterator[Finding]:
+    """Members that lost their leader, and whose logs show no other until they end.
+
+    One member alone may be cut off while the others go on: only where none of those whose logs are there knows a
+    leader, etcd is said to have none.
+    """
+    last: dict[str, Row] = {}
+    for row in evidence.of(*_WITHOUT, "election", "leader-known"):
+        before = last.get(row.component)
+        goes_on = before is not None and before.kind in _WITHOUT and row.kind in _WITHOUT
+        if row.actor == "etcd" and row.dated and not goes_on:
+            last[row.component] = row
+    without = {name: row for name, row in last.items() if row.kind in _WITHOUT}
+    if not without:
+        return
+    begun = min(without.values(), key=lambda row: row.time)
+    names = first(sorted(without))
+    together = len(without) == len(last) > 1
+    text = f"{names} {'knows' if len(without) == 1 else 'know'} no leader of etcd until the log ends"
+    quorum = any(row.kind == "no-quorum" for row in without.values())
+    if quorum:
+        text += ": too few members answered"
+    state = None if not together else State.NO_QUORUM if quorum else State.NO_LEADER
+    component = next(iter(without)) if len(without) == 1 else "etcd"
+    yield Finding("no-leader", component, text, moment(begun), None, state, places(without.values()))
+
+
+_WITHOUT = ("leader-lost", "no-leader", "no-quorum")
+
+
+def _handed_over(evidence: Evidence, since: Row) -> bool:
+    """Tells a leader that was asked to hand over, as before a restart, from one that was lost."""
+    within = HANDED_S + since.uncertainty
+    return any(row.actor == "etcd" for row in evidence.near(since.time, within, within, "leader-transfer"))
+
+
+def _lost(evidence: Evidence, term: Term) -> Row | None:
+    """Gives the line by which the leader before was lost: best the new leader's own, else the first."""
+    found = [
+        row
+        for row in evidence.near(
+            term.since.time, NOTICED_S, 2 * term.since.uncertainty, "leader-lost", "no-quorum"
+        )
+        if row.actor == "etcd"
+        and (row.source != term.since.source or row.time <= term.since.time)
+        and row.keys.get("term", term.number) in (term.number, term.number - 1)
+        and (row.kind == "no-quorum" or evidence.name(row.keys.get("old")) != term.leader)
+    ]
+    return min(found, key=lambda row: (row.source != term.since.source, row.time), default=None)
+
+
+def _peers_lost(evidence: Evidence, since: Row) -> list[str]:
+    """Gives whom a new leader lost just before it was elected."""
+    lost = {
+        evidence.name(row.keys["peer"])
+        for row in evidence.near(since.time, NOTICED_S, 0.0, "peer-lost")
+        if row.source == since.source and row.keys.get("peer")
+    }
+    return sorted(lost)
+
+
+def _itself(row: Row) -> bool:
+    """Tells whether a leader says itself that it leads; others may hear of it much later."""
+    return row.kind == "election" or row.keys.get("member") == row.keys.get("leader")
+
+
+def _many(changed: Sequence[Term]) -> Finding:
+    leaders = {
+        name: sum(term.leader == name for term in changed) for name in sorted({t.leader for t in changed})
+    }
+    most = max(leaders, key=leaders.__getitem__)
+    begin, end = changed[0], changed[-1]
+    text = (
+        f"etcd had {counted(len(changed), 'election')}, from term {begin.number} to {end.number}: "
+        f"{most} won {leaders[most]} of them, {end.leader} the last"
+    )
+    rows = [term.since for term in (begin, end, *changed)]
+    return Finding(
+        "election", "etcd", text, moment(begin.since), moment(end.since), State.DEGRADED, places(rows)
+    )

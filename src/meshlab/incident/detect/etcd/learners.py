@@ -1,0 +1,102 @@
+"""Learners of etcd that do not become voters, and who waits for them."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+
+from meshlab.incident.detect.etcd.configuration import configurations, spare
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, places, span
+from meshlab.incident.detect.words import counted, joined
+from meshlab.incident.store.rows import Row
+from meshlab.model.states import State
+from meshlab.model.units import duration
+
+SOON_S = 30.0
+"""A learner that joins is refused a few times until it has caught up: that is how joining looks."""
+
+
+def stuck(evidence: Evidence) -> Iterator[Finding]:
+    """A learner that is not promoted: it answers, has the data and no vote.
+
+    etcd takes one learner at a time (``--max-learners`` 1), so the next member cannot join before this one is
+    promoted or removed. Until then the voters are as few as they were.
+    """
+    learners, waiting = _learners(evidence), _waiting(evidence)
+    if not learners:
+        yield from _only_waiting(waiting)
+        return
+    refused = evidence.of("learner-stuck")
+    rows = [row for found in learners.values() for row in found]
+    lasted = _lasted(evidence, set(learners), rows, refused)
+    blocked = [row for row in refused if row.keys.get("blocked")]
+    start, _ = span(rows)
+    if not blocked and lasted < SOON_S and start != UNKNOWN:
+        return
+    names = sorted(learners)
+    text = f"{joined(names)} {'is a learner' if len(names) == 1 else 'are learners'} without a vote"
+    if lasted > 0:
+        text += f", and was not promoted in the {duration(round(lasted))} that the evidence shows"
+    others = sorted(waiting.keys() - learners.keys())
+    if others:
+        text += f"; {joined(others)} {'waits' if len(others) == 1 else 'wait'} for it"
+    if blocked:
+        text += '; etcd takes no other meanwhile ("too many learner members")'
+    known = configurations(evidence)
+    if known and known[-1].voters:
+        voters = len(known[-1].voters)
+        text += f"; etcd has {counted(voters, 'voter')}, {counted(len(names), 'learner')}: {spare(voters)}"
+    kind = "learner-stuck" if refused or lasted >= SOON_S else "membership"
+    proof = places([*rows[:1], *blocked[:2], *refused[:1], *rows[1:]])
+    yield Finding(kind, names[0], text, start, None, State.DEGRADED, proof)
+
+
+def _only_waiting(waiting: dict[str, Row]) -> Iterator[Finding]:
+    for machine, row in sorted(waiting.items()):
+        text = f"{machine} waits to join etcd: another member is a learner and was not promoted yet"
+        text += ' ("too many learner members")'
+        yield Finding("learner-stuck", machine, text, span([row])[0], None, State.DEGRADED, places([row]))
+
+
+def _learners(evidence: Evidence) -> dict[str, list[Row]]:
+    """Gives who is a learner at the end, with the lines that say it."""
+    found: dict[str, list[Row]] = defaultdict(list)
+    for row in as_said(evidence.of("membership", "state", "unhealthy")):
+        if row.kind == "unhealthy":  # the service etcd of a machine, as Talos tells of it
+            if row.actor == "talos" and row.keys.get("learner") is True:
+                found[row.component].append(row)
+            continue
+        learner = row.keys.get("learner", row.keys.get("is learner")) in (True, "true")
+        ids = row.keys.get("learners") or ([row.keys.get("member")] if learner else [])
+        for member in filter(None, ids):
+            found[evidence.name(member)].append(row)
+        if row.keys.get("change") in ("promoted", "removed") and row.keys.get("member"):
+            found.pop(evidence.name(row.keys["member"]), None)  # it may come back as one
+        if row.keys.get("promoted"):
+            found.pop(row.component, None)
+    known = configurations(evidence)
+    voters = {evidence.name(member) for member in known[-1].voters} if known else set()
+    return {name: rows for name, rows in found.items() if name not in voters}
+
+
+def _lasted(evidence: Evidence, learners: set[str], rows: Sequence[Row], refused: Sequence[Row]) -> float:
+    """Gives for how many seconds somebody is a learner at least: by stamps, or by what talosctl says."""
+    start, (_, end) = span(rows)[0], span(refused)
+    by_stamps = end[0] - start[1] if end and start != UNKNOWN else 0.0
+    ago = [
+        float(row.keys["ago"])
+        for row in evidence.of("unhealthy")
+        if row.keys.get("learner") and row.keys.get("ago") and row.component in learners
+    ]
+    return max([by_stamps, *ago])
+
+
+def _waiting(evidence: Evidence) -> dict[str, Row]:
+    """Gives who is refused as a further learner, and whose etcd is not seen to be well after that."""
+    found: dict[str, Row] = {}
+    for row in as_said(evidence.of("learner-stuck", "healthy")):
+        if row.actor == "talos" and row.keys.get("blocked"):
+            found.setdefault(row.component, row)
+        elif row.kind == "healthy" and row.keys.get("service") == "etcd":
+            found.pop(row.component, None)
+    return found

@@ -1,0 +1,238 @@
+"""What a rule looks at, and what it finds."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, field
+from datetime import datetime
+from typing import Any
+
+from meshlab.incident.parse.names import Names
+from meshlab.incident.store.events import rfc3339
+from meshlab.incident.store.rows import Row
+from meshlab.incident.store.topology import ORIGIN, STANDS_IN
+from meshlab.model import Topology
+from meshlab.model.states import State
+
+Moment = tuple[float, float]
+"""An instant as far as it is known: not before, not after (Unix seconds)."""
+UNKNOWN: Moment = (-math.inf, math.inf)
+
+
+@dataclass(frozen=True)
+class Finding:
+    """A fact, with the lines that prove it.
+
+    Parameters
+    ----------
+    kind
+        What it is, in a word of `kinds.KINDS`.
+    component
+        What it is about: a part of the topology, a pod, or a pair (``master-1--worker-2``).
+    text
+        The fact in a sentence, with its numbers; it says nothing that the lines do not prove.
+    start, end
+        From when to when; an end of None: the evidence shows none.
+    state
+        How the component was in that time, where that is known.
+    proof
+        The lines, the most telling first: ``etcd-master-3.log:3``.
+    fault
+        Which fault of the vocabulary it tells of (`causes.faults`), where its kind tells of several.
+    """
+
+    kind: str
+    component: str
+    text: str
+    start: Moment = UNKNOWN
+    end: Moment | None = None
+    state: State | None = None
+    proof: tuple[str, ...] = ()
+    fault: str = ""
+    dead_voters: tuple[str, ...] = ()
+    """The ids of those that it tells of which still count for etcd's quorum, and are no machine that runs."""
+
+    def to_dict(self) -> dict[str, Any]:
+        """Gives the finding for JSON: ``from`` and ``to`` are the earliest and the latest that it can have begun and
+        ended, ``began`` and ``ended`` the likeliest; what is not known, or not over, is None."""
+        return {
+            "kind": self.kind,
+            "component": self.component,
+            "text": self.text,
+            "from": rfc3339(self.start[0]),
+            "to": rfc3339(self.end[1]) if self.end else None,
+            "began": _middle(self.start),
+            "ended": _middle(self.end) if self.end else None,
+            "state": self.state.value if self.state else None,
+            "proof": list(self.proof),
+            "fault": self.fault,
+            **({"dead_voters": list(self.dead_voters)} if self.dead_voters else {}),
+        }
+
+    @classmethod
+    def from_dict(cls, data: Mapping[str, Any]) -> Finding:
+        """Gives the finding that `to_dict` wrote, to the microsecond.
+
+        Raises
+        ------
+        KeyError, TypeError, ValueError
+            It is none.
+        """
+        return cls(
+            str(data["kind"]),
+            str(data["component"]),
+            str(data["text"]),
+            start=_around(data["began"], data["from"]) or UNKNOWN,
+            end=_around(data["ended"], data["to"]),
+            state=State(data["state"]) if data["state"] else None,
+            proof=tuple(map(str, data["proof"])),
+            fault=str(data["fault"]),
+            dead_voters=tuple(map(str, data.get("dead_voters", ()))),
+        )
+
+
+def _around(middle: str | None, edge: str | None) -> Moment | None:
+    if middle is None or edge is None:
+        return None
+    at, other = (datetime.fromisoformat(one).timestamp() for one in (middle, edge))
+    return at - abs(other - at), at + abs(other - at)
+
+
+def _middle(of: Moment) -> str | None:
+    return rfc3339(sum(of) / 2) if of != UNKNOWN else None
+
+
+@dataclass(frozen=True)
+class Evidence:
+    """All rows of note, in the order of time (what has none comes last), with the design and the names of its parts."""
+
+    rows: tuple[Row, ...]
+    topology: Topology
+    names: Names = field(default_factory=Names)
+
+    def __post_init__(self) -> None:
+        kinds: dict[str, list[Row]] = defaultdict(list)
+        components: dict[str, list[Row]] = defaultdict(list)
+        for row in self.rows:
+            kinds[row.kind].append(row)
+            components[row.component].append(row)
+        object.__setattr__(self, "_kinds", kinds)
+        object.__setattr__(self, "_components", components)
+        object.__setattr__(self, "_times", {})
+
+    @property
+    def designed(self) -> bool:
+        """Whether somebody gave the topology; else it is put together of names and assumptions."""
+        return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, STANDS_IN)
+
+    def of(self, *kinds: str) -> list[Row]:
+        """Gives the rows of some kinds, in the order of time."""
+        known: dict[str, list[Row]] = self.__dict__["_kinds"]
+        if len(kinds) == 1:
+            return known.get(kinds[0], [])
+        return [row for row in self.rows if row.kind in kinds]
+
+    def about(self, component: str) -> list[Row]:
+        """Gives the rows of one component, in the order of time."""
+        known: dict[str, list[Row]] = self.__dict__["_components"]
+        return known.get(component, [])
+
+    def near(self, time: float, before: float, after: float, *kinds: str) -> list[Row]:
+        """Gives the rows of some kinds from so many seconds before a moment to so many after it, in that order."""
+        times: dict[str, list[float]] = self.__dict__["_times"]
+        found: list[Row] = []
+        for kind in kinds:
+            if kind not in times:
+                times[kind] = [row.time for row in self.of(kind) if row.dated]
+            low = bisect_left(times[kind], time - before)
+            found += self.of(kind)[low : bisect_right(times[kind], time + after)]
+        return sorted(found, key=lambda row: row.time)
+
+    def name(self, of: object) -> str:
+        """Gives the machine that goes by a name, an address or an id; what is not known stays as it is."""
+        return self.names.meant(str(of)).component or str(of)
+
+
+Rule = Callable[[Evidence], Iterable[Finding]]
+"""Gives what it finds; nothing where the evidence does not say it."""
+
+
+UNNAMED = "a machine"
+"""One whose name no line says."""
+
+
+def machine_of(row: Row) -> str:
+    """Gives the machine that a line is of; where only the program is known that wrote it, there is no name for it."""
+    return row.component if row.component not in ("", row.actor) else UNNAMED
+
+
+def moment(row: Row) -> Moment:
+    """Gives when a row was."""
+    return row.t_lo, row.t_hi
+
+
+def distinct(rows: Iterable[Row]) -> list[Row]:
+    """Gives rows without those that say the same of the same moment: files repeat lines, and two may hold one log.
+
+    Of such rows one counts that says on which machine it was, and does not just stand with its program.
+    """
+    all_ = list(rows)
+    found: dict[tuple[object, ...], Row] = {}
+    for row in sorted(all_, key=lambda row: row.component == row.actor):
+        found.setdefault((row.t_lo, row.t_hi, row.text) if row.dated else (row.source, row.line), row)
+    kept = set(map(id, found.values()))
+    return [row for row in all_ if id(row) in kept]
+
+
+def as_said(rows: Iterable[Row]) -> list[Row]:
+    """Gives rows as they followed each other: what has no time stands after the line before it in its file."""
+    times: list[tuple[float, str, int, Row]] = []
+    time, source = -math.inf, ""
+    for row in sorted(rows, key=lambda row: (row.source, row.line)):
+        time = row.time if row.dated else time if row.source == source else -math.inf
+        source = row.source
+        times.append((time, source, row.line, row))
+    return [one[3] for one in sorted(times, key=lambda one: one[:3])]
+
+
+def spells(rows: Iterable[Row], apart: float) -> list[list[Row]]:
+    """Gives dated rows in runs, in the order of time: what comes more than `apart` seconds later begins another."""
+    runs: list[list[Row]] = []
+    for row in sorted((row for row in rows if row.dated), key=lambda row: row.time):
+        if runs and gap(runs[-1][-1], row)[0] <= apart:
+            runs[-1].append(row)
+        else:
+            runs.append([row])
+    return runs
+
+
+def gap(one: Row, other: Row) -> Moment:
+    """Gives the least and the most seconds from one row to another; what one file says is measured by one clock."""
+    if one.source == other.source and one.clock == other.clock:
+        return other.time - one.time, other.time - one.time
+    return other.t_lo - one.t_hi, other.t_hi - one.t_lo
+
+
+def span(rows: Iterable[Row]) -> tuple[Moment, Moment | None]:
+    """Gives when the first and the last of some rows were; unknown where none has a time."""
+    dated = [row for row in rows if row.dated]
+    if not dated:
+        return UNKNOWN, None
+    first, last = min(dated, key=lambda row: row.time), max(dated, key=lambda row: row.time)
+    return (first.t_lo, first.t_hi), (last.t_lo, last.t_hi)
+
+
+def lasted(rows: Iterable[Row]) -> tuple[Moment, Moment]:
+    """Gives from when to when something went on that each row, all of them dated, says the length of."""
+    rows = list(rows)
+    begun = min(rows, key=lambda row: row.time)
+    ended = max(rows, key=lambda row: row.time + row.took)
+    return (begun.t_lo, begun.t_hi), (ended.t_lo + ended.took, ended.t_hi + ended.took)
+
+
+def places(rows: Iterable[Row], most: int = 6) -> tuple[str, ...]:
+    """Gives where rows stand, as proof."""
+    return tuple(dict.fromkeys(row.evidence for row in rows))[:most]

@@ -1,0 +1,195 @@
+"""KubeSpan's tunnels: which pair has none, since when, and what else its two ends reach."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from meshlab.incident.detect.interface import (
+    UNKNOWN,
+    UNNAMED,
+    Evidence,
+    Finding,
+    Moment,
+    distinct,
+    machine_of,
+    places,
+    span,
+    spells,
+)
+from meshlab.incident.detect.words import first, joined, times
+from meshlab.incident.store.rows import Row
+from meshlab.model.states import State
+from meshlab.model.units import duration
+
+RETRIES_S = 30.0
+"""Handshakes that fail longer apart than this are single losses."""
+PORT = "51820"
+"""The port that KubeSpan listens on: who is seen at another one is behind something that changes it."""
+ROTATES_S = 60.0
+"""An endpoint that is changed this long after the peer became known is no first try."""
+
+Pair = tuple[str, str]
+
+
+def pair_down(evidence: Evidence) -> Iterator[Finding]:
+    """Pairs of machines without a tunnel, while both have others.
+
+    Each end has an opinion of its own (adapters/kubespan/peer_status.go): ``unknown`` is said for 15 s after a new
+    endpoint is tried, so it means as little as ``up`` where there never was a handshake. A pair is down where neither
+    end says that it is up. Of a machine that has no tunnel at all no pair is to blame.
+    """
+    seen = _seen(evidence)
+    up = {pair for pair, rows in seen.items() if any(row.keys["state"] == "up" for row in rows)}
+    down = {pair: rows for pair, rows in seen.items() if pair not in up and _is_down(rows)}
+    for (one, other), pairs in _sites_apart(evidence, down, up):
+        rows = [row for pair in pairs for row in down.pop(pair)]
+        text = f"{len(pairs)} tunnels of the mesh between {one} and {other} are down, and none is seen up"
+        yield Finding(
+            "mesh-pair-down",
+            f"{one}--{other}",
+            text,
+            _since(rows),
+            None,
+            State.DOWN,
+            places(rows),
+            "cut-apart",
+        )
+    alone: dict[str, list[Pair]] = defaultdict(list)
+    for pair in down:
+        for machine in pair:
+            if not any(machine in one for one in up) and sum(machine in one for one in down) > 1:
+                alone[machine].append(pair)
+    for machine, pairs in sorted(alone.items()):
+        others = sorted({name for pair in pairs for name in pair} - {machine})
+        rows = [row for pair in pairs for row in down[pair]]
+        text = f"{machine} has no tunnel of the mesh: not to {' nor to '.join(others)}"
+        yield Finding("mesh-down", machine, text, _since(rows), None, State.DEGRADED, places(rows))
+    for pair, opinions in sorted(down.items()):
+        rows = list(opinions)
+        if alone.keys() & set(pair):
+            continue
+        text = f"{joined(pair)} have no tunnel of the mesh"
+        text += _shaken(rows)
+        if not any(row.keys.get("received") for row in rows):
+            text += (
+                ", and neither end received anything (receiveBytes 0)"
+                if len(rows) > 1
+                else " (receiveBytes 0)"
+            )
+        if any(_rotates(row) for row in rows):
+            text += "; the endpoints that they try rotate"
+        reached = sorted(f"{one} to {other}" for one, other in up if {one, other} & set(pair))
+        if reached:
+            text += f"; up {'is' if len(reached) == 1 else 'are'} {first(reached)}"
+        nat = _translated(seen, up, pair)
+        text += f"; {nat}" * bool(nat)
+        yield Finding("mesh-pair-down", "--".join(pair), text, _since(rows), None, State.DOWN, places(rows))
+
+
+def _sites_apart(
+    evidence: Evidence, down: Iterable[Pair], up: Iterable[Pair]
+) -> list[tuple[Pair, list[Pair]]]:
+    """Gives sites with no tunnel between them, in each of which several machines lack one and have one to others."""
+    site = {one.name: one.site for one in evidence.topology.machines if evidence.designed}
+
+    def by_sites(pairs: Iterable[Pair]) -> dict[Pair, list[Pair]]:
+        found: dict[Pair, list[Pair]] = defaultdict(list)
+        for pair in (pair for pair in sorted(pairs) if site.keys() >= set(pair)):
+            one, other = sorted(site[name] for name in pair)
+            found[one, other].append(pair)
+        return found
+
+    joined_up = by_sites(up)
+    return [
+        (sites, pairs)
+        for sites, pairs in by_sites(down).items()
+        if sites[0] != sites[1] and sites not in joined_up and all((one, one) in joined_up for one in sites)
+        if all(len({name for pair in pairs for name in pair if site[name] == one}) > 1 for one in sites)
+    ]
+
+
+def handshakes(evidence: Evidence) -> Iterator[Finding]:
+    """Ends of tunnels that do not answer, as the kernel of the other one tells it (drivers/net/wireguard/timers.c).
+
+    It tries again every five seconds. Which way is lost, and whether anybody listens there, it cannot know.
+    """
+    of: dict[Pair, list[Row]] = defaultdict(list)
+    for row in distinct(evidence.of("mesh")):
+        if "did not complete after" in row.text and row.keys.get("peer"):
+            of[machine_of(row), evidence.name(row.keys["peer"])].append(row)
+    for (machine, peer), told in sorted(of.items()):
+        rows = max(spells(told, RETRIES_S) or [told], key=len)
+        if len(rows) > 1:
+            start, end = span(rows)
+            text = (
+                f"{machine} gets no answer from {peer} to the handshakes of its tunnel ({times(len(rows))})"
+            )
+            yield Finding("timeout", f"{machine}--{peer}", text, start, end, State.DEGRADED, places(rows))
+
+
+def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
+    """Gives the last opinion of each end on each pair; a table has no time and counts where there is nothing else."""
+    rows = [row for row in evidence.of("mesh") if "state" in row.keys]
+    labels = {
+        str(row.keys["key"]): str(row.keys["peer"])
+        for row in rows
+        if row.keys.get("peer") and row.keys.get("key")
+    }
+    last: dict[Pair, Row] = {}
+    for row in sorted(rows, key=lambda row: (row.dated, row.time if row.dated else 0.0)):
+        # ``wg show`` knows a peer by its key alone; where nobody says whose that is, its endpoint does.
+        peer = row.keys.get("peer") or labels.get(str(row.keys.get("key"))) or row.keys.get("endpoint")
+        if peer:
+            asked = machine_of(row) if row.component not in ("talos", "wireguard") else UNNAMED
+            last[asked, evidence.name(peer)] = row
+    if any(asked != UNNAMED for asked, _ in last):  # who that was is not known, and others are
+        last = {pair: row for pair, row in last.items() if pair[0] != UNNAMED}
+    found: dict[Pair, list[Row]] = defaultdict(list)
+    for (one, other), row in last.items():
+        found[min(one, other), max(one, other)].append(row)
+    return found
+
+
+def _is_down(rows: Sequence[Row]) -> bool:
+    return any(
+        row.keys["state"] == "down" or (not row.keys.get("handshake") and not row.keys.get("received"))
+        for row in rows
+    )
+
+
+def _shaken(rows: Sequence[Row]) -> str:
+    """Says that there never was a handshake, or how old the last one was; nothing where the evidence tells of none."""
+    told = [row.keys[name] for row in rows for name in ("handshake", "handshake_ago") if name in row.keys]
+    if told and not any(told):
+        return ": there never was a handshake"
+    ago = [float(row.keys["handshake_ago"]) for row in rows if row.keys.get("handshake_ago")]
+    return f": the last handshake was {duration(min(ago))} ago" if ago else ""
+
+
+def _since(rows: Sequence[Row]) -> Moment:
+    """Gives since when there is no tunnel: from the last handshake on, else since the ends know of each other."""
+    known = [row.keys.get("handshake") or row.keys.get("created") for row in rows]
+    times = [float(time) for time in known if time]
+    return (max(times) - 1.0, max(times) + 1.0) if times else UNKNOWN
+
+
+def _rotates(row: Row) -> bool:
+    """Tells an endpoint that was changed again after the first one had been tried in vain."""
+    changed, created = row.keys.get("endpoint_since"), row.keys.get("created")
+    return bool(changed and created and changed - created > ROTATES_S and not row.keys.get("handshake"))
+
+
+def _translated(seen: Mapping[Pair, Sequence[Row]], up: set[Pair], pair: Pair) -> str:
+    """Gives a neighbour of one end that the other end reaches at an address that is not its own: there is a NAT."""
+    for near, far in (pair, pair[::-1]):
+        for one in up:
+            neighbour = next((name for name in one if name != far), "") if far in one else ""
+            way = (min(neighbour, near), max(neighbour, near))
+            if not neighbour or neighbour == near or way not in up:
+                continue
+            at = {row.component: str(row.keys.get("endpoint", "")) for row in (*seen[way], *seen[one])}
+            outside, inside = at.get(near, ""), at.get(far, "")
+            if outside and inside and outside != inside and not outside.endswith(f":{PORT}"):
+                return f"{near} reaches {neighbour}, a neighbour of {far}, behind a NAT ({outside}, not {inside})"
+    return ""

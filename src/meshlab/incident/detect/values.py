@@ -1,0 +1,20 @@
+"""What lines say in numbers: files are spoiled in every way, and where a number should stand may be anything."""
+
+from __future__ import annotations
+
+import math
+
+from meshlab.incident.store.rows import Row
+
+
+def number(row: Row, name: str) -> float:
+    """Gives a number that a line names; 0 where it names none."""
+    value = row.keys.get(name)
+    if not isinstance(value, (int, float)) or isinstance(value, bool) or not math.isfinite(value):
+        return 0.0
+    return float(value)
+
+
+def whole(row: Row, name: str) -> int:
+    """Gives a whole number that a line names, such as that of a block; 0 where it names none."""
+    return max(int(number(row, name)), 0)

@@ -1,0 +1,163 @@
+"""Who was removed from Vault's raft group and by whom, who is reached one way only, who stays sealed."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator
+from itertools import groupby
+
+from meshlab.incident.detect.interface import (
+    Evidence,
+    Finding,
+    distinct,
+    moment,
+    places,
+    span,
+)
+from meshlab.incident.detect.vault.pods import called, peer, said
+from meshlab.incident.detect.words import times
+from meshlab.incident.store.rows import Row
+from meshlab.model.states import State
+from meshlab.model.units import duration, size
+
+JOINS_S = 3600.0
+"""A server that is removed within this time after it was added was still joining."""
+ANSWERED_S = 2.0
+"""A request that removes a server is answered as soon as raft has committed that."""
+
+
+def removed(evidence: Evidence) -> Iterator[Finding]:
+    """A server that was removed from the raft group, and by whom where a line says it.
+
+    Autopilot alone has ``removing dead server`` said (Vault 1.20.4, physical/raft/raft_autopilot.go), and ``Attempting
+    removal of failed server node`` (raft-autopilot 0.1.6, reconcile.go; gone in 0.2.0): the server had not been heard
+    of for longer than ``dead_server_last_contact_threshold``. Its ``removed server`` does not say who wanted it:
+    ``raft remove-peer`` goes through autopilot too (physical/raft/raft.go), and shows in the audit log.
+    """
+    for rows, added, back in _removals(evidence):
+        dead = [row for row in rows if row.keys.get("dead")]
+        gone = (dead or rows)[0]
+        machine = _who(evidence, peer(evidence, gone), gone)
+        text = f"{called(evidence, machine)} was removed from Vault's servers"
+        if dead:
+            joining, more = _joining(evidence, machine, added, gone)
+            text += f" by autopilot{joining}"
+        else:
+            more = _asked(evidence, gone)
+            text += " at somebody's request (raft remove-peer)" if more else "; by whom is not known"
+        out = [
+            row
+            for row in said(evidence, "membership")
+            if row.component == machine and row.keys.get("outside") and not back
+        ]
+        text += "; it knows that it is no member, and does not come back by itself" * bool(out)
+        text += "; it was added again" * bool(back)
+        start = moment(added if dead and added and gone.time - added.time < JOINS_S else gone)
+        end = moment(back) if back else None
+        proof = places([gone, *more, *out, *filter(None, (back,))])
+        fault = "removed-by-autopilot" if dead else "vault-removed"
+        yield Finding("membership", machine, text, start, end, State.DEGRADED, proof, fault)
+
+
+def _removals(evidence: Evidence) -> Iterator[tuple[list[Row], Row | None, Row | None]]:
+    """Gives the lines of each server's last removal, with those that added it before and again after."""
+    of: dict[str, list[Row]] = defaultdict(list)
+    for row in said(evidence, "membership"):
+        if row.keys.get("server") and row.keys.get("change") in ("added", "removed"):
+            of[peer(evidence, row)].append(row)
+    for rows in of.values():
+        runs = [list(run) for _, run in groupby(rows, key=lambda row: row.keys["change"])]
+        back = runs.pop()[0] if runs[-1][0].keys["change"] == "added" else None
+        if runs:
+            yield runs[-1], runs[-2][-1] if len(runs) > 1 else None, back
+
+
+def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> tuple[str, list[Row]]:
+    """Says that a server was still joining when it was taken for dead, and gives the lines.
+
+    One that joins with an empty disk gets a snapshot first, and sends nothing meanwhile (hashicorp/vault#16919).
+    Where its transfer takes longer than the threshold, the server is removed before it is ready, and stays out.
+    """
+    if added is None:
+        return "", []
+    waited = gone.time - added.time
+    if waited >= JOINS_S:
+        return "", [added]
+    text = f" {duration(round(waited, 1))} after it was added"
+    copied = [row for row in said(evidence, "snapshot") if row.component == machine and row.time > added.time]
+    if copied:
+        took = copied[-1].time - added.time
+        sent = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in copied)
+        text += f", while it received a snapshot{f' of {size(sent)}' * bool(sent)}"
+        if took > waited:
+            text += f": that took {duration(round(took))}, longer than autopilot lets a server be silent"
+    return text, [added, *copied[-1:]]
+
+
+def _asked(evidence: Evidence, gone: Row) -> list[Row]:
+    """Gives the audit log's answer to a request that removed a server then; whom it meant, that log has hashed."""
+    near = evidence.near(gone.time, ANSWERED_S, ANSWERED_S, "change")
+    return [row for row in near if row.keys.get("path") == "sys/storage/raft/remove-peer"]
+
+
+def _who(evidence: Evidence, server: str, removed: Row) -> str:
+    """Gives the machine or pod that a removed server is, if need be by its own log: one alone says that it is out."""
+    if evidence.names.named(server):
+        return server
+    out = {
+        row.component
+        for row in said(evidence, "membership")
+        if row.keys.get("outside") and row.time > removed.time and row.component != removed.component
+    }
+    return out.pop() if len(out) == 1 else server
+
+
+def one_way(evidence: Evidence) -> Iterator[Finding]:
+    """A server that reaches the leader and is not reached by it.
+
+    It asks and is answered, so the way there is open; what the leader sends it to its cluster address times out: the
+    address that it advertises is not reached from there, or its port (8201) is closed. A refused connection is no such
+    thing: there the way is open, and nobody listens.
+    """
+    lost: dict[tuple[str, str], list[Row]] = defaultdict(list)
+    for row in said(evidence, "peer-lost"):
+        if row.keys.get("failure") == "timeout" and peer(evidence, row):
+            lost[row.component, peer(evidence, row)].append(row)
+    for (leader, server), all_ in lost.items():
+        rows = distinct(all_)
+        heard = [
+            row
+            for row in said(evidence, "membership", "campaign")
+            if row.component == leader
+            and peer(evidence, row) == server
+            and (row.keys.get("answered") or row.keys.get("reason"))
+            and rows[0].t_lo < row.t_hi
+            and row.t_lo < rows[-1].t_hi  # who was only away is reached again when it asks
+        ]
+        if not heard:
+            continue
+        dialled = next((str(row.keys["dialled"]) for row in rows if row.keys.get("dialled")), server)
+        sealed = [row for row in said(evidence, "sealed") if row.component == server]
+        from_ = called(evidence, _leader(evidence, leader, server))
+        text = f"{from_} does not reach {called(evidence, server)}"
+        text += f" (dial tcp {dialled}: i/o timeout, {times(len(rows))})"
+        text += f", while {server} reaches it: the way back works"
+        if sealed and not any(row.component == server for row in said(evidence, "unsealed")):
+            text += f"; {server} stays sealed"
+            rows = [rows[0], heard[0], sealed[0], *rows[1:]]
+        start, _ = span([*rows, *sealed[:1]])
+        yield Finding(
+            "one-way-path", server, text, start, None, State.DEGRADED, places([rows[0], heard[0], *rows])
+        )
+
+
+def _leader(evidence: Evidence, component: str, server: str) -> str:
+    """Gives the leader's name; where its own log does not say it, who asked it to be let in knows its address."""
+    if component != "vault":
+        return component
+    asked = {
+        row.keys["leader_addr"]
+        for row in said(evidence, "membership")
+        if row.component == server and row.keys.get("leader_addr")
+    }
+    return evidence.name(asked.pop()) if len(asked) == 1 else "the leader"

@@ -1,0 +1,154 @@
+"""Who led Vault, for how long it served nobody, and elections that nothing made necessary.
+
+The messages are those of hashicorp/raft 1.1 to 1.7 (raft.go, replication.go) and of Vault's core (ha.go).
+"""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+
+from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places
+from meshlab.incident.detect.vault.pods import called, peer, said
+from meshlab.incident.detect.words import between
+from meshlab.incident.store.rows import Row
+from meshlab.model.states import State
+from meshlab.model.units import duration
+
+MOST_TOLD = 8
+"""Changes of the leader that are told one by one; more of them are one fact."""
+SAME_S = 300.0
+"""A loss and an election further apart than this are told apart."""
+IN_VAIN_S = 10.0
+"""A server that reaches the others is heard at once: who asked for votes so long before was cut off."""
+_LOST = ("deposed", "no-quorum", "stopped")
+_BACK = ("unsealed", "started")
+
+
+def changes(evidence: Evidence) -> Iterator[Finding]:
+    """Each change of Vault's active server, with the time in which it answered nobody.
+
+    Who wins the election must still take the lock and set itself up (``post-unseal setup complete``) before it answers.
+    """
+    active = [row for row in said(evidence, "healthy") if row.keys.get("active")]
+    found, leader, since = [], "", -math.inf
+    for row in active:
+        losses = evidence.near(row.time, min(SAME_S, row.time - since), 0.0, *_LOST[:2])
+        lost = _first(one for one in losses if one.actor == "vault")
+        before = lost.component if lost else leader
+        if lost is None and (missed := _missed(evidence, row, since)):
+            lost, before = missed, _missing(evidence, missed)
+        leader, since = row.component, row.time
+        if lost or (before and before != leader):
+            found.append(_changed(evidence, before, lost, row))
+    if len(found) > MOST_TOLD:
+        text = f"Vault's leader changed {len(found)} times; the last is {called(evidence, leader)}"
+        start, end = found[0].start, found[-1].end
+        yield Finding("election", "vault", text, start, end, State.DEGRADED, found[0].proof + found[-1].proof)
+    else:
+        yield from found
+    last = _first(one for one in said(evidence, *_LOST[:2]) if one.time > since)
+    if last is not None:
+        why = ": it reached too few of the others" if last.kind == "no-quorum" else ""
+        text = f"{called(evidence, last.component)} leads Vault no more{why}, and no log shows who does"
+        yield Finding("no-leader", "vault", text, moment(last), None, None, places([last]))
+
+
+def _missed(evidence: Evidence, active: Row, since: float) -> Row | None:
+    """Gives the first line in which a follower missed the leader before this one: who is killed says nothing itself."""
+    near = evidence.near(active.time, min(SAME_S, active.time - since), 0.0, "leader-lost", "election")
+    won = _last(one for one in near if one.actor == "vault" and one.kind == "election")
+    rows = [one for one in near if one.actor == "vault" and _missing(evidence, one)]
+    last = _last(one for one in rows if won and one.time <= won.time)
+    if last is None:
+        return None
+    gone = _missing(evidence, last)
+    return _first(
+        one for one in rows if _missing(evidence, one) == gone and last.time - one.time <= IN_VAIN_S
+    )
+
+
+def _missing(evidence: Evidence, row: Row) -> str:
+    """Gives the leader whose heartbeats a follower waited for in vain."""
+    name = row.keys.get("last_leader_id") or row.keys.get("last_leader_addr") or row.keys.get("last_leader")
+    return evidence.name(name) if name else ""
+
+
+def _changed(evidence: Evidence, before: str, lost: Row | None, row: Row) -> Finding:
+    """Gives one change of the active server: by the line that says its loss, where there is one."""
+    text = f"{called(evidence, row.component)} leads Vault"
+    text += " again" if before == row.component else f" in place of {called(evidence, before)}"
+    if lost is None:
+        return Finding("election", "vault", text, moment(row), moment(row), None, places([row]))
+    text += f"; Vault answered nobody for {between(*gap(lost, row))}"
+    text += " after it was missed" if lost.kind == "leader-lost" else ""
+    state = State.NO_LEADER
+    if lost.kind == "no-quorum":
+        text += f": {called(evidence, before)} reached too few of the others and stepped down"
+        state = State.NO_QUORUM
+    return Finding("election", "vault", text, moment(lost), moment(row), state, places([lost, row]))
+
+
+def disruptive_rejoin(evidence: Evidence) -> Iterator[Finding]:
+    """A follower that was away, came back, and deposed a leader that nothing was wrong with.
+
+    While a follower is away the leader tries it ever less often. After its return it hears nothing for longer than its
+    time-out, calls an election and so raises the term: the leader must step down. Pre-vote ends that (hashicorp/raft
+    1.7). A leader that lost its majority, or a follower that was there all the time, is another matter.
+    """
+    found: dict[str, list[Finding]] = defaultdict(list)
+    told: dict[tuple[str, str], float] = {}
+    for deposed in said(evidence, "deposed"):
+        pair = deposed.component, peer(evidence, deposed)
+        if deposed.time - told.get(pair, -math.inf) > IN_VAIN_S and (
+            one := _rejoined(evidence, deposed, *pair)
+        ):
+            found[one.component].append(one)
+            told[pair] = deposed.time
+    for findings in found.values():
+        if len(findings) > MOST_TOLD:
+            text = f"{findings[0].text}; the same was seen {len(findings)} times"
+            yield replace(findings[0], text=text, end=findings[-1].end or findings[-1].start)
+        else:
+            yield from findings
+
+
+def _rejoined(evidence: Evidence, deposed: Row, leader: str, follower: str) -> Finding | None:
+    """Gives how a follower's return deposed a leader; nothing where the leader or the follower had other reasons."""
+    around = evidence.near(deposed.time, SAME_S, SAME_S, *_LOST)
+    around = [one for one in around if one.component == leader and one.actor == "vault"]
+    if follower in ("", leader) or any(one.kind != "deposed" for one in around):
+        return None
+    later = deposed.uncertainty  # two clocks: what seems to be later may have been before
+    before = evidence.near(deposed.time, SAME_S, later, "peer-lost", "leader-lost", *_BACK, "campaign")
+    before = [one for one in before if one.actor == "vault"]
+    away = [one for one in before if one.kind == "peer-lost" and peer(evidence, one) == follower]
+    its = [one for one in before if one.component == follower]
+    back = _last(one for one in its if one.kind in _BACK)
+    asks = [one for one in its if one.kind in ("campaign", "leader-lost")]
+    if back is None and not away and not any(deposed.time - one.time > IN_VAIN_S for one in asks):
+        return None
+    text = f"{called(evidence, follower)}, a follower, {'was restarted' if back else 'was away'}"
+    asked = _first(one for one in asks if back is None or one.time > back.time)
+    if back and asked:
+        silent = duration(round(asked.time - back.time, 1))
+        text += f", heard nothing from the leader for {silent} after its return,"
+    text += f" and called an election: {called(evidence, leader)} found that its peer has a newer term"
+    text += " and stepped down, though nothing was wrong with it"
+    served = _first(
+        one for one in evidence.near(deposed.time, 0.0, SAME_S, "healthy") if one.keys.get("active")
+    )
+    rows = [deposed, *filter(None, (back, asked, served)), *away[:1]]
+    begun = min([*away, deposed], key=lambda one: one.time)
+    end = moment(served) if served else None
+    return Finding("disruptive-rejoin", follower, text, moment(begun), end, None, places(rows))
+
+
+def _first(rows: Iterable[Row]) -> Row | None:
+    return min(rows, key=lambda row: row.time, default=None)
+
+
+def _last(rows: Iterable[Row]) -> Row | None:
+    return max(rows, key=lambda row: row.time, default=None)

@@ -1,0 +1,1 @@
+"""Split findings into episodes at gaps, boots and recoveries."""

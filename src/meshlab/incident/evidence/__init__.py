@@ -1,1 +1,0 @@
-"""What was recorded elsewhere: collected, read line by line, laid on one clock."""

@@ -1,8 +1,0 @@
-"""Many logs on one clock: what time it was whenever something was written, as an interval."""
-
-from __future__ import annotations
-
-from meshlab.incident.evidence.clocks.clocks import Clocks
-from meshlab.incident.evidence.clocks.settled import Settled
-
-__all__ = ["Clocks", "Settled"]

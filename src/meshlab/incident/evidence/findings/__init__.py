@@ -1,1 +1,0 @@
-"""Findings: facts that several lines make together - who is a member, what was full, where nothing was measured."""

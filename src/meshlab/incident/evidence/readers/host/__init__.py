@@ -1,3 +1,0 @@
-"""What a machine itself says: its journal, syslog, kernel, service manager and clock, and what was typed on it."""
-
-from meshlab.incident.evidence.readers.host.reader import Host as Host

@@ -1,0 +1,1 @@
+"""Parse log lines, tables and documents into log records."""

@@ -1,0 +1,131 @@
+"""JSON over several lines: read when its last bracket closes, item by item, each with its own lines.
+
+A terminal breaks a long line anywhere: a string that is still open at a line's end goes on in the next.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import orjson
+
+from meshlab.incident.parse.layouts.interface import Record
+from meshlab.model.reading import JSON
+
+_DECODER = json.JSONDecoder()
+_LINE = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
+_MOST_BROKEN = 20
+"""Lines over which an object may be broken; one that was only cut must not take what comes after it."""
+
+
+class Document:
+    """A JSON document that begins with the line it was made of."""
+
+    raw = False
+
+    def __init__(self, text: str) -> None:
+        self._lines: list[str] = []
+        self._open = self._size = 0
+        self._quoted = self._broken = False
+        self._most = int(JSON.raised().size)
+        self.take(text)
+
+    @property
+    def closed(self) -> bool:
+        return bool(self._lines) and self._open <= 0
+
+    def take(self, text: str) -> bool:
+        if self.closed or self._size > self._most or not self._goes_on(text):
+            return False
+        self._lines.append(text)
+        self._size += len(text) + 1
+        bare = text
+        if '"' in text or self._quoted:
+            bare, self._quoted = _without_strings(text, self._quoted)
+            self._broken |= self._quoted
+        self._open += bare.count("{") + bare.count("[") - bare.count("}") - bare.count("]")
+        return True
+
+    def _goes_on(self, text: str) -> bool:
+        if self._broken:
+            return text[:1] != "{" and len(self._lines) < _MOST_BROKEN
+        return _LINE.match(text) is not None
+
+    def records(self) -> Iterator[Record]:
+        try:
+            whole = orjson.loads(("" if self._broken else "\n").join(self._lines))
+        except (ValueError, RecursionError):
+            return
+        yield Record(0, len(self._lines), item=whole if isinstance(whole, dict) else {"items": whole})
+
+
+def begin_document(text: str) -> Document | None:
+    """Gives the document that a line begins, be it the whole of it."""
+    return Document(text) if text.lstrip()[:1] in ("{", "[") else None
+
+
+def items(whole: dict[str, Any], text: str) -> Iterator[Record]:
+    """Gives the objects of the longest list in a document (``items``, ``Events`` …), each where it stands."""
+    lists = [name for name, value in whole.items() if isinstance(value, list) and _objects(value)]
+    if not lists:
+        return
+    start = text.lstrip()[:1]
+    name = max(lists, key=lambda name: len(whole[name]))
+    if start not in ("{", "["):  # YAML: its objects are known by their document only
+        yield from (
+            Record(0, text.count("\n") + 1, item=one, span=(0, _bytes(text)))
+            for one in whole[name]
+            if isinstance(one, dict)
+        )
+        return
+    at = text.find("[", 0 if start == "[" else text.find(json.dumps(name)))
+    line = size = counted = 0
+    at += 1
+    while 0 < at < len(text):
+        while at < len(text) and text[at] in " \t\r\n,":
+            at += 1
+        if at >= len(text) or text[at] == "]":
+            return
+        try:
+            value, end = _DECODER.raw_decode(text, at)
+        except (ValueError, RecursionError):
+            return
+        line += text.count("\n", counted, at)
+        size += _bytes(text[counted:at])
+        length = _bytes(text[at:end])
+        lines = text.count("\n", at, end)
+        if isinstance(value, dict):
+            yield Record(line, lines + 1, item=value, span=(size, size + length))
+        line, size, counted, at = line + lines, size + length, end, end
+
+
+def _bytes(text: str) -> int:
+    return len(text) if text.isascii() else len(text.encode("utf-8", "surrogateescape"))
+
+
+def _objects(value: list[Any]) -> bool:
+    return bool(value) and isinstance(value[0], dict)
+
+
+def _without_strings(text: str, quoted: bool) -> tuple[str, bool]:
+    """Gives a line of JSON without what stands in quotes, and whether a string is still open at its end."""
+    parts, at = [], 0
+    while quoted or (start := text.find('"', at)) >= 0:
+        if not quoted:
+            parts.append(text[at:start])
+            at = start + 1
+        while (end := text.find('"', at)) >= 0:
+            escapes = end - 1
+            while escapes >= 0 and text[escapes] == "\\":
+                escapes -= 1
+            at = end + 1
+            if (end - escapes) % 2:
+                break
+        else:
+            return "".join(parts), True
+        quoted = False
+    parts.append(text[at:])
+    return "".join(parts), False

@@ -1,0 +1,339 @@
+"""Ethereum: the logs of its execution and consensus clients, and what their APIs answer.
+
+Formats and messages are those of go-ethereum 1.9 to 1.17 (log/format.go, core/blockchain.go, eth/catalyst/api.go),
+Erigon 2 and 3 (eth/stagedsync), Reth 1 and 2 (crates/node/events), Nethermind 1.x (NLog.config), Besu 22 to 26
+(XmlExtensionConfiguration.java), Lighthouse 3 to 8 (common/logging, client/src/notifier.rs), Prysm 5
+(logrus-prefixed-formatter), Teku 22 to 26 (ConsolePatternSelector.java, EventLogger.java) and Nimbus 24
+(nimbus_beacon_node.nim).
+
+What is decided by later has one name, whoever says it: ``block`` and ``slot`` (where the node is), ``head`` (where
+it should be), ``behind`` (blocks or slots), ``behind_s`` (seconds), ``peers``, ``error``, ``version``; and
+``from_block`` and ``to_block`` of a node that went back.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from meshlab.incident.parse.parsers.chains.ethereum_messages import ANYWHERE, MESSAGES, TOO_OLD, lacks
+from meshlab.incident.parse.parsers.chains.limits import limit
+from meshlab.incident.parse.parsers.chains.pairs import entries, number, pairs, plain
+from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
+from meshlab.incident.parse.timestamps import Stamp, dateless, full, span, time_of_day, yearless
+
+_NAMES = {
+    "number": "block",
+    "latest_block": "block",
+    "head_slot": "slot",
+    "current_slot": "head",
+    "connected_peers": "peers",
+    "peercount": "peers",
+    "peer_count": "peers",
+    "err": "error",
+}
+_LEVELS = {
+    **dict.fromkeys(("TRACE", "TRCE", "TRC", "DEBUG", "DBUG", "DEBG", "DBG"), "debug"),
+    **dict.fromkeys(("INFO", "INF"), "info"),
+    **dict.fromkeys(("NTC", "NOT"), "notice"),
+    **dict.fromkeys(("WARN", "WRN", "WARNING"), "warning"),
+    **dict.fromkeys(("ERROR", "EROR", "ERRO", "ERR"), "error"),
+    **dict.fromkeys(("CRIT", "FATAL", "FAT", "PANIC"), "critical"),
+}
+_ENDS_BY_IT = ("geth", "prysm", "nimbus")
+"""Clients whose process ends with a message of the highest level (log.Crit, log.Fatal, quit after fatal)."""
+
+_ASKED = re.compile(r"host: Some\(\w+\(\"?([\w.:-]{1,253}?)\"?\)\), port: Some\((\d+)\)")
+"""Whom a request of Lighthouse went to, in the words of reqwest."""
+_BELOW = "what stands below"
+"""The text of a message that begins with the next line."""
+_WIDE = re.compile("  +")
+_GETH = re.compile(
+    r"\[?(TRACE|DEBUG|INFO|WARN|ERROR|CRIT|EROR|DBUG|TRCE)\]? *"
+    r"\[(\d\d)-(\d\d)\|(\d\d):(\d\d):(\d\d)(?:\.(\d{1,9}))?\] ?(.*)",
+    re.S,
+)
+_GETH_MORE = re.compile(r"(?!\[?[A-Z]{4,5}\]? *\[\d\d-\d\d\||\$ |\{|\d)")
+_GETH_LOGFMT = re.compile(r"t=(\S+) lvl=(\w+) msg=(\"(?:[^\"\\]|\\.)*\"|\S*) ?(.*)", re.S)
+_LIGHTHOUSE = re.compile(
+    r"([A-Z][a-z]{2}) ([ \d]\d) (\d\d):(\d\d):(\d\d)\.(\d{1,9}) "
+    r"(TRCE|DEBG|INFO|WARN|ERRO|CRIT|TRACE|DEBUG|ERROR) +(.*)",
+    re.S,
+)
+_TRACING = re.compile(
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{6}Z) ( INFO| WARN|ERROR|DEBUG|TRACE) (?:([a-z_]\w*(?:::\w+)*): )?(.*)",
+    re.S,
+)
+_SPANS = re.compile(r"(?:[^{}=]{1,80}\{[^}]{0,2000}\}:? ?){1,9}(?:([a-z_]\w*(?:::\w+)*): )?")
+"""In what a message was said, in front of it: ``make_canonical{block_hash=0x31…}: blockchain_tree: …``."""
+_RETH = re.compile(
+    r"(?:op_)?reth|(?:engine|sync|net|rpc|consensus|providers|storage|trie|blockchain_tree|pruner|payload_builder|txpool)(?:::|$)"
+)
+"""Beginnings of what Reth names as the target of a message; the same format with others is of other programs."""
+_NETHERMIND = re.compile(
+    r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{4})\|(?:(TRACE|DEBUG|INFO|WARN|ERROR|FATAL)\|\d*\|)?(.*)", re.S
+)
+_NETHERMIND_CONSOLE = re.compile(r"(\d\d) ([A-Z][a-z]{2}) (\d\d):(\d\d):(\d\d) \| (.*)", re.S)
+_BESU = re.compile(
+    r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{3}[+-]\d\d:?\d\d) \| ([^|]*) \| (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *\| "
+    r"([\w$.-]+) *\| ?(.*)",
+    re.S,
+)
+_BESU_MORE = re.compile("#")
+_TEKU = re.compile(
+    r"(?:(\d{4}-\d\d-\d\d) )?(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR|FATAL) *- (.*)", re.S
+)
+_PRYSM = re.compile(
+    r"\[(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?)\] +(TRACE|DEBUG|INFO|WARN|ERROR|FATAL|PANIC) (?:([\w./-]+): )?(.*)",
+    re.S,
+)
+_PRYSM_LOGFMT = re.compile(
+    r'time="(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?)" level=(\w+) msg=("(?:[^"\\]|\\.)*"|\S*) ?(.*)', re.S
+)
+_NIMBUS = re.compile(
+    r"(TRC|DBG|INF|NTC|NOT|WRN|ERR|FAT) (\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)?(?:Z|[+-]\d\d:\d\d)) (.*)",
+    re.S,
+)
+
+
+def _geth(text: str) -> LogRecord | None:
+    match = _GETH.match(text)
+    if match is None:
+        return None
+    level, month, day, hours, minutes, seconds, fraction, message = match.groups()
+    stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
+    said = _said("erigon" if text[0] == "[" else "geth", stamp, _LEVELS[level], message)
+    return said if message else said._replace(text=_BELOW, more=_GETH_MORE)
+
+
+def _logfmt(text: str) -> LogRecord | None:
+    match = _GETH_LOGFMT.match(text)
+    if match:
+        return _said("geth", full(match[1]), _level(match[2]), f"{plain(match[3])} {match[4]}")
+    match = _PRYSM_LOGFMT.match(text)
+    if match:
+        return _said("prysm", full(match[1]), _level(match[2]), f"{plain(match[3])} {match[4]}")
+    return None
+
+
+def _lighthouse(text: str) -> LogRecord | None:
+    match = _LIGHTHOUSE.match(text)
+    if match is None:
+        return None
+    month, day, hours, minutes, seconds, fraction, level, message = match.groups()
+    stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
+    colon = message.find(": ")
+    parted = message.rfind(" ", 0, colon) if colon > 0 else 0
+    if message[parted - 1 : parted] == ",":  # files have a comma where a terminal has blanks
+        message = message[: parted - 1] + message[parted:]
+    return _said("lighthouse", stamp, _LEVELS[level], message, _of_lighthouse)
+
+
+def _dated(text: str) -> LogRecord | None:
+    """Reads what begins with a date in figures: Reth, Nethermind, Besu, Teku with a date."""
+    match = _TRACING.match(text)
+    if match:
+        target, message = match[3], match[4]
+        if "{" in message and (spans := _SPANS.match(message)):
+            target, message = spans[1], message[spans.end() :]
+        program = "reth" if target is None or _RETH.match(target) else target.split("::")[0]
+        return _said(program, full(match[1]), _LEVELS[match[2].strip()], message)
+    match = _BESU.match(text)
+    if match:
+        # Teku's file has Besu's layout; most of what it says there comes from loggers named teku-…
+        program = "teku" if match[4].startswith("teku") else "besu"
+        said = _said(program, full(match[1]), _LEVELS[match[3]], match[5])
+        return said if match[5] else said._replace(text=_BELOW, more=_BESU_MORE)
+    match = _NETHERMIND.match(text)
+    if match:
+        return _said("nethermind", full(match[1]), _LEVELS.get(match[2], ""), match[3])
+    return _teku(text)
+
+
+def _teku(text: str) -> LogRecord | None:
+    match = _TEKU.match(text)
+    if match:
+        day, hours, minutes, seconds, fraction, level, message = match.groups()
+        clock = time_of_day(hours, minutes, seconds, fraction)
+        stamp = full(text[:23]) if day else dateless(clock, fraction)
+        return _said("teku", stamp, _LEVELS[level], message)
+    match = _NETHERMIND_CONSOLE.match(text)
+    if match:
+        stamp = yearless(match[2], match[1], time_of_day(match[3], match[4], match[5]))
+        return _said("nethermind", stamp, "", match[6])
+    return None
+
+
+def _bracketed(text: str) -> LogRecord | None:
+    match = _PRYSM.match(text)
+    if match:
+        return _said("prysm", full(match[1]), _LEVELS[match[2]], match[4])
+    return _geth(text)
+
+
+def _nimbus(text: str) -> LogRecord | None:
+    match = _NIMBUS.match(text)
+    return _said("nimbus", full(match[2]), _LEVELS[match[1]], match[3]) if match else None
+
+
+def _fatal(text: str) -> LogRecord | None:
+    """Reads what geth says as it ends, without a time (cmd/utils/cmd.go: Fatalf)."""
+    if not re.match(r"Fatal: [A-Z]", text):
+        return None
+    return _said("geth", None, "critical", text)
+
+
+def _by_first() -> dict[str, tuple[Callable[[str], LogRecord | None], ...]]:
+    """Gives the formats by the first character of their lines, so that a line of others is refused at once."""
+    table: dict[str, tuple[Callable[[str], LogRecord | None], ...]] = dict.fromkeys(
+        "JFMASOND", (_lighthouse,)
+    )
+    for first in "TDIWEC":
+        table[first] = (*table.get(first, ()), _geth)
+    for first in "TDINWEF":
+        table[first] = (*table.get(first, ()), _nimbus)
+    table["F"] = (*table["F"], _fatal)
+    table |= dict.fromkeys("0123", (_dated,)) | {"[": (_bracketed,), "t": (_logfmt,)}
+    return table
+
+
+_BY_FIRST = _by_first()
+
+
+class Ethereum(Family):
+    """Execution and consensus clients of Ethereum."""
+
+    name = "ethereum"
+
+    def line(self, text: str) -> LogRecord | None:
+        for read in _BY_FIRST.get(text[:1], ()):
+            said = read(text)
+            if said is not None:
+                return said
+        return None
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        said = _logged(item)
+        if said is None and ("result" in item or "error" in item) and "jsonrpc" in item:
+            said = _answered(item)
+        if said is None and isinstance(item.get("data"), dict):
+            said = _beacon(item["data"])
+        return None if said is None else (said,)
+
+
+def _said(
+    program: str,
+    stamp: Stamp | None,
+    level: str,
+    text: str,
+    read: Callable[[str], Mapping[str, Any]] = pairs,
+) -> LogRecord:
+    if "  " in text:
+        text = _WIDE.sub(" ", text)
+    text = text.strip()
+    kind, severity, fields = MESSAGES.of(text)
+    if not kind and level in ("warning", "error", "critical", ""):
+        kind, severity = next(((kind, how) for part, kind, how in ANYWHERE if part in text), ("", ""))
+        if not kind and level == "critical" and program in _ENDS_BY_IT:
+            kind = "crash"
+    if not kind:
+        return LogRecord(text, stamp, level, program, fields=fields)
+    named = {_NAMES.get(key, key): value for key, value in read(text).items()}
+    if "age" in named:
+        named["behind_s" if kind == "chain-behind" else "age_s"] = span(str(named.pop("age"))) or 0.0
+    if "head" in fields and named.get("block") == fields["head"]:
+        del named["block"]  # the number is that of the head which the node is to reach
+    if kind in ("bad-block", "unhealthy", "crash") and TOO_OLD.search(text):
+        named["too_old"] = "fork"
+    if kind == "overload" and (reached := limit(text)):
+        named["limit"] = reached
+    if kind == "timeout" and (asked := _ASKED.search(text)):
+        named["peer"] = f"{asked[1]}:{asked[2]}"
+    if kind == "chain-stands" and (whom := lacks(text)):
+        named["lacks"] = whom
+    took = span(str(named.get("elapsed", ""))) or 0.0
+    return LogRecord(text, stamp, severity or level, program, "", kind, {**named, **fields}, took)
+
+
+def _of_lighthouse(text: str) -> Mapping[str, Any]:
+    """Gives what stands behind a message of Lighthouse: from the first ``key: `` on."""
+    found = re.search(r"(?<![\w.])[\w.]++: ", text)
+    return entries(text[found.start() :]) if found else NOTHING
+
+
+def _level(name: str) -> str:
+    return _LEVELS.get(name.upper()[:5].removesuffix("I"), "info")
+
+
+def _logged(item: Item) -> LogRecord | None:
+    """Gives what a line of a client's JSON log says."""
+    fields = item.get("fields")
+    if "timestamp" in item and isinstance(fields, dict) and "message" in fields:
+        program, stamp, level, text = "reth", item["timestamp"], item.get("level"), fields["message"]
+        rest = {key: value for key, value in fields.items() if key != "message"}
+    elif "msg" not in item:
+        return None
+    elif "lvl" in item:
+        program, stamp = ("nimbus", item["ts"]) if "ts" in item else ("geth", item.get("t"))
+        level, text = item["lvl"], item["msg"]
+        rest = {key: value for key, value in item.items() if key not in ("lvl", "t", "ts", "msg")}
+    elif "ts" in item and item.get("level") in ("TRCE", "DEBG", "INFO", "WARN", "ERRO", "CRIT"):
+        program, stamp, level, text = "lighthouse", item["ts"], item["level"], item["msg"]
+        rest = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
+        told = ", ".join(f"{key}: {value}" for key, value in rest.items())
+        return _said(
+            program, full(str(stamp)), _level(str(level)), f"{text} {told}", lambda _: _plainly(rest)
+        )
+    elif "prefix" in item and "time" in item:
+        program, stamp, level, text = "prysm", item["time"], item.get("level"), item["msg"]
+        rest = {key: value for key, value in item.items() if key not in ("level", "time", "msg", "prefix")}
+    else:
+        return None
+    told = " ".join(f"{key}={value}" for key, value in rest.items())
+    return _said(program, full(str(stamp)), _level(str(level)), f"{text} {told}", lambda _: _plainly(rest))
+
+
+def _plainly(rest: Item) -> Mapping[str, Any]:
+    return {key: plain(value) if isinstance(value, str) else value for key, value in rest.items()}
+
+
+def _answered(item: Item) -> LogRecord | None:
+    """Gives what an answer of the JSON-RPC says; it does not say what was asked, so a bare number is only that."""
+    result = item.get("result")
+    if isinstance(result, dict) and "currentBlock" in result and "highestBlock" in result:
+        block, head = number(result["currentBlock"]), number(result["highestBlock"])
+        fields = {"block": block, "head": head, "behind": head - block}
+        text = f"syncing: at block {block} of {head}"
+        return LogRecord(text, None, "warning" if head > block else "info", "", "", "chain-behind", fields)
+    if isinstance(result, str) and re.match(r"0x[0-9a-fA-F]{1,16}$", result):
+        value = int(result, 16)
+        return LogRecord(f"an answer of JSON-RPC: {value} ({result})", None, "info", fields={"result": value})
+    if isinstance(result, str) and re.match(r"\w+/v?\d", result):
+        return LogRecord(f"the client is {result}", None, "info", "", "", "state", {"version": result})
+    if result is False:
+        return LogRecord("an answer of JSON-RPC: false (not syncing, where that was asked)", None, "info")
+    return None
+
+
+def _beacon(data: Mapping[str, Any]) -> LogRecord | None:
+    """Gives what the beacon API answers to /eth/v1/node/syncing and /eth/v1/node/peer_count."""
+    if "sync_distance" in data and "head_slot" in data:
+        slot, behind = number(data["head_slot"]), number(data["sync_distance"])
+        offline = data.get("el_offline") is True
+        fields = {
+            "slot": slot,
+            "behind": behind,
+            "syncing": bool(data.get("is_syncing")),
+            "el_offline": offline,
+        }
+        text = f"the beacon node is at slot {slot}, {behind} behind" + (
+            "; its execution client is offline" if offline else ""
+        )
+        kind = "chain-stands" if offline else "chain-behind" if data.get("is_syncing") else "state"
+        return LogRecord(text, None, "info" if kind == "state" else "warning", "", "", kind, fields)
+    if "connected" in data and "disconnected" in data:
+        peers = number(data["connected"])
+        kind = "state" if peers else "chain-stands"
+        return LogRecord(f"the beacon node has {peers} peers", None, "info", "", "", kind, {"peers": peers})
+    return None

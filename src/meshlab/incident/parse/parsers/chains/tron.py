@@ -1,0 +1,205 @@
+"""TRON: the log of java-tron, and what its node says of itself.
+
+Format and messages are those of java-tron 3 to 4.8 (framework/src/main/resources/logback.xml, Manager.java,
+SyncService.java, TronNetDelegate.java, PeerManager.java). Its lines have a time of day only; what follows without one
+(stack traces, and every ten seconds a list of peers) belongs to the line above. The names of fields are those of the
+Ethereum reader: ``block``, ``behind``, ``peers``, ``error``, ``version``.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+from meshlab.incident.parse.parsers.chains.limits import limit
+from meshlab.incident.parse.parsers.chains.openings import Openings
+from meshlab.incident.parse.parsers.chains.pairs import number
+from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects
+from meshlab.incident.parse.timestamps import Stamp, dateless, time_of_day
+
+_BLOCK = r"Num:(?P<block>\d+),ID:\w+"
+_WORDS = Openings(
+    (
+        (
+            "bad-block",
+            "error",
+            (
+                rf"Process sync block {_BLOCK} failed(?:, type: (?P<type>\d+), (?P<error>[^\n]*))?",
+                rf"Process block failed, {_BLOCK}, reason: (?P<error>[^\n]*)",
+                rf"We get a bad block {_BLOCK}, reason is (?P<error>[^\n]*)",
+                rf"Receive bad block {_BLOCK} from peer",
+                r"(?P<error>Bad chain parameter id)",
+                r"(?P<error>not yet hard forked)",
+            ),
+        ),
+        (
+            "corrupt",
+            "critical",
+            (
+                r"Database (?P<database>\S+) corrupted",
+                r"DB data broken",
+                r"Can not find Dynamic highest block from DB",
+                r"Please delete database directory",
+                r"Block header hash does not exist or is bad",
+            ),
+        ),
+        ("unhealthy", "error", (r"Open Database (?P<database>\S+) failed", r"Revoke database error")),
+        (
+            "crash",
+            "critical",
+            (
+                r"Shutting down with code: (?P<code>[^\n.]*)",
+                r"Find fatal error, program will be exited",
+                r"Witness node start failed",
+            ),
+        ),
+        (
+            "peer-lost",
+            "warning",
+            (r"Handshake [Rr]eceive from .*\nreason: (?P<refused>INCOMPATIBLE_VERSION)",),
+        ),
+        ("peer-lost", "warning", (r"Peer (?P<peer>\S+) sync failed, reason: (?P<error>[^\n]*)",)),
+        (
+            "started",
+            "notice",
+            (r"Full node running\.", r"Solidity node is running\.", r"end to init txs cache"),
+        ),
+        (
+            "stopped",
+            "notice",
+            (
+                r"\*{8} (?:start to close|close end) \*{8}",
+                r"Begin shutdown, currentBlockNum:(?P<block>\d+)",
+                r"Auto-stop hit: ",
+            ),
+        ),
+        (
+            "",
+            "",
+            (
+                r"PushBlock block number: (?P<block>\d+)",
+                rf"Success process block {_BLOCK}",
+                r"HeadNumber: (?P<block>\d+)",
+                r"Update hard fork: (?P<fork>[^,]+)",
+                r"Code version : (?P<version>\S+)",
+            ),
+        ),
+    )
+)
+_ANYWHERE = (
+    ("OutOfMemoryError", "overload", "critical"),
+    ("oo many open files", "overload", "error"),
+    ("o space left on device", "nospace", "critical"),
+    ("UnLinkedBlockException", "corrupt", "error"),
+    ("orrupt", "corrupt", "error"),
+)
+"""What decides in the stack trace of an error, whatever the message says."""
+_TOO_OLD = re.compile(r"Bad chain parameter id|[Nn]ot support code|not yet hard forked")
+"""Errors of a release that does not know what the network has decided since (ProposalUtil.java)."""
+_LINE = re.compile(
+    r"(\d\d):(\d\d):(\d\d)\.(\d{3}) (TRACE|DEBUG|INFO|WARN|ERROR) +\[([^\]]*)\] \[([\w.$]+)\]"
+    r"\((\w+\.java:\d+|\?:\?)\) ?(.*)",
+    re.S,
+)
+_UNSTAMPED = re.compile(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
+_LEVELS = {"TRACE": "debug", "DEBUG": "debug", "INFO": "info", "WARN": "warning", "ERROR": "error"}
+_FRAMES = re.compile(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
+_CAUSE = re.compile(r"\nCaused by: ([^\n]+)")
+_PEERS = re.compile(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
+_REMAINING = re.compile(r"\nremainNum:(\d+)")
+
+
+class Tron(Family):
+    """java-tron."""
+
+    name = "tron"
+
+    def line(self, text: str) -> LogRecord | None:
+        match = _LINE.match(text) if text[2:3] == ":" else None
+        if match is None:
+            return None
+        hours, minutes, seconds, fraction, level, _, _, place, message = match.groups()
+        stamp = dateless(time_of_day(hours, minutes, seconds, fraction), fraction)
+        if place.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
+            return _peers(stamp, peers, message)
+        return _said(stamp, _LEVELS[level], message.strip())
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if "solidityBlock" in item and "block" in item:
+            return (_node(item),)
+        header = item.get("block_header")
+        if isinstance(header, dict) and isinstance(header.get("raw_data"), dict):
+            return (_head(header["raw_data"]),)
+        return None
+
+
+def _said(stamp: Stamp | None, level: str, text: str) -> LogRecord:
+    kind, severity, fields = _WORDS.of(text)
+    causes = _CAUSE.findall(text) if "\n" in text else []
+    if level in ("warning", "error") and kind in ("", "bad-block"):
+        for part, its_kind, its_severity in _ANYWHERE:
+            if part in text:
+                kind, severity = its_kind, its_severity
+                break
+    if causes:
+        fields = {**fields, "cause": causes[-1]}
+    if kind == "bad-block" and _TOO_OLD.search(text):
+        fields = {**fields, "too_old": "rule"}
+    if kind == "overload" and (reached := limit(text)):
+        fields = {**fields, "limit": reached}
+    return LogRecord(
+        _FRAMES.sub("", text) or "what stands below",
+        stamp,
+        severity or level,
+        "tron",
+        "",
+        kind,
+        fields,
+        more=_UNSTAMPED,
+    )
+
+
+def _peers(stamp: Stamp | None, counted: re.Match[str], message: str) -> LogRecord:
+    """Gives what the list of peers says in all: how many there are, and how far the farthest is ahead of us."""
+    peers = int(counted[1])
+    behind = max((int(one) for one in _REMAINING.findall(message)), default=0)
+    kind = "chain-stands" if not peers else "chain-behind" if behind else ""
+    text = f"{peers} peers ({counted[2]} active)" + (f", {behind} blocks behind them" if behind else "")
+    level = "warning" if kind else "info"
+    fields: dict[str, Any] = {"peers": peers, "behind": behind, **({} if peers else {"lacks": "peers"})}
+    return LogRecord(text, stamp, level, "tron", "", kind, fields, more=_UNSTAMPED)
+
+
+def _node(item: Item) -> LogRecord:
+    """Gives what ``/wallet/getnodeinfo`` says, at the time at which it was asked."""
+    asked = item.get("currentTimeMillis")
+    stamp = Stamp(asked / 1000, 1e-3) if isinstance(asked, int) else None
+    peers = objects(item.get("peerList"))
+    config = item.get("configNodeInfo")
+    fields = {
+        "block": _number(item["block"]),
+        "solid_block": _number(item["solidityBlock"]),
+        "behind": max((number(peer.get("remainNum")) for peer in peers), default=0),
+        "peers": item.get("currentConnectCount", len(peers)),
+        "version": config.get("codeVersion", "") if isinstance(config, dict) else "",
+    }
+    behind = f", {fields['behind']} behind its peers" if fields["behind"] else ""
+    text = (
+        f"the node has version {fields['version']}, block {fields['block']}{behind}, {fields['peers']} peers"
+    )
+    kind = "chain-behind" if fields["behind"] else "chain-stands" if fields["peers"] == 0 else "state"
+    return LogRecord(text, stamp, "info" if kind == "state" else "warning", "tron", "", kind, fields)
+
+
+def _head(block: Mapping[str, Any]) -> LogRecord:
+    """Gives what ``/wallet/getnowblock`` says. The block's time is that of the chain, not of the question."""
+    fields = {"block": block.get("number", 0), "block_time_s": number(block.get("timestamp")) / 1000}
+    return LogRecord(
+        f"the node's newest block is {fields['block']}", None, "info", "tron", "", "state", fields
+    )
+
+
+def _number(block: object) -> int:
+    found = re.match(r"Num:(\d+)", str(block))
+    return int(found[1]) if found else 0

@@ -1,0 +1,236 @@
+"""What stands around the lines of containers, and what the runtimes say themselves.
+
+Formats after kubelet's pkg/kubelet/kuberuntime/logs (CRI, Docker's json-file), docker/compose (cmd/formatter/logs.go,
+and v1), podman-compose, kubectl logs --prefix and --timestamps, stern (cmd/cmd.go), Rancher's log viewer, and logfmt as
+containerd, dockerd, CRI-O and Prometheus write it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import orjson
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.words import Words
+from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, time_of_day, yearless
+
+_WORDS = Words(
+    (
+        (r"TaskOOM|OOMKilled", "oom-kill", "critical"),
+        (r"failed to exit within \d+s of (?:signal|kill)|^Kill container ", "killed", "warning"),
+        (r"^(?:Stop container|StopContainer for) ", "stopped", ""),
+        (r"^(?:StartContainer for .* returns|Started container)", "started", ""),
+        (r"failed to (?P<runtime>reserve) (?:container|sandbox) name", "unhealthy", "error"),
+        (r"(?:RunPodSandbox|PullImage|CreateContainer) .*failed", "pending", "error"),
+        (r"failed to load cni|cni plugin not initialized|network is not ready", "pending", "error"),
+        (
+            r"^(?:containerd successfully booted|Daemon has completed initialization|Starting up)",
+            "started",
+            "notice",
+        ),
+        (r"^(?:Daemon shutdown complete|Processing signal|Stop CRI service)", "stopped", "notice"),
+    )
+)
+_LEVELS = {
+    "warn": "warning",
+    "fatal": "critical",
+    "panic": "critical",
+    "trace": "debug",
+    "err": "error",
+    "eror": "error",
+}
+AGAIN = 5
+"""A container that was started anew this often does not only end when its machine does."""
+_FULL_PART = 16_000
+"""Docker cuts lines into parts of 16 KiB."""
+
+_BEGINS = r"(?=[{\[]|[IWEF]\d{4} |\d{4}[-/]\d\d[-/]\d\d|(?:time|ts|level|t)=|(?:TRACE|DEBUG|INFO|WARN|ERROR|ERRO)\b)"
+"""How lines of a log begin: wrappers that could be a sentence are known by what stands within."""
+_STAMPED = re.compile(
+    r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.(?P<fraction>\d{1,9}))?(?:Z|[+-]\d\d:\d\d))"
+    r"(?: (?P<stream>stdout|stderr) (?P<part>[PF])\S*)?(?:[ \t](?P<text>.*)|$)",
+    re.S,
+)
+_VIEWED = re.compile(
+    r"(?:(?P<month>\d{1,2})/(?P<day>\d{1,2})/(?P<year>[12]\d{3}),? )?"
+    r"(?P<hour>\d{1,2}):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{1,9}))?"
+    r"[ \u202f](?P<half>[AaPp])\.?[Mm]\.?:?\s*(?P<text>.*)",
+    re.S,
+)
+_POD = re.compile(r"\[(?P<of>pod/[\w.-]+)/(?P<container>[\w.-]+)\] ?(?P<text>.*)", re.S)
+_COMPOSE = re.compile(
+    r"(?:\[(?P<podman>[\w.-]+)\] *\||(?P<name>[A-Za-z0-9][\w.-]*)"
+    rf"(?: {{2,}}\|(?: |$)|(?<=[_-]\d) \| | \| {_BEGINS}))(?P<text>.*)",
+    re.S,
+)
+_ENDED = re.compile(r"(?P<name>[a-z0-9][\w.-]*) exited with code (?P<code>\d{1,9})(?: \(restarting\))?$")
+_STERN = re.compile(
+    r"(?:(?P<namespace>[a-z0-9][a-z0-9-]*) )?(?P<pod>[a-z0-9.]+-[a-z0-9.-]+) (?P<container>[a-z0-9][a-z0-9-]*) "
+    rf"{_BEGINS}(?P<text>.*)|(?P<sign>[+-]) (?:[\w.-]+ )?(?P<seen>[\w.-]+) › (?P<within>[\w.-]+)$",
+    re.S,
+)
+_LOGFMT = re.compile(r"(?:time|ts|t|level|lvl)=\S")
+_PAIR = re.compile(r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]|\\.)*(?:\"|$)|[^\s\"]*)")
+
+
+class Containers(Family):
+    """What is around the lines of containers, and the logs of containerd, Docker and CRI-O."""
+
+    name = "containers"
+
+    def line(self, text: str) -> LogRecord | None:
+        first = text[:1]
+        if text[4:5] == "-" and first.isdigit():
+            return _stamped(text)
+        if first in "tl" and (said := _logfmt(text)):
+            return said
+        if "|" in text and (said := _compose(text)):
+            return said
+        if first == "[":
+            return _pod(text)
+        if first.isdigit():
+            return _viewed(text)
+        return (_ended(text) or _stern(text)) if first.islower() or first in "+-" else None
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if "log" in item and "stream" in item:
+            return (_json_file(item),)
+        if "msg" in item and "level" in item and "time" in item:
+            return (_told({key: str(value) for key, value in item.items()}),)
+        return None
+
+    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+        if "image" not in cells or not ("container id" in cells or "pod id" in cells or "service" in cells):
+            return None
+        name = cells.get("names") or cells.get("name", "")
+        status = cells.get("status") or cells.get("state", "")
+        ended = re.match(r"(?:Exited|Restarting) \((\d{1,3})\)", status)
+        fields: dict[str, Any] = {"state": status, "image": cells["image"]}
+        if ended:
+            fields["code"] = int(ended[1])
+        level = "warning" if ended and ended[1] != "0" else "info"
+        of = f"pod/{cells['pod']}" if cells.get("pod") else name
+        attempt = cells.get("attempt", "")
+        if status == "Exited" and attempt.isdecimal() and int(attempt) >= AGAIN:  # ``crictl ps -a``
+            fields |= {"reason": "CrashLoopBackOff", "name": cells.get("pod") or name, "count": int(attempt)}
+            text = f"container {name} was started {attempt} times, and ended"
+            return LogRecord(text, None, "error", "containers", of, "crash", fields)
+        return LogRecord(f"container {name}: {status}", None, level, "containers", of, "state", fields)
+
+
+def _stamped(text: str) -> LogRecord | None:
+    """Gives a line of a container's log on disk, or one behind the stamp that ``logs --timestamps`` prints."""
+    match = _STAMPED.match(text)
+    if match is None:
+        return None
+    line = match["text"] or ""
+    if match["stream"]:
+        fields = {"stream": match["stream"]}
+        return LogRecord(line, full(match["stamp"]), fields=fields, inner=line, cut=match["part"] == "P")
+    return (
+        LogRecord(line, full(match["stamp"]), inner=line) if len(match["fraction"] or "") in (7, 9) else None
+    )
+
+
+def _viewed(text: str) -> LogRecord | None:
+    """Gives a line behind the stamp of a viewer in a browser, which is of that browser's zone."""
+    match = _VIEWED.match(text)
+    if match is None or not 1 <= int(match["hour"]) <= 12:
+        return None
+    hour = int(match["hour"]) % 12 + (12 if match["half"] in "Pp" else 0)
+    clock = time_of_day(str(hour), match["minute"], match["second"], match["fraction"])
+    stamp = dateless(clock, match["fraction"])
+    if match["year"]:
+        day = yearless(match["month"], match["day"], clock, match["fraction"])
+        stamp = day and Stamp(in_year(day.seconds, int(match["year"])), day.resolution, "zone")
+    return LogRecord(match["text"], stamp, inner=match["text"])
+
+
+def _pod(text: str) -> LogRecord | None:
+    match = _POD.match(text)
+    return match and LogRecord(match["text"], program=match["container"], of=match["of"], inner=match["text"])
+
+
+def _compose(text: str) -> LogRecord | None:
+    match = _COMPOSE.match(text)
+    if match is None:
+        return None
+    name, line = match["podman"] or match["name"], match["text"].removeprefix(" ")
+    return LogRecord(line, program=re.sub(r"[-_]\d+$", "", name), of=f"container/{name}", inner=line)
+
+
+def _ended(text: str) -> LogRecord | None:
+    match = _ENDED.match(text)
+    if match is None:
+        return None
+    code = int(match["code"])
+    kind, level = ("stopped", "notice") if code == 0 else ("killed" if code == 137 else "crash", "error")
+    return LogRecord(text, None, level, "compose", f"container/{match['name']}", kind, {"code": code})
+
+
+def _stern(text: str) -> LogRecord | None:
+    match = _STERN.match(text)
+    if match is None:
+        return None
+    if match["sign"]:
+        what = "seen" if match["sign"] == "+" else "gone"
+        return LogRecord(
+            f"pod {match['seen']}, container {match['within']}: {what}",
+            program="stern",
+            of=f"pod/{match['seen']}",
+        )
+    return LogRecord(match["text"], program=match["container"], of=f"pod/{match['pod']}", inner=match["text"])
+
+
+def _json_file(item: Item) -> LogRecord:
+    """Gives a line of Docker's json-file, or of a collector that kept its fields."""
+    text = str(item["log"])
+    line = text.removesuffix("\n")
+    cut = line == text and (len(text) >= _FULL_PART or (text[:1] == "{" and text[-1:] != "}"))
+    pod = item.get("kubernetes")
+    of, program = "", ""
+    if isinstance(pod, Mapping):
+        of = f"pod/{pod['pod_name']}" if pod.get("pod_name") else ""
+        program = str(pod.get("container_name", ""))
+    stamp = full(str(item.get("time") or item.get("@timestamp") or ""))
+    return LogRecord(
+        line, stamp, "", program, of, fields={"stream": str(item["stream"])}, inner=line, cut=cut
+    )
+
+
+def _logfmt(text: str) -> LogRecord | None:
+    """Gives a line of ``key=value`` that begins with its time or its level."""
+    if _LOGFMT.match(text) is None:
+        return None
+    pairs = {key: _unquoted(value) for key, value in _PAIR.findall(text)}
+    said = _told(pairs)
+    return said if said.text and (said.stamp or said.level) else None
+
+
+def _told(pairs: dict[str, str]) -> LogRecord:
+    """Gives what the pairs of a line say, whether they were text or JSON."""
+    message = pairs.pop("msg", "") or pairs.pop("message", "")
+    level = (pairs.pop("level", "") or pairs.pop("lvl", "")).lower()
+    stamp = full(pairs.pop("time", "") or pairs.pop("ts", "") or pairs.pop("t", ""))
+    error = pairs.get("error") or pairs.get("err", "")
+    whole = message if error in message else f"{message}: {error}".removeprefix(": ")
+    meaning = _WORDS.of(whole)
+    if not meaning.kind and (error or level in ("warn", "warning", "error", "fatal")):
+        meaning = FAILURES.of(whole)
+    fields: Mapping[str, Any] = {**pairs, **meaning.fields} if pairs or meaning.fields else NOTHING
+    return LogRecord(
+        whole, stamp, meaning.severity or _LEVELS.get(level, level), "", "", meaning.kind, fields
+    )
+
+
+def _unquoted(value: str) -> str:
+    if value[:1] != '"':
+        return value
+    try:
+        return str(orjson.loads(value))
+    except ValueError:  # Go escapes what JSON does not know
+        return value[1:-1].replace('\\"', '"')

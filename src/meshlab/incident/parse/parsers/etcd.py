@@ -1,0 +1,563 @@
+"""etcd: its log as text (before 3.5) and as JSON, and what etcdctl and talosctl say of its members.
+
+The messages are those of etcd 3.3 to 3.6 and of etcd-io/raft (raft.go, node.go); see `_WORDS`.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import replace
+from typing import Any
+
+import orjson
+
+from meshlab.incident.parse.parsers.failures import FAILURES, MISNAMED, UNTRUSTED, VALIDITY
+from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning, Words
+from meshlab.incident.parse.timestamps import Stamp, full, span, unit, utc, utc_seconds
+
+_ID = r"(?P<member>[0-9a-f]{1,16})"
+_WORDS = Words(
+    (
+        (rf"{_ID} became leader at term (?P<term>\d+)", "election", "notice"),
+        (rf"{_ID} elected leader (?P<leader>[0-9a-f]+) at term (?P<term>\d+)", "leader-known", ""),
+        (
+            rf"{_ID} changed leader from (?P<old>[0-9a-f]+) to (?P<leader>[0-9a-f]+) at term (?P<term>\d+)",
+            "leader-known",
+            "",
+        ),
+        (rf"{_ID} lost leader (?P<old>[0-9a-f]+) at term (?P<term>\d+)", "leader-lost", "warning"),
+        (rf"{_ID} became (?:pre-)?candidate at term (?P<term>\d+)", "campaign", ""),
+        (rf"{_ID} is starting a new election at term (?P<term>\d+)", "campaign", ""),
+        (rf"{_ID} became follower at term (?P<term>\d+)", "follower", ""),
+        (rf"{_ID} stepped down to follower since quorum is not active", "no-quorum", "error"),
+        (rf"{_ID} no leader at term (?P<term>\d+); dropping", "no-leader", "warning"),
+        (
+            rf"{_ID} \[term (?P<term>\d+)\] starts to transfer leadership to (?P<leader>[0-9a-f]+)",
+            "leader-transfer",
+            "notice",
+        ),
+        (
+            rf"{_ID} switched to configuration voters=\((?P<voters>[\d ]*)\)(?: learners=\((?P<learners>[\d ]*)\))?",
+            "membership",
+            "notice",
+        ),
+        (r"(?P<expelled>permanently) removed from the cluster", "membership", "error"),
+        (r"(?P<expelled>data-dir) used by this member must be removed", "membership", "error"),
+        (
+            r"added member (?P<whom>[0-9a-f]+) \[(?P<urls>[^\]]*)\] to cluster \S+ from store",
+            "membership",
+            "",
+        ),
+        (r"recovered/added member from store", "membership", ""),
+        (
+            r"added member (?P<whom>[0-9a-f]+) \[(?P<urls>[^\]]*)\] to cluster"
+            r"|(?:removed|promote) member (?P<whom_>[0-9a-f]+) (?:from|in) cluster",
+            "membership",
+            "notice",
+        ),
+        (r"^(?:added|removed|promote|updated) member", "membership", "notice"),
+        (r"Detected member only in v3store|Removing zombie member", "membership", "warning"),
+        (r"stream from peer (?P<whom>[0-9a-f]+) since it was removed", "membership", "warning"),
+        (r"^rejected .* (?:because it was removed|from removed member)", "membership", "warning"),
+        (
+            r"cluster ID mismatch(?:: (?:peer|remote)\[(?P<peer>[0-9a-f]+)\]=(?P<theirs>[0-9a-f]+)"
+            r", local=(?P<ours>[0-9a-f]+)"
+            r"| \(?got (?P<theirs_>[0-9a-f]+) want (?P<ours_>[0-9a-f]+))?|streaming request; ID mismatch",
+            "membership",
+            "error",
+        ),
+        (
+            r"(?P<refused>has already been bootstrapped|member count is unequal"
+            r"|unmatched member while checking PeerURLs|could(?:n't| not) find local name"
+            r"|does not include the local member)",
+            "membership",
+            "critical",
+        ),
+        (
+            r"rejecting promote learner|learner is not ready|which is in sync with leader",
+            "learner-stuck",
+            "error",
+        ),
+        (r"(?P<blocked>too many) learner members", "learner-stuck", "error"),
+        (r"alarm NOSPACE raised(?: by peer (?P<whom>[0-9a-f]+))?", "nospace", "critical"),
+        (r"alarm CORRUPT raised(?: by peer (?P<whom>[0-9a-f]+))?", "corrupt", "critical"),
+        (r"alarm (?:\w+ )?disarmed", "healthy", "notice"),
+        (r"(?P<device>no space left) on device", "nospace", "critical"),
+        (r"database space exceeded|no space\b|exceeded backend quota", "nospace", "critical"),
+        (r"due to an alarm .{0,40}NOSPACE", "nospace", "critical"),
+        (r"due to an alarm .{0,40}CORRUPT", "corrupt", "critical"),
+        (
+            r"found data inconsistency|found hash mismatch|found different hash values|'s hash \d+ != "
+            r"|compaction hash mismatch|[Dd]ata corruption",
+            "corrupt",
+            "critical",
+        ),
+        (
+            r"tocommit\((?P<counted>\d+)\) is out of range \[lastIndex\((?P<last>\d+)\)\]"
+            r"|state\.commit (?P<counted_>\d+) is out of range \[\d+, (?P<last_>\d+)\]",
+            "corrupt",
+            "critical",
+        ),
+        (r"^(?P<cut>repaired) WAL", "state", "notice"),  # etcdserver/storage.go: usual after a crash
+        (r"wal[a-z]*: crc (?P<damage>mismatch)", "corrupt", "critical"),
+        (r"snap file is (?P<damage>corrupt)", "corrupt", "critical"),
+        (r"failed to find (?P<damage>database snapshot)", "corrupt", "critical"),
+        (
+            r"failed to get all (?P<damage>reachable pages)|invalid (?P<damage_>freelist)",
+            "corrupt",
+            "critical",
+        ),
+        (
+            r"range (?P<damage>cannot find rev|failed to find revision)|(?P<damage_>page \d+ already freed)"
+            r"|(?P<damage__>[Pp]age expected to be: \d+)|(?P<damage___>invalid database)",
+            "corrupt",
+            "critical",
+        ),
+        (
+            r"(?P<damage>wal: (?:max entry size limit exceeded|file not found"
+            r"|slice bounds out of range|snapshot (?:not found|mismatch)|conflicting))"
+            r"|(?P<damage_>snap: no available snapshot)",
+            "corrupt",
+            "critical",
+        ),
+        (r"slow fdatasync|sync duration of (?P<took>\S+),", "slow-disk", "warning"),
+        (
+            r"failed to send out heartbeat on time(?: \(exceeded the \S+ timeout for (?P<late>[^,)]+))?",
+            "slow-disk",
+            "warning",
+        ),
+        (r"server is likely overloaded", "slow-disk", "warning"),
+        (r"^request stats$", "slow", "warning"),  # told of those that took long only (v3rpc/interceptor.go)
+        (r"took too long(?: \((?P<took>[^)]+)\))?|timed out waiting for read index", "slow", "warning"),
+        (
+            r"clock difference against peer (?P<peer>[0-9a-f]+) is too high \[(?P<off>\S+) >",
+            "clock",
+            "warning",
+        ),
+        (r"prober found high clock drift", "clock", "warning"),
+        (VALIDITY, "certificate", "error"),
+        (MISNAMED, "certificate", "error"),
+        (UNTRUSTED, "certificate", "error"),
+        (r"(?P<remote>remote error: )?tls: (?:bad|expired) certificate", "certificate", "error"),
+        (r"x509: certificate ", "certificate", "error"),
+        (
+            r"rejected connection(?: from \"(?P<by>[^\"]{1,60}?)(?::\d+)?\")?.{0,40}\b(?:EOF|connection reset by peer)",
+            "probe",
+            "info",
+        ),
+        (r"rejected connection", "refused", "warning"),
+        (
+            r"lost (?:the )?TCP streaming connection with (?:remote )?peer(?: (?P<peer>[0-9a-f]+))?",
+            "peer-lost",
+            "warning",
+        ),
+        (r"peer (?:(?P<peer>[0-9a-f]+) )?became inactive", "peer-lost", "warning"),
+        (r"health check for peer (?P<peer>[0-9a-f]+) could not|unhealthy status", "peer-lost", "warning"),
+        (r"failed to read (?P<peer>[0-9a-f]+) on stream", "peer-lost", "warning"),
+        (r"peer (?:(?P<peer>[0-9a-f]+) )?became active", "peer-back", ""),
+        (
+            r"established (?:a )?TCP streaming connection with (?:remote )?peer(?: (?P<peer>[0-9a-f]+))?",
+            "peer-back",
+            "",
+        ),
+        (r"dropped internal Raft message", "overload", "warning"),
+        (r"(?:applied|sent|saved|received) (?:and saved )?(?:a )?(?:database )?snapshot", "snapshot", ""),
+        (r"^starting etcd server|^starting member", "started", ""),
+        (r"^stopped etcd server|skipped leadership transfer", "stopped", "notice"),
+    )
+)
+_ENDED = Meaning("crash", "critical")
+"""What a program says at the level ``panic`` or ``fatal`` is the last that it says."""
+_TEXT = re.compile(
+    r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{1,9}) (?P<level>[CEWNID]) \| (?P<text>.*)", re.S
+)
+_RAFT = re.compile(
+    r"raft(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) (?P<level>DEBUG|INFO|WARN|ERROR|FATAL|PANIC): (?P<text>.*)",
+    re.S,
+)
+"""What raft says in the text log of etcd 3.4, which has a logger of its own for it."""
+_BARE = re.compile(
+    r"(?:etcdserver: |rafthttp: )?(?:(?:raft\.node: )?[0-9a-f]{8,16} (?:\[(?:log)?term: |became "
+    r"|(?:lost|elected|changed) leader |is starting "
+    r"|received Msg|switched to conf|no leader at |stepped down to |cast Msg|has received )"
+    r"|(?:wal: )?sync duration of \S+, expected|(?:lost the|established a) TCP streaming connection with peer "
+    r"|peer [0-9a-f]{8,16} became |failed to send out heartbeat on time|server is likely overloaded"
+    r"|the clock difference against peer |failed to read [0-9a-f]{8,16} on stream|health check for peer [0-9a-f]{8,16} "
+    r"|alarm [A-Z]+ raised by peer |(?:added|removed) member [0-9a-f]{8,16} "
+    r"|(?:read-only range )?request \".{0,2000} took too long \(|rejected connection from \""
+    r"|(?:request|streaming request) (?:sent was ignored|ignored|cluster ID mismatch) ?\("
+    r"|failed to dial [0-9a-f]{8,16} on stream |(?:panic: )?(?:tocommit\(|[0-9a-f]{8,16} state\.commit )"
+    r"|member [0-9a-f]{8,16} has already been bootstrapped|member count is unequal|could(?:n't| not) find local name "
+    r"|panic: (?:freepages: |recovering backend |mvcc: |wal: |page |assertion failed: [Pp]age ))"
+)
+"""What etcd 3.3 sends to the journal: its messages without stamp, level and package."""
+_LEVELS = {
+    "C": "critical",
+    "E": "error",
+    "W": "warning",
+    "N": "notice",
+    "I": "info",
+    "D": "debug",
+    "warn": "warning",
+    "panic": "critical",
+    "fatal": "critical",
+    "dpanic": "critical",
+}
+_MEMBER_LINE = re.compile(
+    r"(?P<id>[0-9a-f]{1,16}), (?P<status>started|unstarted), (?P<name>[^,]*), (?P<peers>[^,]*(?:,http[^,]*)*), "
+    r"(?P<clients>[^,]*(?:,http[^,]*)*), (?P<learner>true|false)$"
+)
+_ALARM = re.compile(r"memberID:(?P<id>\d+) alarm:(?P<alarm>\w+)")
+_MEMBER = re.compile(
+    r"\{ID:(?P<whom>[0-9a-f]+) RaftAttributes:\{PeerURLs:\[(?P<urls>[^\]]*)\] IsLearner:(?P<learner>\w+)\} "
+    r"Attributes:\{Name:(?P<name>\S*) "
+)
+_NAMED = re.compile(r"\{Name:(\S+) ClientURLs:|^(?:embed|etcdmain|etcdserver): name = (\S+)$")
+"""How a member calls itself when it makes its name known to the others."""
+_CHANGED = {
+    "added": "added",
+    "removed": "removed",
+    "promote": "promoted",
+    "updated": "updated",
+    "recovered/added": "found",
+    "Detected": "returned",
+    "Removing": "removed",
+    "rejected": "refused",
+}
+"""What became of a member, by the first word of the line: ``refused`` was removed before and still asks to be heard."""
+_WHOM = (
+    *("added-peer-id", "removed-remote-peer-id", "promoted-member-id", "updated-remote-peer-id"),
+    *("recovered-remote-peer-id", "removed-member-id", "remote-peer-id-from"),
+)
+_URLS = ("added-peer-peer-urls", "removed-remote-peer-urls", "recovered-remote-peer-urls")
+_PEER = ("remote-peer-id", "peer-id", "to")
+_ASKED = re.compile(r'ServerName "([^"]*)"')
+_TOOK = ("took", "duration", "apply-duration", "time spent")
+_READ = NAMES.union(
+    *(_PEER, ("component", "error", "alarm", "from", "whom", "local-member-attributes")),
+    ("lvl", "time", "timestamp"),
+)
+"""Keys of a line that a glance is not enough for; with the last ones it is another program's."""
+_PLAIN_LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error"}
+_NUMBER = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+.\w]+)')
+_PLAIN_NUMBER = re.compile(r"-?\d{1,15}(?:\.\d{1,15})?")
+_OWN = ("level", "ts", "caller", "logger", "msg", "stacktrace")
+_PACKAGES = frozenset(
+    (
+        *(
+            "etcdserver",
+            "etcdmain",
+            "embed",
+            "rafthttp",
+            "raft",
+            "membership",
+            "mvcc",
+            "backend",
+            "schema",
+            "lease",
+        ),
+        *(
+            "wal",
+            "snap",
+            "v3rpc",
+            "v3",
+            "v3compactor",
+            "etcdhttp",
+            "apply",
+            "txn",
+            "auth",
+            "clientv3",
+            "grpcproxy",
+        ),
+        *("verify", "version", "transport", "fileutil", "flags", "netutil", "osutil", "pbutil", "traceutil"),
+        *(
+            "tlsutil",
+            "zapgrpc",
+            "cindex",
+            "api",
+            "v2store",
+            "discovery",
+            "v2discovery",
+            "v3discovery",
+            "config",
+        ),
+        *("httpproxy", "storage", "snapshot", "command"),
+    )
+)
+"""Packages of etcd 3.4 to 3.6, by which its lines are told from those of the many others that log through zap too."""
+
+
+class Etcd(Family):
+    """etcd's own log, and its members as etcdctl and talosctl list them."""
+
+    name = "etcd"
+
+    def line(self, text: str) -> LogRecord | None:
+        match = _TEXT.match(text)
+        if match:
+            stamp = full(match["stamp"])
+            return _said(match["text"], stamp, _LEVELS[match["level"]], "", {})
+        raft = _RAFT.match(text) if text[:5] == "raft2" else None
+        if raft:
+            level = _LEVELS.get(raft["level"].lower(), raft["level"].lower())
+            return _said(raft["text"], full(raft["stamp"].replace("/", "-")), level, "", {})
+        if _BARE.match(text):
+            return _said(text, None, "", "", {})
+        member = _MEMBER_LINE.match(text)
+        if member:
+            return _member(
+                member["id"], member["name"], member["peers"], member["learner"] == "true", member["status"]
+            )
+        alarm = _ALARM.match(text)
+        if alarm:
+            return _alarm(alarm["id"], alarm["alarm"])
+        return None
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if "msg" in item and "ts" in item and "level" in item:
+            if "component" in item:
+                return None
+            return (_zap(item) if _is_own(item) else _of_another(item),)
+        if "members" in item and "header" in item:
+            return [
+                _member(
+                    hexadecimal(one.get("ID")),
+                    str(one.get("name", "")),
+                    ",".join(map(str, _all(one, "peerURLs"))),
+                    bool(one.get("isLearner")),
+                    "started" if one.get("name") else "unstarted",
+                )
+                for one in _all(item, "members")
+                if isinstance(one, Mapping)
+            ]
+        if "alarms" in item and "header" in item:
+            names = {"1": "NOSPACE", "2": "CORRUPT"}
+            return [
+                _alarm(str(one.get("memberID", "")), names.get(str(one.get("alarm")), str(one.get("alarm"))))
+                for one in _all(item, "alarms")
+                if isinstance(one, Mapping)
+            ]
+        return None
+
+    def glance(self, text: str) -> Shape | None:
+        if text[:1] != "{" or "\\u" in text:  # whose digits are letters
+            return None
+        try:
+            item = orjson.loads(text)
+        except (ValueError, RecursionError):
+            return None
+        message, level, ts = item.get("msg"), item.get("level"), item.get("ts")
+        if (
+            not message
+            or not isinstance(message, str)
+            or not isinstance(ts, str)
+            or not _READ.isdisjoint(item)
+        ):
+            return None
+        kind, severity, fields = _WORDS.of(message)
+        stamp, written, whole = utc(ts), _place(text, "ts", ts), _whole(text)
+        if (
+            (kind and kind != "slow")
+            or fields
+            or stamp is None
+            or written is None
+            or whole is None
+            or not isinstance(level, str)
+            or level not in _PLAIN_LEVELS
+            or "{Name:" in message
+            or not _is_own(item)
+        ):
+            return None
+        level = severity or _PLAIN_LEVELS[level]
+        form = written, utc_seconds, stamp.resolution, stamp.lacks
+        shape = Shape(self.name, "etcd", level, kind, *form, whole=whole)
+        lasted = next((name for name in _TOOK if item.get(name)), None) if kind else None
+        return shape if lasted is None else _lasting(shape, text, lasted, item[lasted])
+
+    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+        if "peer urls" in cells or "peer addrs" in cells:
+            peers = cells.get("peer urls") or cells.get("peer addrs", "")
+            name = cells.get("hostname") or cells.get("name", "")
+            learner = (cells.get("learner") or cells.get("is learner", "")) == "true"
+            return _member(cells.get("id", ""), name, peers, learner, cells.get("status", "started"))
+        if "raft term" in cells:
+            return _status(cells)
+        return None
+
+
+def _is_own(item: Item) -> bool:
+    caller = str(item.get("caller", ""))
+    return not caller or re.split("[/@.]", caller, maxsplit=1)[0] in _PACKAGES
+
+
+def _of_another(item: Item) -> LogRecord:
+    """Gives a line of another program that logs through zap; which one, the file or a layer around says."""
+    said = _plain_zap(item)
+    meaning = FAILURES.of(said.text) if said.level in ("warning", "error", "critical") else NO_MEANING
+    return said._replace(
+        kind=meaning.kind, level=meaning.severity or said.level, fields={**said.fields, **meaning.fields}
+    )
+
+
+def _place(text: str, key: str, value: str) -> slice | None:
+    """Gives where a value stands in an object's text; None where that is not sure."""
+    before = f'"{key}":"'
+    at = text.find(before) + len(before)
+    return slice(at, at + len(value)) if text.count(before) == 1 and text.startswith(value, at) else None
+
+
+def _whole(text: str) -> tuple[int, ...] | None:
+    """Gives where numbers of several digits begin in an object's text; None where one is of another sort."""
+    found = []
+    for match in _NUMBER.finditer(text):
+        if number := match["number"]:
+            if not _PLAIN_NUMBER.fullmatch(number):
+                return None
+            begin = match.end() - len(number.lstrip("-"))
+            if text[begin + 1].isdigit():
+                found.append(begin)
+    return tuple(found)
+
+
+def _lasting(shape: Shape, text: str, key: str, value: object) -> Shape | None:
+    """Gives a shape with how long its lines say that it took; None where that must be read."""
+    one = unit(value) if isinstance(value, str) else None
+    place = _place(text, key, value) if isinstance(value, str) else None
+    if one is None or place is None:
+        return None
+    return replace(shape, took=slice(place.start, place.start + one[0]), unit=one[1])
+
+
+def _all(item: Item, key: str) -> list[Any]:
+    value = item.get(key)
+    return value if isinstance(value, list) else []
+
+
+def hexadecimal(member: object) -> str:
+    """Gives an etcd member's id as raft writes it: hex without leading zeros, whatever it was written in."""
+    text = str(member).lower()
+    if type(member) is int or (text.isascii() and text.isdigit() and len(text) > 16):
+        return f"{int(text):x}"
+    return text.lstrip("0") or "0"
+
+
+def _plain_zap(item: Item) -> LogRecord:
+    """Gives the parts that every line of zap has."""
+    ts, level = item["ts"], str(item["level"])
+    stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else utc(str(ts))
+    rest = {key: value for key, value in item.items() if key not in _OWN}
+    return LogRecord(str(item["msg"]) + _told(rest), stamp, _LEVELS.get(level, level), fields=rest)
+
+
+def _zap(item: Item) -> LogRecord:
+    """Gives what a line of etcd's JSON log says. The decisive words are often in `error`, not in `msg`."""
+    plain = _plain_zap(item)
+    return _said(str(item["msg"]), plain.stamp, plain.level, str(item.get("error", "")), plain.fields)
+
+
+def _said(text: str, stamp: Stamp | None, level: str, error: str, rest: Mapping[str, Any]) -> LogRecord:
+    alarm = str(rest.get("alarm", ""))
+    spoken = text.replace("alarm ", f"alarm {alarm} ", 1) if text.startswith("alarm ") else f"{text} {alarm}"
+    meaning = _WORDS.of(f"{spoken}: {error}" if error else spoken if alarm else text)
+    if not meaning.kind and level == "critical":
+        meaning = _ENDED
+    if not meaning.kind:
+        named = _NAMED.search(str(rest.get("local-member-attributes", text)))
+        itself = {"self": named[1] or named[2]} if named else {}
+        return LogRecord(
+            text + _told(rest), stamp, level, "etcd", fields={**rest, **itself} if itself else rest
+        )
+    # A name with lines behind it is another way to say the same: a pattern may have each name once.
+    fields = {**rest, **{name.rstrip("_"): value for name, value in meaning.fields.items()}}
+    if meaning.kind == "membership":
+        fields |= _change(text, fields)
+    elif whom := fields.get("whom", fields.get("from") if alarm else None):
+        fields["member"] = whom
+    if "peer" not in fields and (peer := next((fields[key] for key in _PEER if fields.get(key)), None)):
+        fields["peer"] = peer
+    if meaning.kind == "certificate" and (asked := _ASKED.search(text)):
+        fields["server-name"] = asked[1]
+    for name in ("member", "leader", "old", "peer"):
+        if name in fields:
+            fields[name] = hexadecimal(str(fields[name]))
+    for name in ("voters", "learners"):
+        if name in fields:
+            fields[name] = [hexadecimal(int(one)) for one in str(fields[name]).split()]
+    if late := fields.get("late", fields.get("exceeded-duration")):
+        fields["late"] = span(str(late))
+    took = _took(fields)
+    return LogRecord(
+        text + _told(rest), stamp, meaning.severity or level, "etcd", "", meaning.kind, fields, took
+    )
+
+
+def _took(fields: Mapping[str, Any]) -> float:
+    return next((span(str(fields[name])) for name in _TOOK if fields.get(name)), None) or 0.0
+
+
+def _change(text: str, fields: Mapping[str, Any]) -> dict[str, Any]:
+    """Gives what became of which member, whatever the version calls them: `change`, `member`, `peers`, `learner`."""
+    words = text.removeprefix("etcdserver/membership: ").removeprefix("rafthttp: ")
+    change = _CHANGED.get(words.partition(" ")[0], "")
+    if words.endswith("from store"):
+        change = "found"
+    member = _MEMBER.search(str(fields.get("member", "")))
+    named: Mapping[str, Any] = member.groupdict() if member else fields
+    whom = next((named[key] for key in ("whom", *_WHOM) if named.get(key)), None)
+    if not change or whom is None:
+        return {}
+    urls = named.get("urls") or next((fields[key] for key in _URLS if fields.get(key)), "")
+    learner = named.get("learner", fields.get("added-peer-is-learner", False))
+    return {
+        "change": change,
+        "member": whom,
+        "peers": ",".join(map(str, urls)) if isinstance(urls, list) else str(urls).replace(" ", ","),
+        "learner": learner in (True, "true"),
+        **({"name": member["name"]} if member else {}),
+    }
+
+
+def _told(rest: Mapping[str, Any]) -> str:
+    """Gives the other fields of a line as a reader wants them: after the message."""
+    return "".join(f", {key} {value}" for key, value in rest.items() if value not in ("", None, [], {}))
+
+
+def _member(member: str, name: str, peers: str, learner: bool, status: str) -> LogRecord:
+    what = "learner" if learner else "voter"
+    fields = {
+        "member": hexadecimal(member),
+        "name": name,
+        "peers": peers,
+        "learner": learner,
+        "status": status,
+    }
+    text = f"etcd lists {name or 'a member without a name'} ({fields['member']}) as a {what}, {status}, at {peers}"
+    of = peers if name in ("", "default") else name
+    return LogRecord(text, None, "info", "etcd", of, "membership", fields)
+
+
+def _alarm(member: str, alarm: str) -> LogRecord:
+    kind = "nospace" if alarm == "NOSPACE" else "corrupt"
+    fields = {"member": hexadecimal(int(member) if member.isdigit() else member), "alarm": alarm}
+    return LogRecord(
+        f"alarm {alarm} of member {fields['member']}", None, "critical", "etcd", "", kind, fields
+    )
+
+
+def _status(cells: Mapping[str, str]) -> LogRecord:
+    """Gives a row of ``etcdctl endpoint status`` or ``talosctl etcd status``."""
+    member = hexadecimal(cells.get("member") or cells.get("id", ""))
+    errors = cells.get("errors", "")
+    alarm = _ALARM.search(errors)
+    fields = {**cells, "member": member, **({"alarm": alarm["alarm"]} if alarm else {})}
+    learner = "true" in (cells.get("learner"), cells.get("is learner"))
+    parts = [
+        f"{key} {value}" for key, value in cells.items() if value and key not in ("node", "member", "id")
+    ]
+    kind = {"NOSPACE": "nospace", "CORRUPT": "corrupt"}.get(alarm["alarm"], "state") if alarm else "state"
+    level = "critical" if alarm else "warning" if learner else "info"
+    of = cells.get("node") or cells.get("endpoint", "")
+    return LogRecord(f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", of, kind, fields)

@@ -1,0 +1,361 @@
+"""The journal of systemd, syslog and the kernel's own log, in all the ways in which they are printed.
+
+Formats after systemd's src/shared/logs-show.c (short, short-iso, short-precise, short-full, short-unix, verbose, JSON,
+export), RFC 3164 and 5424, rsyslog's RSYSLOG_FileFormat, and util-linux' dmesg (plain, -T, -x, iso).
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any
+
+from meshlab.incident.parse.parsers.host.daemons import DAEMONS
+from meshlab.incident.parse.parsers.host.kernel import ALONE
+from meshlab.incident.parse.parsers.host.shell import typed
+from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
+from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, span, time_of_day, yearless
+
+_SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")
+_SHORT_LEVELS = {"emerg": 0, "alert": 1, "crit": 2, "err": 3, "warn": 4, "notice": 5, "info": 6, "debug": 7}
+
+_HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
+_PROGRAM = r"(?P<program>[^\s:\[\]]+)"
+_SHORT = re.compile(
+    r"(?:<(?P<priority>\d{1,3})>)?(?P<month>[A-Za-zä]{3}|[ \d]?\d月) (?P<day>[ \d]\d) "
+    r"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{6}))? "
+    rf"(?:(?:{_HOST} )?{_PROGRAM}(?:\[(?P<pid>\d{{1,10}})\])?: ?"
+    rf"|{_HOST.replace('host', 'only')} (?=last message rep|-- MARK))"
+    r"(?P<text>.*)",
+    re.S,
+)
+_ZONED = re.compile(
+    r"(?P<stamp>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{6})?(?:Z|[+-]\d\d:?\d\d)|\d{10}\.\d{6}|\d\d:\d\d:\d\d"
+    rf"|[A-Z][a-z]{{2}} \d{{4}}-\d\d-\d\d \d\d:\d\d:\d\d [A-Z+-]\w{{1,5}}) "
+    rf"{_HOST} {_PROGRAM}(?P<pid>\[\d{{1,10}}\])?: ?(?P<text>.*)",
+    re.S,
+)
+_RFC_5424 = re.compile(
+    rf"<(?P<priority>\d{{1,3}})>1 (?P<stamp>\S+) {_HOST} (?P<program>\S+) (?P<pid>\S+) \S+ "
+    r"(?:-|(?:\[(?:[^\]\"]|\"(?:\\.|[^\"\\])*\")*\])+) ?\ufeff?(?P<text>.*)",
+    re.S,
+)
+_UPTIME = re.compile(
+    r"(?:(?P<facility>[a-z\d]+) *:(?P<level>[a-z]+) *: )?(?:<(?P<priority>\d{1,3})>)?"
+    r"\[ *(?P<uptime>\d{1,12}\.\d{6})\](?:\[ *[TC]\d+\])? ?(?:kernel: )?(?P<text>.*)",
+    re.S,
+)
+_DMESG_DATED = re.compile(
+    r"\[[A-Z][a-z]{2} (?P<month>[A-Z][a-z]{2}) (?P<day>[ \d]\d) (?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d) "
+    r"(?P<year>[12]\d{3})\] (?P<text>.*)"
+    r"|(?P<iso>\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d,\d{6}[+-]\d\d:\d\d) (?P<iso_text>.*)",
+    re.S,
+)
+_IN_KERNEL_LOG = re.compile(
+    r"(?:[\w.-]+ )?(?P<program>[\w.()-]+)\[\d+\]: (?!segfault|general prot|trap )(?P<text>.*)", re.S
+)
+_UNSTAMPED = re.compile(
+    rf"(?!Trace\[){_PROGRAM}\[\d{{1,10}}\]: (?!segfault|general prot|trap )(?P<text>\S.*)", re.S
+)
+"""A line of the journal of which people copied only what is behind the host."""
+_HEADER = re.compile(
+    r"-- (?:Logs begin|Journal begins) at (?P<begin>.+?), ends? at (?P<end>.+?)\. --"
+    r"|-- (?P<again>Reboot|Boot)(?: (?P<boot>[0-9a-f]{32}))? --"
+    r"|-- (?:No entries|Subject:|Defined-By:|Support:|Documentation:|Automatic|The |An? )|--$|░░"
+)
+_UNIT = re.compile(
+    r"[●○×↻*] (?P<unit>\S+\.(?:service|socket|mount|timer|target|scope|slice))(?: - .*)?(?:\n|$)"
+)
+_ACTIVE = re.compile(r"^ +Active: (?P<state>\S+ \([^)\n]*\))(?: since (?P<since>[^;\n]+))?", re.M)
+_VERBOSE = re.compile(
+    r"(?P<stamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)", re.S
+)
+_FIELD = re.compile(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
+
+
+class Host(Family):
+    """The journal, syslog and dmesg of a machine, and what was typed on it."""
+
+    name = "host"
+
+    def line(self, text: str) -> LogRecord | None:
+        for way in _WAYS.get(text[:1], ()):
+            said = way(text)
+            if said is not None:
+                return said
+        return None
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if "__REALTIME_TIMESTAMP" in item or (
+            "MESSAGE" in item and ("_HOSTNAME" in item or "PRIORITY" in item)
+        ):
+            return (_entry(item),)
+        return None
+
+
+def _short(text: str) -> LogRecord | None:
+    match = _SHORT.match(text)
+    if match is None:
+        return None
+    fraction = match["fraction"]
+    clock = time_of_day(match["hour"], match["minute"], match["second"], fraction)
+    stamp = yearless(match["month"], match["day"].replace(" ", "0"), clock, fraction)
+    if stamp is None:
+        return None
+    pid: Mapping[str, Any] = {"pid": int(match["pid"])} if match["pid"] else NOTHING
+    return said_by(
+        match["program"] or "syslog",
+        match["text"],
+        stamp,
+        _severity(match["priority"]),
+        match["host"] or match["only"] or "",
+        pid,
+    )
+
+
+def _unstamped(text: str) -> LogRecord | None:
+    match = _UNSTAMPED.match(text)
+    return match and said_by(match["program"], match["text"], None)
+
+
+def _zoned(text: str) -> LogRecord | None:
+    match = _ZONED.match(text)
+    if match is None or (match["pid"] is None and match["program"] not in _WITHOUT_PID):
+        return None
+    stamp = _stamp(match["stamp"])
+    if stamp is None:
+        return None
+    pid: Mapping[str, Any] = {"pid": int(match["pid"][1:-1])} if match["pid"] else NOTHING
+    return said_by(match["program"], match["text"], stamp, "", match["host"], pid)
+
+
+def _stamp(text: str) -> Stamp | None:
+    """Gives the stamp of a journal's line: with a weekday and a zone's name, in Unix seconds, or a time of day."""
+    if text[0].isalpha():
+        stamp = full(text[4:])
+        return stamp
+    if len(text) == 8:
+        return dateless(time_of_day(text[:2], text[3:5], text[6:]))
+    return full(text) if text[4] == "-" else Stamp(float(text), 1e-6)
+
+
+def _rfc_5424(text: str) -> LogRecord | None:
+    match = _RFC_5424.match(text)
+    if match is None:
+        return None
+    host, program = (match[name].replace("-", "", match[name] == "-") for name in ("host", "program"))
+    return said_by(program, match["text"], full(match["stamp"]), _severity(match["priority"]), host)
+
+
+def _uptime(text: str) -> LogRecord | None:
+    """Gives a line of the kernel that says only how long the machine had run."""
+    match = _UPTIME.match(text)
+    if match is None:
+        return None
+    level = _severity(match["priority"])
+    if match["level"]:
+        level = _SEVERITIES[_SHORT_LEVELS.get(match["level"], 6)]
+    return _kernel(match["text"], None, level, "", {"uptime": float(match["uptime"])})
+
+
+def _dmesg_dated(text: str) -> LogRecord | None:
+    match = _DMESG_DATED.match(text)
+    if match is None:
+        return None
+    if match["iso"]:
+        return _kernel(match["iso_text"], full(match["iso"]), "", "", NOTHING)
+    clock = time_of_day(match["hour"], match["minute"], match["second"])
+    day = yearless(match["month"], match["day"].replace(" ", "0"), clock)
+    stamp = day and Stamp(in_year(day.seconds, int(match["year"])), 1.0, "zone")
+    return _kernel(match["text"], stamp, "", "", NOTHING) if stamp else None
+
+
+def _alone(text: str) -> LogRecord | None:
+    return _kernel(text, None, "", "", NOTHING) if ALONE.match(text) else None
+
+
+def _header(text: str) -> LogRecord | None:
+    """Gives what the journal prints between its entries: from when to when it is, and where a boot begins."""
+    match = _HEADER.match(text)
+    if match is None:
+        return None
+    if match["begin"]:
+        stamps = {name: full(match[name][4:]) for name in ("begin", "end")}
+        ends = {name: stamp.seconds for name, stamp in stamps.items() if stamp and not stamp.lacks}
+        return LogRecord(
+            text.strip("- "),
+            None,
+            "info",
+            "journald",
+            fields={**ends, "zone": match["end"].rsplit(" ", 1)[-1]},
+        )
+    if match["again"]:
+        boot = {"boot": match["boot"]} if match["boot"] else NOTHING
+        return LogRecord("the machine booted", None, "notice", "journald", kind="booted", fields=boot)
+    return LogRecord(text.strip("- ░") or "--", None, "info", "journald")
+
+
+def _status(text: str) -> LogRecord | None:
+    """Gives what ``systemctl status`` says of a unit, with the moment since which it is so."""
+    match = _UNIT.match(text)
+    if match is None:
+        return None
+    active = _ACTIVE.search(text)
+    state, since = (active["state"], active["since"]) if active else ("", None)
+    level = "error" if state.startswith("failed") else "info"
+    fields = {"unit": match["unit"], "state": state}
+    stamp = full(since[4:]) if since else None
+    return LogRecord(f"{match['unit']}: {state}".rstrip(": "), stamp, level, "systemd", "", "state", fields)
+
+
+def _verbose(text: str) -> LogRecord | None:
+    match = _VERBOSE.match(text)
+    if match is None:
+        return None
+    stamp = full(match["stamp"][4:])
+    item = dict(_FIELD.findall(match["fields"]))
+    return (
+        _entry(item)._replace(stamp=stamp)
+        if "MESSAGE" in item
+        else LogRecord("an entry of the journal", stamp, program="journald")
+    )
+
+
+def _entry(item: Item) -> LogRecord:
+    """Gives an entry of the journal, from JSON, from its export format or as it is printed in full."""
+    message = item.get("MESSAGE")
+    if isinstance(message, list):  # bytes that are no UTF-8, or several values
+        parts = [one for one in message if isinstance(one, int) and 0 <= one < 256]
+        message = bytes(parts).decode("utf-8", "replace") if parts else "\n".join(map(str, message))
+    text = "" if message is None else str(message)
+    program = str(item.get("SYSLOG_IDENTIFIER") or item.get("_COMM") or "journald")
+    level = _severity(str(item.get("PRIORITY", "")))
+    fields: dict[str, Any] = {
+        name: number
+        for name, key, size in (("uptime", "__MONOTONIC_TIMESTAMP", 1e6), ("pid", "_PID", 1))
+        if (number := _number(item.get(key), size)) is not None
+    }
+    for name, key in (
+        ("boot", "_BOOT_ID"),
+        ("unit", "_SYSTEMD_UNIT"),
+        ("unit", "UNIT"),
+        ("container", "CONTAINER_NAME"),
+    ):
+        if item.get(key):
+            fields[name] = str(item[key])
+    seconds = _number(item.get("__REALTIME_TIMESTAMP"), 1e6)
+    stamp = None if seconds is None else Stamp(seconds, 1e-6)
+    said = said_by(program, text, stamp, level, str(item.get("_HOSTNAME", "")), fields)
+    cut = item.get("CONTAINER_PARTIAL_MESSAGE") == "true" or item.get("_LINE_BREAK") == "line-max"
+    return said._replace(cut=True) if cut and said.inner else said
+
+
+def said_by(
+    program: str,
+    text: str,
+    stamp: Stamp | None,
+    level: str = "",
+    of: str = "",
+    fields: Mapping[str, Any] = NOTHING,
+) -> LogRecord:
+    """Gives what a program of a machine says; the line of one that is no part of it is read as that program's own."""
+    if program == "kernel":
+        return _kernel(text, stamp, level, of, fields)
+    words = DAEMONS.get(program)
+    if words is None:
+        return LogRecord(text, stamp, level, program, of, fields=fields, inner=text)
+    meaning = words.of(text)
+    if not meaning.kind:
+        return LogRecord(text, stamp, level, program, of, fields=fields)
+    named, took = _plain(meaning.fields)
+    return LogRecord(
+        text.strip(), stamp, meaning.severity or level, program, of, meaning.kind, {**fields, **named}, took
+    )
+
+
+def _kernel(text: str, stamp: Stamp | None, level: str, of: str, fields: Mapping[str, Any]) -> LogRecord:
+    match = _UPTIME.match(text) if text[:1] == "[" else None
+    if match:
+        text, fields = match["text"], {**fields, "uptime": float(match["uptime"])}
+    if text[:8] == "[talos] ":
+        return LogRecord(text, stamp, level, "kernel", of, fields=fields, inner=text)
+    other = _IN_KERNEL_LOG.match(text)
+    if other and other["program"] in DAEMONS:
+        return said_by(other["program"], other["text"], stamp, level, of, fields)
+    meaning = DAEMONS["kernel"].of(text)
+    if not meaning.kind:
+        return LogRecord(text, stamp, level, "kernel", of, fields=fields)
+    named, took = _plain(meaning.fields)
+    return LogRecord(
+        text, stamp, meaning.severity or level, "kernel", of, meaning.kind, {**fields, **named}, took
+    )
+
+
+def _plain(named: Mapping[str, Any]) -> tuple[dict[str, Any], float]:
+    """Gives what a message names in bytes and seconds, and how long it says that something took."""
+    fields: dict[str, Any] = {}
+    for name, value in named.items():
+        if name.endswith("_kb"):
+            fields[name[:-3]] = value * 1024 if isinstance(value, int) else value
+        elif name == "state":
+            fields[name] = "up" if str(value).lower() in ("up", "gained carrier", "connected") else "down"
+        elif name in ("step", "offset"):
+            fields[name] = float(value)
+        elif name == "to":
+            stamp = full(str(value)[4:])
+            fields[name] = stamp.seconds if stamp else value
+        else:
+            fields[name] = value
+    took = fields.pop("took", 0)
+    return fields, float(
+        took if isinstance(took, int) else span(took.replace("min", "m").replace(" ", "")) or 0.0
+    )
+
+
+def _severity(priority: str | None) -> str:
+    return _SEVERITIES[int(priority) & 7] if priority and priority.isascii() and priority.isdigit() else ""
+
+
+def _number(value: object, size: float) -> float | int | None:
+    text = str(value)
+    if not text.isascii() or not text.isdigit() or len(text) > 18:
+        return None
+    return int(text) if size == 1 else int(text) / size
+
+
+_WITHOUT_PID = frozenset(DAEMONS) | {
+    "kubelet",
+    "containerd",
+    "dockerd",
+    "etcd",
+    "vault",
+    "rsyslogd",
+    "CRON",
+    "sshd",
+}
+
+
+def _ways() -> dict[str, tuple[Callable[[str], LogRecord | None], ...]]:
+    """Gives, for each first character, the ways in which such a line may be read."""
+    ways: dict[str, list[Callable[[str], LogRecord | None]]] = {}
+    for characters, way in (
+        ("JFMASONDEGL<0123456789", _short),
+        ("MTWFS", _zoned),
+        ("MTWFS", _verbose),
+        ("0123456789", _zoned),
+        ("0123456789[", _dmesg_dated),
+        ("<", _rfc_5424),
+        ("[<kudaslcfmn", _uptime),
+        ("MOoKEXBnwNIbp", _alone),
+        ("-░", _header),
+        ("●○×↻*", _status),
+        ("adefgjlmnos", _short),
+        ("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz", _unstamped),
+        ("[$❯➜~/#%+>Pabcdefghijklmnopqrstuvwxyz_", typed),
+    ):
+        for character in characters:
+            ways.setdefault(character, []).append(way)
+    return {character: tuple(found) for character, found in ways.items()}
+
+
+_WAYS = _ways()

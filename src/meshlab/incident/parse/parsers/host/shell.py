@@ -1,0 +1,66 @@
+"""Lines that a person typed: what stands behind a prompt in a paste."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.incident.parse.parsers.interface import LogRecord
+
+_TOOLS = (
+    r"(?:kubectl|talosctl|etcdctl|etcdutl|omnictl|helm|vault|bao|aws|docker|crictl|ctr|nerdctl|systemctl|journalctl"
+    r"|dmesg|ping|curl|wg|nft|ip|ss|df|free|uptime|date|chronyc|ntpq|timedatectl|cat|tail|grep|sudo)"
+)
+_TYPED = re.compile(
+    r"(?P<user>[a-z_][\w.-]*)@(?P<host>[\w.-]+)(?::[^$#\n]{0,200}[$#]| \S{1,200} [%$#]) (?P<prompt>\S.*)"
+    r"|\[(?P<admin>[a-z_][\w.-]*)@(?P<machine>[\w.-]+) [^\]\n]{0,200}\][$#] (?P<brackets>\S.*)"
+    r"|(?:\$|❯|➜  \S+(?: git:\(\S+\))?(?: ✗)?|(?:ba)?sh-\d\.\d[$#]|[~/][\w./-]* [$#]|PS [A-Z]:[^>\n]*>) (?P<bare>\S.*)"
+    rf"|[#%+>] (?P<root>{_TOOLS} \S.*)"
+    r"|(?P<none>(?:kubectl|talosctl|etcdctl|omnictl) [a-z-]+(?: .*)?$)",
+    re.S,
+)
+_VERBS = {
+    "kubectl": r"apply|create|delete|scale|rollout (?:restart|undo)|patch|edit|replace|set|drain|(?:un)?cordon|taint"
+    r"|label|annotate",
+    "talosctl": r"apply-config|bootstrap|edit|patch|reboot|reset|restart|rollback|shutdown|upgrade(?:-k8s)?|wipe"
+    r"|service \S+ (?:start|stop|restart)|etcd (?:remove-member|leave|forfeit-leadership|defrag|alarm disarm)",
+    "omnictl": r"apply|delete|cluster template (?:sync|delete)",
+    "helm": r"install|upgrade|rollback|uninstall|delete",
+    "etcdctl": r"member (?:add|remove|promote|update)|put|del|compact(?:ion)?|defrag|move-leader|alarm disarm",
+    "(?:vault|bao)": r"write|delete|(?:secrets|auth|audit) (?:enable|disable|tune)|policy write"
+    r"|operator (?:init|seal|unseal|step-down|rekey|rotate|migrate|raft (?:join|remove-peer|snapshot restore))",
+    "aws": r"[a-z\d-]+ (?:run|start|stop|reboot|terminate|create|delete|modify|update|put|set|attach|detach"
+    r"|suspend|resume)-[a-z-]+",
+    "(?:docker|podman|nerdctl)": r"(?:compose )?(?:run|up|down|start|stop|restart|kill|rm)",
+    "systemctl": r"start|stop|restart|reload|enable|disable|kill|mask|daemon-reload|reboot|poweroff",
+    "(?:apt|apt-get|yum|dnf)": r"install|upgrade|dist-upgrade|remove",
+    "(?:terraform|tofu|pulumi)": r"apply|destroy|up",
+    "sysctl": r"[\w.]+=\S+",
+    "ip": r"(?:link|route|address|addr|rule) (?:set|add|del|delete|change|replace)",
+    "nft": r"add|insert|delete|flush",
+    "(?:reboot|shutdown|poweroff|kill|killall|pkill|ansible-playbook)": r"",
+}
+"""What each tool changes with; with all other words it only looks."""
+_OPTIONS = r"(?:-\S+ (?:[^-\s]\S* )?)*"
+_CHANGES = re.compile(
+    rf"(?:sudo {_OPTIONS})?(?:"
+    + "|".join(rf"{tool}\b ?{_OPTIONS}(?:{verbs})(?!\S)" for tool, verbs in _VERBS.items())
+    + ")"
+)
+_SECRET = re.compile(
+    r"(\b\w{0,40}(?:token|password|secret)\w{0,40}[= ]|\b(?:login|unseal)(?: -\S+)* (?!-))\S+|\bhv[sbr]\.\S+",
+    re.I,
+)
+
+
+def typed(text: str) -> LogRecord | None:
+    """Gives the command that a line holds behind a prompt, without what is secret in it; None where there is none."""
+    match = _TYPED.match(text)
+    if match is None or match.lastgroup is None:
+        return None
+    command = _SECRET.sub(lambda found: (found[1] or "") + "…", match[match.lastgroup])
+    user = match["user"] or match["admin"] or ""
+    fields: dict[str, object] = {"command": command, "changes": _CHANGES.match(command) is not None}
+    if user:
+        fields["actor"] = user
+    of = match["host"] or match["machine"] or ""
+    return LogRecord(f"{user or 'somebody'} typed: {command}", None, "notice", "shell", of, "command", fields)

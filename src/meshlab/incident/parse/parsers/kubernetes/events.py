@@ -1,0 +1,217 @@
+"""Events of Kubernetes, from JSON, from a log or from a table of kubectl.
+
+Reasons after pkg/kubelet/events/event.go, pkg/controller, pkg/scheduler, cloud-provider and the node problem detector.
+Either family of time stamps may be missing (core/v1 and events.k8s.io/v1), and a table has ages only.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import Item, LogRecord
+from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, when
+from meshlab.incident.parse.timestamps import Stamp, span
+
+_REASONS = {
+    (
+        "unhealthy",
+        "warning",
+    ): "Unhealthy ProbeWarning ContainerGCFailed FrequentKubeletRestart FrequentContainerdRestart",
+    (
+        "unhealthy",
+        "error",
+    ): "NodeNotReady KubeletNotReady NodeStatusUnknown NodeStatusNeverUpdated KubeletSetupFailed",
+    ("healthy", "notice"): "NodeReady KubeletReady",
+    ("crash", "error"): "BackOff CrashLoopBackOff FailedDaemonPod BackoffLimitExceeded KernelOops",
+    (
+        "pending",
+        "error",
+    ): """Failed InspectFailed ErrImageNeverPull FailedCreatePodSandBox FailedMount FailedAttachVolume
+        FailedMapVolume NetworkNotReady FailedScheduling FailedBinding ProvisioningFailed FailedCreate""",
+    ("oom-kill", "critical"): "OOMKilling SystemOOM OOMKilled",
+    ("killed", "warning"): "ExceededGracePeriod",
+    ("stopped", "notice"): "Killing Shutdown NodeShutdown ContainerDied",
+    ("started", ""): "Started Starting ContainerStarted",
+    ("booted", "notice"): "Rebooted",
+    (
+        "evicted",
+        "warning",
+    ): "Evicted TaintManagerEviction Preempting Preempted NodeControllerEviction DeletingAllPods",
+    (
+        "overload",
+        "warning",
+    ): """EvictionThresholdMet NodeHasDiskPressure NodeHasInsufficientMemory NodeHasInsufficientPID
+        NodeUnderMemoryPressure""",
+    ("nospace", "error"): "FreeDiskSpaceFailed ImageGCFailed",
+    ("deleted", "warning"): "DeletingNode RemovingNode",
+    ("change", ""): """RegisteredNode NodeNotSchedulable NodeSchedulable ScalingReplicaSet SuccessfulCreate
+        SuccessfulDelete SuccessfulRescale""",
+    ("healthy", ""): "SuccessfulAttachVolume Scheduled",
+    ("lease", "notice"): "LeaderElection",
+    ("stalled", "error"): "TaskHung KernelDeadlock DockerHung",
+    ("hardware", "critical"): "FilesystemIsReadOnly Ext4Error IOError ReadonlyFilesystem",
+    ("clock", "warning"): "NTPProblem",
+}
+REASONS = {reason: meaning for meaning, reasons in _REASONS.items() for reason in reasons.split()}
+"""What kind of thing an event's reason says, and how bad that is."""
+
+_OF_A_NODE = ("oom-kill", "overload", "nospace", "stalled", "hardware", "clock")
+"""Kinds of events that are about the machine, whoever's object they hang on."""
+_LOGGED = re.compile(
+    r"Event\((?:v1|api)\.ObjectReference\{(?P<about>[^}]*)\}\): type: '(?P<type>\w*)' reason: '(?P<reason>\w*)' ?"
+    r"(?P<text>.*)",
+    re.S,
+)
+_FIELD = re.compile(r"\b(\w{1,40}):\"([^\"]*)\"")
+_AGE = r"(?P<age>\d\w*|<unknown>|<invalid>)(?: \(x(?P<count>\d+) over (?P<over>\w+)\))?"
+_ROW = re.compile(
+    rf"(?:(?P<namespace>[a-z0-9][a-z0-9-]*)\s+)?{_AGE}\s+(?P<type>Normal|Warning)\s+(?P<reason>[A-Z]\w+)\s+"
+    r"(?P<object>[a-z.]+/\S+)\s+(?P<message>.*)",
+    re.S,
+)
+_DESCRIBED = re.compile(
+    rf"\s+(?P<type>Normal|Warning)\s+(?P<reason>[A-Z]\w+)\s+{_AGE}\s+(?P<from>[\w.-]+(?:, [\w.-]+)?)\s+(?P<message>.*)",
+    re.S,
+)
+_SEEN = re.compile(rf"{_AGE}(?: ago)?$")
+
+
+def told(
+    reason: str,
+    message: str,
+    kind: str,
+    name: str,
+    stamp: Stamp | None = None,
+    *,
+    warning: bool = False,
+    actor: str = "",
+    fields: Mapping[str, Any] | None = None,
+) -> LogRecord:
+    """Gives what an event says: its reason decides the kind, its message the rest."""
+    what, level = REASONS.get(reason, ("", ""))
+    if reason == "BackOff" and "pull" in message:
+        what = "pending"
+    elif reason == "Killing" and "probe" in message:
+        what, level = "killed", "warning"
+    named = FAILURES.of(message).fields if what in ("unhealthy", "pending", "nospace", "") else {}
+    if what == "pending" and "runtime" in named:
+        what = "unhealthy"
+    if not name and fields and fields.get("host") and (what in _OF_A_NODE or "runtime" in named):
+        kind, name = (
+            "Node",
+            str(fields["host"]),
+        )  # the object was not copied, and older versions say where it was
+    found = {"reason": reason, "object": kind, "name": name, **named, **(fields or {})}
+    if actor:
+        found["actor"] = actor
+    text = f"{kind.lower()} {name}: ".lstrip(": ") + (
+        message if reason in message else f"{reason}: {message}".strip(": ")
+    )
+    count = found.get("count")
+    if isinstance(count, int) and count > 1:
+        text += f" ({count} times)"
+    return LogRecord(
+        text, stamp, level or ("warning" if warning else "info"), actor, about(kind, name), what, found
+    )
+
+
+def event(item: Item) -> Iterator[LogRecord]:
+    """Gives an Event object: when it was last seen, and before that when it was first, where it came again."""
+    concerned = part(item, "involvedObject") or part(item, "regarding")
+    series, meta = part(item, "series"), part(item, "metadata")
+    source = part(item, "source") or part(item, "deprecatedSource")
+    count = number(item.get("count") or item.get("deprecatedCount") or series.get("count"))
+    first = when(item.get("firstTimestamp") or item.get("deprecatedFirstTimestamp") or item.get("eventTime"))
+    last = when(
+        series.get("lastObservedTime")
+        or item.get("lastTimestamp")
+        or item.get("deprecatedLastTimestamp")
+        or item.get("eventTime")
+        or item.get("firstTimestamp")
+        or item.get("deprecatedFirstTimestamp")
+        or meta.get("creationTimestamp")
+    )
+    message = str(item.get("message") or item.get("note") or "")
+    fields: dict[str, Any] = {
+        key: value
+        for key, value in {
+            "namespace": concerned.get("namespace"),
+            "uid": concerned.get("uid"),
+            "resourceVersion": meta.get("resourceVersion"),
+            "host": source.get("host"),
+        }.items()
+        if value
+    }
+    actor = item.get("reportingComponent") or item.get("reportingController") or source.get("component") or ""
+
+    def seen(stamp: Stamp | None, count: int | None) -> LogRecord:
+        return told(
+            str(item.get("reason") or ""),
+            message,
+            str(concerned.get("kind") or ""),
+            str(concerned.get("name") or ""),
+            stamp,
+            warning=item.get("type") == "Warning",
+            actor=str(actor),
+            fields={**fields, "count": count} if count else fields,
+        )
+
+    if count and count > 1 and first and last and first.seconds < last.seconds:
+        yield seen(first, None)
+    yield seen(last, count)
+
+
+def logged(text: str) -> LogRecord | None:
+    """Gives an event as a program that recorded it logs it: ``Event(v1.ObjectReference{…}): type: …``."""
+    match = _LOGGED.match(text)
+    if match is None:
+        return None
+    concerned = dict(_FIELD.findall(match["about"]))
+    fields = {"namespace": concerned["Namespace"]} if concerned.get("Namespace") else {}
+    kind, name = concerned.get("Kind", ""), concerned.get("Name", "")
+    return told(match["reason"], match["text"], kind, name, warning=match["type"] == "Warning", fields=fields)
+
+
+def listed(text: str) -> LogRecord | None:
+    """Gives a row of ``kubectl get events`` or of a description whose headings were left out."""
+    if "Normal" not in text and "Warning" not in text:
+        return None
+    match = _ROW.match(text) or _DESCRIBED.match(text)
+    return row({key: value for key, value in match.groupdict().items() if value}) if match else None
+
+
+def row(cells: Mapping[str, str]) -> LogRecord | None:
+    """Gives a row of a table of events: how long ago it was seen, for the table does not say when it was made."""
+    if "reason" not in cells or "message" not in cells or not ("type" in cells or "last seen" in cells):
+        return None
+    kind, _, name = cells.get("object", "").rpartition("/")
+    kind = {"pod": "Pod", "node": "Node"}.get(kind, kind) or cells.get("of") or cells.get("kind", "")
+    name = name or cells.get("name", "").rsplit(".", 1)[0]
+    fields: dict[str, Any] = {}
+    seen = _SEEN.match(cells.get("last seen") or cells.get("age", ""))
+    count = cells.get("count") or (seen and seen["count"])
+    first = cells.get("first seen") or (seen and seen["over"])
+    for key, value in (
+        ("age", seen and span(seen["age"])),
+        ("first_age", first and span(first)),
+        ("count", number(count)),
+    ):
+        if value is not None and value != "":
+            fields[key] = value
+    if cells.get("namespace"):
+        fields["namespace"] = cells["namespace"]
+    actor, _, host = (cells.get("source") or cells.get("from", "")).partition(", ")
+    if host:
+        fields["host"] = host
+    return told(
+        cells["reason"],
+        cells["message"],
+        kind,
+        name,
+        warning=cells.get("type") == "Warning",
+        actor=actor,
+        fields=fields,
+    )

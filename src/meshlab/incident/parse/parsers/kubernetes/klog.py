@@ -1,0 +1,355 @@
+"""Lines of Kubernetes' programs: klog as text and as JSON, controller-runtime's console, and Go's plain log.
+
+Formats after kubernetes/klog v2 (internal/buffer, internal/serialize), component-base/logs/json, and the console
+encoder of go.uber.org/zap as controller-runtime uses it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+import orjson
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Item, LogRecord
+from meshlab.incident.parse.parsers.kubernetes import events
+from meshlab.incident.parse.parsers.kubernetes.drains import drained
+from meshlab.incident.parse.parsers.kubernetes.fields import about
+from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES, PROGRAMS
+from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning
+from meshlab.incident.parse.timestamps import Stamp, full, midnight, span, time_of_day, yearless
+
+_LEVELS = {"I": "info", "W": "warning", "E": "error", "F": "critical"}
+_KLOG = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
+_KLOG_CUT = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
+"""A line of it whose time somebody cut out."""
+_CONSOLE = re.compile(
+    r"(?P<stamp>\d{4}-\d\d-\d\dT\S+|\d\.\d{1,20}e\+09)(?:\t| {4})"
+    r"(?P<level>DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL)(?:\t| {4})(?P<rest>.*)",
+    re.S,
+)
+_GO_LOG = re.compile(
+    r"(?:(?P<level>INFO|WARNING|ERROR|FATAL): )?(?P<day>\d{4}/\d\d/\d\d) "
+    r"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{6}))? (?P<text>.*)",
+    re.S,
+)
+_GO_LEVEL = re.compile(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
+"""The level behind the time, as log/slog and zerolog write it."""
+_GO_LEVELS = {
+    **{"DEB": "debug", "DBG": "debug", "INF": "info", "WAR": "warning", "WRN": "warning"},
+    **{"ERR": "error", "FAT": "critical", "FTL": "critical"},
+}
+_DNS = re.compile(
+    r"(?:(\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d\S*) )?\[(INFO|WARNING|ERROR|FATAL|DEBUG)\] "
+    r"((?:plugin/|CoreDNS-|linux/|[\d.]+:\d+ - |\[[\da-f:]+\]:\d+ - ).*)",
+    re.S,
+)
+_DNS_BEGINS = re.compile(r"CoreDNS-\d[\w.-]*$|linux/\w+, go\d[\w.]*, ?\w*$")
+_GO_TIME = re.compile(
+    r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
+    re.S,
+)
+_QUOTED = re.compile(r'"((?:[^"\\]|\\.)*)"', re.S)
+_KEY = re.compile(r"\s*([A-Za-z_][\w./-]*)=")
+_NEXT = re.compile(r"\s[A-Za-z_][\w./-]*=|$")
+_REMOVES = re.compile(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
+_PLAIN_PAIRS = re.compile(r' ([A-Za-z_][\w./-]*)=("(?>[^"\\]++|\\.)*+"|[^\s"{\[<][^\s=]*(?= |$))')
+_STACK = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
+_PANIC = re.compile(r"\npanic: ([^\n]+)")
+_MOST_PAIRS = 200
+_DECODER = json.JSONDecoder()
+_TELL = ("err", "error", "containerMessage", "newState")
+"""Fields that hold what a message only announces."""
+_READ = NAMES.union(("event", "reason", "object"))
+"""Fields that a glance is not enough for."""
+_NAMED = NAMES.union(("pod", "took"))
+"""What a message itself may name, so that a glance is not enough for it."""
+_CONTROLLER_LEVELS = {"INFO": "info", "DEBUG": "debug", "WARN": "warning", "ERROR": "error"}
+_STAMP = slice(21)
+_minutes: dict[str, tuple[float, float]] = {}
+_REMEMBERED = 5_000
+_OWN = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
+
+
+def text_line(text: str) -> LogRecord | None:
+    """Gives a line of klog: ``Lmmdd hh:mm:ss.ffffff thread file:line] message``."""
+    match = _KLOG.match(text)
+    stamp = _stamp(text) if match else None
+    match = match if stamp else _KLOG_CUT.match(text)
+    if match is None:
+        return None
+    level, file, message = match[1], match[2], match[3]
+    fields: Mapping[str, Any] = NOTHING
+    if "\n" in message:
+        message, panic = _STACK.split(message, 1)[0], _PANIC.search(message)
+        if panic:  # the last words of the program, which stand below its last line
+            return _said(f"panic: {panic[1]}", NOTHING, stamp, "critical", PROGRAMS.get(file, ""))
+    if message[:1] == '"' and (quoted := _QUOTED.match(message)):
+        fields = pairs(message, quoted.end())
+        message = _unquoted(quoted[0])
+    return _said(message, fields, stamp, _LEVELS[level], PROGRAMS.get(file, ""))
+
+
+def glance(text: str, reader: str) -> Shape | None:
+    """Gives what `text_line` does but for text and fields; None where a value is no plain or quoted text."""
+    match = _KLOG.match(text)
+    if match is None or _seconds(text) is None or "\\u" in text:
+        return None
+    message, level = match[3], _LEVELS[match[1]]
+    whole, of, name = message, "", None
+    fields: Mapping[str, str] = NOTHING
+    if message[:1] == '"' and (quoted := _QUOTED.match(message)):
+        found = _PLAIN_PAIRS.findall(message, quoted.end())
+        fields = dict(found)
+        if quoted.end() + sum([len(key) + len(value) + 2 for key, value in found]) != len(message):
+            return None
+        if not _READ.isdisjoint(fields):
+            return None
+        whole = _unquoted(quoted[0])
+        for key in _TELL:
+            if key in fields and (told := _value(fields[key])):
+                whole += f": {told}"
+        if pod := _value(fields.get("pod", "")).rpartition("/")[2]:
+            begin = text.rindex(f" pod={fields['pod']}") + len(" pod=")
+            begin = text.rfind(pod, begin, begin + len(fields["pod"]))
+            if begin < 0:
+                return None
+            of, name = about("pod", " ")[:-1], slice(begin, begin + len(pod))
+    if not whole or whole[:6] == "Event(":
+        return None
+    kind, severity, named = _meaning(whole, NOTHING, level)
+    if not _NAMED.isdisjoint(named) or (kind and "took" in fields):
+        return None
+    return Shape(
+        reader,
+        PROGRAMS.get(match[2], ""),
+        (kind and severity) or level,
+        kind,
+        _STAMP,
+        _seconds,
+        1e-6,
+        "year",
+        of=of,
+        name=name,
+    )
+
+
+def _value(written: str) -> str:
+    return _unquoted(written) if written[:1] == '"' else written
+
+
+def _stamp(text: str) -> Stamp | None:
+    """Gives the stamp of a line of klog."""
+    seconds = _seconds(text)
+    return None if seconds is None else Stamp(seconds, 1e-6, "year")
+
+
+def _seconds(text: str) -> float | None:
+    """Gives the seconds of its stamp: most are of the same minute as the one before."""
+    known = _minutes.get(text[1:11])
+    if known is None:
+        day = yearless(text[1:3], text[3:5], 0.0)
+        clock = time_of_day(text[6:8], text[9:11], "00")
+        if day is None or clock is None:
+            return None
+        if len(_minutes) >= _REMEMBERED:
+            _minutes.clear()
+        known = _minutes[text[1:11]] = day.seconds, clock
+    seconds = int(text[12:14])
+    return known[0] + (known[1] + seconds + float(text[14:21])) if seconds < 61 else None
+
+
+def console_line(text: str) -> LogRecord | None:
+    """Gives a line of controller-runtime: stamp, level, logger, message and fields, parted by tabs."""
+    match = _CONSOLE.match(text)
+    if match is None:
+        return None
+    written = match["stamp"]
+    stamp = full(written) if "T" in written else Stamp(float(written), 1e-3)
+    columns = re.split(r"\t| {4}", match["rest"].split("\n", 1)[0])
+    fields: Mapping[str, Any] = {}
+    if columns[-1][:1] == "{":
+        try:
+            found = orjson.loads(columns[-1])
+            fields = found if isinstance(found, dict) else {}
+            columns = columns[:-1]
+        except ValueError:
+            pass
+    message = columns[-1] if columns else ""
+    if len(columns) > 1:
+        fields = {**fields, "controller": columns[-2].rpartition(".")[2]}
+    if isinstance(fields.get("id"), int) and "member" in fields and _REMOVES.match(message):
+        fields = {**fields, "name": fields["member"], "member": f"{fields['id']:x}", "change": "removed"}
+    level = _CONTROLLER_LEVELS.get(match["level"], "critical")
+    return _said(message, fields, stamp, level, "controller-runtime")
+
+
+def dns_line(text: str) -> LogRecord | None:
+    """Gives a line of CoreDNS: those of newer versions have no time of their own."""
+    match = _DNS.match(text)
+    if match is None:
+        return LogRecord(text, None, "info", "coredns") if _DNS_BEGINS.match(text) else None
+    stamp, level, said = match.groups()
+    level = {"FATAL": "critical"}.get(level, level.lower())
+    if level == "info" and "/reflector.go:" in said and ": failed to " in said:
+        level = "warning"  # client-go's warnings come out as notes (plugin/kubernetes/logger.go)
+    if "plugin/loop: " in said and level == "critical":
+        meaning = Meaning("dns", "critical", {"loop": True})
+    elif " SERVFAIL " in said:
+        meaning = Meaning("dns", "error")
+    else:
+        meaning = FAILURES.of(said) if level != "info" else NO_MEANING
+    when = full(stamp.replace("/", "-")) if stamp else None
+    return LogRecord(said, when, meaning.severity or level, "coredns", "", meaning.kind, meaning.fields)
+
+
+def go_line(text: str) -> LogRecord | None:
+    """Gives a line of Go's plain log, or one that begins with a time as Go prints it; whose it is, the file says."""
+    match = _GO_TIME.match(text)
+    if match:
+        return LogRecord(match["text"], full(match["stamp"]), inner=match["text"])
+    match = _GO_LOG.match(text)
+    begun = midnight(match["day"].replace("/", "-")) if match else None
+    if match is None or begun is None:
+        return None
+    clock = time_of_day(match["hour"], match["minute"], match["second"], match["fraction"])
+    if clock is None:
+        return None
+    stamp, text = Stamp(begun + clock, 1e-6 if match["fraction"] else 1.0, "zone"), match["text"]
+    level = match["level"] or ""
+    if behind := _GO_LEVEL.match(text):
+        level, text = behind[1], text[behind.end() :]
+    return drained(text, stamp) or _said(text, {}, stamp, _GO_LEVELS.get(level[:3], ""), "")
+
+
+def json_line(item: Item) -> LogRecord:
+    """Gives a line of klog's JSON format: milliseconds, and no level but that errors have an ``err``."""
+    written = item["ts"]
+    stamp = full(str(written))
+    if isinstance(written, (int, float)) and 0 < written < 1e15:
+        stamp = Stamp(written / 1000 if written > 1e11 else float(written), 1e-6)
+    fields = {key: value for key, value in item.items() if key not in _OWN}
+    file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
+    level = "error" if "err" in item and "v" not in item else "info"
+    return _said(str(item["msg"]), fields, stamp, level, PROGRAMS.get(file, ""))
+
+
+def controller_item(item: Item) -> LogRecord:
+    """Gives a line of a controller that logs JSON with a level, as Karpenter does."""
+    fields = {key: value for key, value in item.items() if key not in (*_OWN, "time", "message", "commit")}
+    level = _CONTROLLER_LEVELS.get(str(item["level"]).upper(), "critical")
+    return _said(str(item["message"]), fields, full(str(item["time"])), level, "controller-runtime")
+
+
+def _said(
+    message: str, fields: Mapping[str, Any], stamp: Stamp | None, level: str, program: str
+) -> LogRecord:
+    """Gives what a message and its fields say; an event that is only logged is that event."""
+    if message[:6] == "Event(" and (event := events.logged(message)):
+        return event._replace(stamp=stamp, program=event.program or program)
+    if "reason" in fields and "object" in fields:
+        return _event(message, fields, stamp, program)
+    whole = message
+    for key in _TELL:
+        if fields.get(key):
+            whole += f": {fields[key]}"
+    meaning = _meaning(whole, fields, level)
+    for key, value in fields.items():
+        if key not in _TELL and value not in ("", None):
+            whole += f", {key} {value}"
+    if not meaning.kind:
+        return LogRecord(whole, stamp, level, program, _of(fields), "", fields)
+    found = {**fields, **meaning.fields}
+    took = span(str(found.pop("took", ""))) or 0.0
+    return LogRecord(whole, stamp, meaning.severity or level, program, _of(found), meaning.kind, found, took)
+
+
+def _meaning(whole: str, fields: Mapping[str, Any], level: str) -> Meaning:
+    meaning = MESSAGES.of(whole)
+    noted = fields.get("event") or meaning.fields.get("event")
+    reason = str(noted.get("Type") if isinstance(noted, Mapping) else noted or "")
+    if reason in events.REASONS or reason.startswith(
+        "Node"
+    ):  # what became of a node's condition or a container
+        return Meaning(*events.REASONS.get(reason, ("", "")), meaning.fields)
+    if not meaning.kind and level not in ("info", "debug"):
+        meaning = FAILURES.of(whole)
+    elif meaning.kind == "lease" and (failure := FAILURES.of(whole)).kind:
+        more = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
+        meaning = Meaning(meaning.kind, meaning.severity, {**meaning.fields, "failure": failure.kind, **more})
+    if (
+        level == "critical" and meaning.kind != "lease"
+    ):  # a fatal line is the last one: the process ends itself
+        return Meaning("crash", "critical", {**meaning.fields, "cause": meaning.kind})
+    return meaning
+
+
+def _event(message: str, fields: Mapping[str, Any], stamp: Stamp | None, program: str) -> LogRecord:
+    concerned = fields["object"]
+    kind, name = str(fields.get("kind", "")), str(concerned)
+    if isinstance(concerned, Mapping):
+        kind, name = str(concerned.get("kind", "")), str(concerned.get("name", ""))
+    text = str(fields.get("message") or fields.get("note") or message)
+    said = events.told(
+        str(fields["reason"]),
+        text,
+        kind,
+        name.rsplit("/", 1)[-1],
+        stamp,
+        warning=fields.get("type") == "Warning",
+    )
+    return said._replace(program=program)
+
+
+def _of(fields: Mapping[str, Any]) -> str:
+    """Gives what a line is about, by the fields that Kubernetes' programs name it in."""
+    if not fields:
+        return ""
+    for key in ("pod", "node"):
+        value = fields.get(key)
+        if isinstance(value, Mapping):
+            value = value.get("name")
+        if value:
+            return about(key, str(value).rsplit("/", 1)[-1])
+    return ""
+
+
+def pairs(text: str, at: int) -> dict[str, Any]:
+    """Gives the ``key=value`` pairs of a structured line from a place on: quoted, JSON, or over several lines."""
+    found: dict[str, Any] = {}
+    for _ in range(_MOST_PAIRS):
+        match = _KEY.match(text, at)
+        if match is None:
+            break
+        at = match.end()
+        first = text[at : at + 1]
+        if first == '"' and (quoted := _QUOTED.match(text, at)):
+            found[match[1]], at = _unquoted(quoted[0]), quoted.end()
+            continue
+        if text.startswith("<\n", at) and (end := text.find("\n >", at)) > 0:
+            found[match[1]], at = text[at + 2 : end].replace("\n\t", "\n").strip(), end + 3
+            continue
+        if first in ("{", "["):
+            try:
+                found[match[1]], at = _DECODER.raw_decode(text, at)
+                continue
+            except (ValueError, RecursionError):
+                pass
+        after = _NEXT.search(text, at)
+        end = after.start() if after else len(text)
+        found[match[1]], at = text[at:end], end
+    return found
+
+
+def _unquoted(text: str) -> str:
+    """Gives a text that Go has quoted."""
+    if "\\" not in text:
+        return text[1:-1]
+    try:
+        return str(orjson.loads(text))
+    except ValueError:
+        return text[1:-1].replace('\\"', '"').replace("\\n", "\n").replace("\\t", "\t")

@@ -1,0 +1,157 @@
+"""What kubectl prints: tables of nodes, pods and any other resource, what it did, and why it could not.
+
+Columns after pkg/printers/internalversion; ages are relative to a moment that the table does not say.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.kubernetes.fields import about, number
+from meshlab.incident.parse.parsers.words import NO_MEANING
+from meshlab.incident.parse.timestamps import span
+
+_RESTARTS = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")
+_WELL = frozenset(("Running", "Completed", "Succeeded", "Ready", "Active", "Bound"))
+_RESOURCE = r"(?P<kind>[a-z]+)(?:\.[a-z0-9.-]+)?/(?P<name>[a-z0-9][\w.:-]*)"
+_DID = re.compile(
+    rf"(?:{_RESOURCE}|(?P<kind2>[a-z]+)(?:\.[a-z0-9.-]+)? \"(?P<name2>[^\"]+)\") "
+    r"(?P<did>(?:force )?deleted|evicted|drained|cordoned|uncordoned|created|configured|unchanged|patched|edited|scaled"
+    r"|restarted|replaced|labeled|annotated|tainted|untainted|rolled back|serverside-applied|condition met)"
+    r"(?: from .* namespace)?$|evicting pod (?P<evicted>\S+)$"
+)
+_COULD_NOT = re.compile(
+    r"Error from server(?: \((?P<reason>\w+)\))?: |The connection to the server (?P<peer>\S+) was refused"
+    r"|Unable to connect to the server: |Warning: (?:ignoring|deleting|.* is deprecated)|Flag --\S+ has been deprecated"
+    r"|error when evicting pods?/\"(?P<pod>[^\"]+)\""
+    r"|error: (?:You must be logged in|the server |unable to |timed out|no )|No resources found"
+)
+_HEADING = re.compile(r"(?:Events|Conditions|Allocated resources|Tolerations|Volumes):\s*(?:<none>)?$")
+"""What stands above a part of a description that was copied without its beginning."""
+_CHECK = re.compile(r"\[(?P<sign>[+-])\](?P<check>\S+) (?:ok|failed|excluded)")
+_FAILS = {
+    "CrashLoopBackOff": "crash",
+    **dict.fromkeys(("ImagePullBackOff", "ErrImagePull"), "pending"),
+    "OOMKilled": "oom-kill",
+}
+"""What the status of a pod says beyond how it stands."""
+_KINDS = {"deleted": "deleted", "force deleted": "deleted", "evicted": "evicted", "drained": "evicted"}
+
+
+def row(cells: Mapping[str, str]) -> LogRecord | None:
+    """Gives a row of a table: of nodes, of pods, of what is used, or of anything that has a name and an age."""
+    name = cells.get("name", "")
+    if not name:
+        return None
+    if "cpu(cores)" in cells:
+        of = about("Pod" if "cpu%" not in cells and "cpu(%)" not in cells else "Node", name)
+        return LogRecord(f"{name} uses {_told(cells)}", None, "info", "kubectl", of, "sample", dict(cells))
+    if "age" not in cells:
+        return _component(name, cells) if {"status", "message", "error"} <= cells.keys() else None
+    fields: dict[str, Any] = {key: value for key, value in cells.items() if value not in ("", "<none>")}
+    if (age := span(cells["age"])) is not None:
+        fields["age"] = age
+    if "ready" in cells and "restarts" in cells:
+        return _pod(name, cells, fields)
+    if "status" in cells and "roles" in cells:
+        ready = cells["status"].split(",")[0] == "Ready"
+        fields |= {"ready": ready, "cordoned": "SchedulingDisabled" in cells["status"]}
+        return LogRecord(
+            f"node {name}: {_told(cells)}",
+            None,
+            "info" if ready else "error",
+            "kubectl",
+            name,
+            "state",
+            fields,
+        )
+    level = "info" if cells.get("status", "Ready") in _WELL else "warning"
+    of = name if "/" in name else ""
+    return LogRecord(f"{name}: {_told(cells)}", None, level, "kubectl", of, "state", fields)
+
+
+def _pod(name: str, cells: Mapping[str, str], fields: dict[str, Any]) -> LogRecord:
+    ready, _, containers = cells["ready"].partition("/")
+    restarts = _RESTARTS.match(cells["restarts"])
+    fields |= {"ready": number(ready) or 0, "containers": number(containers) or 0}
+    if restarts:
+        fields["restarts"] = int(restarts["restarts"])
+        if restarts["ago"]:
+            fields["restarted"] = span(restarts["ago"])
+    status = cells.get("status", "")
+    well = status in _WELL and (ready == containers or status == "Completed")
+    kind = _FAILS.get(status.removeprefix("Init:"), "state")
+    if kind != "state":
+        fields |= {
+            "reason": status.removeprefix("Init:"),
+            "name": name.removeprefix("pod/"),
+            "count": fields.get("restarts", 1),
+        }
+    text = f"pod {name.removeprefix('pod/')}: {status}, {ready} of {containers} ready, {cells['restarts']} restarts"
+    return LogRecord(
+        text,
+        None,
+        "info" if well else "warning" if kind == "state" else "error",
+        "kubectl",
+        about("Pod", name.removeprefix("pod/")),
+        kind,
+        fields,
+    )
+
+
+def _component(name: str, cells: Mapping[str, str]) -> LogRecord:
+    """Gives a row of ``kubectl get componentstatuses``."""
+    well = cells["status"] == "Healthy"
+    kind, level = ("healthy", "info") if well else ("unhealthy", "error")
+    failure = FAILURES.of(cells["message"]) if not well else NO_MEANING
+    more = {**failure.fields, "failure": failure.kind} if failure.kind else {}
+    return LogRecord(
+        f"{name}: {_told(cells)}", None, level, "kubectl", "", kind, {**cells, "ready": well, **more}
+    )
+
+
+def checked(text: str) -> LogRecord | None:
+    """Gives a check of ``/healthz?verbose`` and its like: ``[-]etcd failed: reason withheld``."""
+    match = _CHECK.match(text)
+    if match is None:
+        return None
+    kind, level = ("healthy", "info") if match["sign"] == "+" else ("unhealthy", "error")
+    return LogRecord(text, None, level, "kube-apiserver", "", kind, {"check": match["check"]})
+
+
+def printed(text: str) -> LogRecord | None:
+    """Gives what kubectl says that it did, or why it could not."""
+    first = text[:1]
+    if text[-1:] in (":", ">") and _HEADING.match(text):
+        return LogRecord(text, None, "info", "kubectl")
+    if text.endswith((" check passed", " check failed")) and text[:6] in ("health", "readyz", "livez "):
+        well = text.endswith("passed")
+        return LogRecord(
+            text, None, "info" if well else "error", "kube-apiserver", "", "healthy" if well else "unhealthy"
+        )
+    if first in "ETUNeWF" and (match := _COULD_NOT.match(text)):
+        meaning = FAILURES.of(text)
+        fields = {**meaning.fields, **{key: value for key, value in match.groupdict().items() if value}}
+        kind, of = ("pending", about("Pod", match["pod"])) if match["pod"] else (meaning.kind, "")
+        return LogRecord(text, None, "info" if first in "NWF" else "error", "kubectl", of, kind, fields)
+    if not first.islower() or (match := _DID.match(text)) is None:
+        return None
+    if match["evicted"]:
+        return LogRecord(
+            text, None, "notice", "kubectl", about("Pod", match["evicted"].rsplit("/", 1)[-1]), "evicted"
+        )
+    kind, name, did = match["kind"] or match["kind2"], match["name"] or match["name2"], match["did"]
+    what = "" if did in ("unchanged", "condition met") else _KINDS.get(did, "change")
+    return LogRecord(
+        text, None, "notice" if what else "info", "kubectl", about(kind, name), what, {"did": did}
+    )
+
+
+def _told(cells: Mapping[str, str]) -> str:
+    return ", ".join(
+        f"{key} {value}" for key, value in cells.items() if value not in ("", "<none>") and key != "name"
+    )

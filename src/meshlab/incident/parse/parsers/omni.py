@@ -1,0 +1,230 @@
+"""Omni: its own log, its audit log, what its pages show of machines' logs, and what omnictl prints.
+
+Versions 0.30 to 1.10: cmd/omni (zap, seconds as a float), runtime/omni/audit, MachineLogsContainer.vue (``dd/MM/yyyy
+HH:mm:ss`` in the browser's zone; ``[level] message key=value``), omnictl/output. Omni holds an etcd of its own
+(component ``embedded_etcd``): what that one says is not said of the cluster's.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any
+
+import orjson
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
+from meshlab.incident.parse.parsers.sidero.machine import CHANGING, in_words
+from meshlab.incident.parse.parsers.sidero.resources import listed, resource
+from meshlab.incident.parse.parsers.words import Words
+from meshlab.incident.parse.timestamps import Stamp, dateless, full, time_of_day
+
+_WORDS = Words(
+    (
+        (r"^etcd audit: removed orphan", "membership", "critical"),
+        (r"^etcd audit: failed to remove orphan", "membership", "error"),
+        (r"^etcd audit: ", "membership", ""),
+        (r"^node force etcd leave was requested", "membership", "warning"),
+        (
+            r"^peer\((?P<peer>[^)]+)\) - (?:Failed to send handshake|Handshake did not complete)",
+            "peer-lost",
+            "warning",
+        ),
+        (r"^peer\((?P<peer>[^)]+)\) - Received handshake", "peer-back", ""),
+        (
+            r"^resetting node|^teardown cluster machine|^wiped Talos|^machineset torn down|^deleted the node"
+            r"|^deleted nodes|^removing machine set node|^removed without reset",
+            "change",
+            "warning",
+        ),
+        (
+            r"^scaling machine set|^scale (?:up|down)|^create cluster machine|^created machine set"
+            r"|^bootstrapping cluster|^running upgrade|^upgrading the machine|^Talos upgrade initiated"
+            r"|^maintenance upgrade request|^rotating machine secret|^starting rotation",
+            "change",
+            "notice",
+        ),
+        (r"[Uu]pgrade failed| failed permanently", "change", "error"),
+        (r"^healthcheck failed|holding the upgrade", "unhealthy", "warning"),
+        (r"join token rejected|connection rejected|not allowed to join", "refused", "warning"),
+        (r"[Bb]ackup", "snapshot", ""),
+        (r"^signal received, stopping Omni|^context canceled, wait for the runtime", "stopped", "warning"),
+        (r"^starting Omni|^starting embedded etcd server", "started", "notice"),
+    )
+)
+_ETCD = Words(((r"slow fdatasync", "slow-disk", "warning"), (r"NOSPACE|no space", "nospace", "critical")))
+_CALLERS = ("omni/", "cmd/", "app/", "siderolink/", "device/")
+_LEVELS = {
+    "warn": "warning",
+    "fatal": "critical",
+    "panic": "critical",
+    "dpanic": "critical",
+    "trace": "debug",
+}
+_OWN = ("level", "ts", "caller", "msg", "component", "stacktrace")
+_COMPOSE = re.compile(r"([\w.-]*omni[\w.-]*) *\| (.*)", re.S)
+_CONSOLE = re.compile(
+    r"(?:(\d{4}-\d\d-\d\dT\S+) )?\[(debug|info|warn|warning|error|fatal|panic)\] (.*)", re.S
+)
+_CONTEXT = re.compile(r" (?:caller=\S+\.go:\d+|controller=[\w.]+|time=\d{4}-)")
+_VALUE = re.compile(r" ([\w.-]+)=")
+_TEXT = re.compile(
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4}))\t(\w+)\t([\w./@-]+\.go:\d+)\t(.*?)\t(\{.*\})$",
+    re.S,
+)
+_DATED = re.compile(r"(\d\d)/(\d\d)/(\d{4}),? (\d\d):(\d\d):(\d\d)(?: (.*))?$", re.S)
+_TREE = re.compile(
+    r"Cluster \"([^\"]+)\" (\w+) (.*\(healthy/total\))$"
+    r"|[│ ]*[├└]── (?:(?:Kubernetes Upgrade|Talos Upgrade|Load Balancer|Status Checks) |[A-Z][\w ]* \")"
+)
+_QUIET = frozenset(("PublicKeys.omni.sidero.dev", "Identities.omni.sidero.dev"))
+"""Resources that every login writes."""
+
+
+class Omni(Family):
+    """Omni's logs, and what its pages and omnictl show."""
+
+    name = "omni"
+
+    def line(self, text: str) -> LogRecord | None:
+        start = text[:1]
+        if start == "[":
+            return _shown(text)
+        if start.isdigit():
+            if text[2:3] == "/":
+                match = _DATED.match(text)
+                return _dated(match) if match and match[7] else None
+            if text[4:5] == "-":
+                return _shown(text) if "] " in text[20:50] else _plain(text)
+            return None
+        if start in "│├└ C" and (match := _TREE.match(text)):
+            bad = "Not Ready" in text or "Failed" in text or "disconnected" in text.lower()
+            fields = {"cluster": match[1], "phase": match[2]} if match[1] else {}
+            level = "warning" if bad else "info"
+            return LogRecord(text.strip("│├└─ "), None, level, "omni", "", "state", fields)
+        if " | " in text[:64] and (match := _COMPOSE.match(text)):
+            return LogRecord(match[2], None, "", match[1], inner=match[2])
+        return None
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if "msg" in item and "level" in item:
+            caller = str(item.get("caller", ""))
+            return (_logged(item),) if "component" in item or caller.startswith(_CALLERS) else None
+        if "event_type" in item and ("event_ts" in item or "event_data" in item):
+            return (_audited(item),)
+        said = resource(item, "sidero.dev") if "metadata" in item else None
+        return (said,) if said else None
+
+    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+        if "dated" in cells:
+            match = _DATED.match(f"{cells['date']} {cells['dated']}")
+            return _dated(match) if match else None
+        if cells.keys() >= {"namespace", "type", "id", "version"}:
+            return listed(cells, "omni")
+        return None
+
+
+def _logged(item: Item) -> LogRecord:
+    """Gives what a line of Omni's log says. A key that is given twice (``component``) counts as it was last."""
+    ts, text, component = item.get("ts"), str(item["msg"]), str(item.get("component", ""))
+    stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
+    rest = {key: value for key, value in item.items() if key not in _OWN}
+    error = str(rest.get("error", ""))
+    meaning = (_ETCD if "etcd" in component else _WORDS).of(f"{text}: {error}" if error else text)
+    kind = meaning.kind or (FAILURES.of(error).kind if error else "")
+    if text.startswith("etcd audit: removed") and "id" in rest:
+        rest |= {"member": str(rest["id"]).lstrip("0"), "change": "removed"}
+    level = str(item["level"])
+    told = in_words({key: value for key, value in rest.items() if key not in ("error", "member", "change")})
+    whole = text + (f": {error}" if error else "") + (f", {told}" if told else "")
+    of = str(rest.get("machine") or rest.get("machine_id") or rest.get("node") or "")
+    fields = {"component": component, **rest, **meaning.fields}
+    return LogRecord(whole, stamp, meaning.severity or _LEVELS.get(level, level), "omni", of, kind, fields)
+
+
+def _plain(text: str) -> LogRecord | None:
+    """Gives a line of Omni's log in its text format, which parts by tabs."""
+    match = _TEXT.match(text)
+    if match is None or '"component"' not in match[5]:
+        return None
+    try:
+        rest = orjson.loads(match[5])
+    except ValueError:
+        return None
+    return _logged({**rest, "ts": match[1], "level": match[2].lower(), "caller": match[3], "msg": match[4]})
+
+
+def _shown(text: str) -> LogRecord | None:
+    """Gives a line as Omni's pages show a service's log: the service's own line is put together again."""
+    match = _CONSOLE.match(text)
+    if match is None or not _CONTEXT.search(match[3]):
+        return None
+    parts = _VALUE.split(match[3])
+    message = parts[0]
+    pairs: dict[str, Any] = dict(zip(parts[1::2], parts[2::2], strict=True))
+    ts = match[1] or pairs.get("time", "")
+    level = _LEVELS.get(match[2], match[2])
+    if "controller" in pairs:
+        inner = f"[talos] {message} {orjson.dumps(pairs).decode()}"
+    else:
+        inner = orjson.dumps({"level": match[2], "ts": ts, "msg": message, **pairs}).decode()
+    told = in_words(pairs)
+    return LogRecord(f"{message}, {told}", full(ts), level, "", inner=inner)
+
+
+def _dated(match: re.Match[str]) -> LogRecord:
+    """Gives a line with the date that a page shows, in the zone of the browser.
+
+    The day comes first, but people's copies have it second too: where both may be meant, only the time is known.
+    In 1970 nothing is known: the machine had no clock yet.
+    """
+    first, second, year, text = int(match[1]), int(match[2]), match[3], match[7] or ""
+    stamp = None
+    if year != "1970":
+        clock = f"{match[4]}:{match[5]}:{match[6]}"
+        if first <= 12 and second <= 12 and first != second:
+            stamp = dateless(time_of_day(match[4], match[5], match[6]))
+        else:
+            day, month = (second, first) if second > 12 else (first, second)
+            stamp = full(f"{year}-{month:02}-{day:02}T{clock}")
+    shown = f"{match[1]}/{match[2]}/{year}"
+    return LogRecord(text, stamp, "", "", fields={"shown_date": shown}, inner=text)
+
+
+def _audited(item: Item) -> LogRecord:
+    """Gives who did what through Omni. Keys, patches and configurations are not told."""
+    kind, data = str(item["event_type"]), item.get("event_data")
+    data = data if isinstance(data, Mapping) else {}
+    session = data.get("session")
+    session = session if isinstance(session, Mapping) else {}
+    who = str(session.get("email") or session.get("user_id") or "Omni itself")
+    resource_type, name = str(item.get("resource_type", "")), str(item.get("resource_id", ""))
+    ts = item.get("event_ts")
+    stamp = Stamp(ts / 1e3, 1e-3) if isinstance(ts, (int, float)) else None
+    access = data.get("talos_access") or data.get("k8s_access")
+    access = access if isinstance(access, Mapping) else {}
+    method, command = str(access.get("full_method_name", "")), str(access.get("command", ""))
+    cluster = str(access.get("cluster_name") or item.get("cluster_id") or "")
+    fields = {
+        "who": who,
+        "role": str(session.get("role", "")),
+        "action": kind,
+        "resource": resource_type,
+        "id": name,
+        "method": method,
+        "cluster": cluster,
+    }
+    if kind.endswith("_access"):
+        of = str(access.get("machine_ip", ""))
+        # Of Kubernetes only what changes something is kept: "DELETE /api/v1/nodes/master-2".
+        asked = kind == "k8s_access" or CHANGING.fullmatch(method.rsplit("/", 1)[-1])
+        change = "deleted" if method.startswith("DELETE ") else "change" if asked else ""
+        text = f"{who} called {' '.join(filter(None, (command, method))) or kind}"
+        text += f" of {of or cluster}" if of or cluster else ""
+        return LogRecord(text, stamp, "notice" if change else "info", "omni-audit", of, change, fields)
+    changes = "" if resource_type in _QUIET else "deleted" if kind in ("destroy", "teardown") else "change"
+    text = f"{who}: {kind} {resource_type.split('.')[0]} {name}"
+    return LogRecord(
+        text, stamp, "warning" if changes == "deleted" else "info", "omni-audit", "", changes, fields
+    )

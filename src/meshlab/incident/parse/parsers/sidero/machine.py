@@ -1,0 +1,138 @@
+"""A Talos machine's services, sequences and events, told alike in its log, its event stream and talosctl's tables.
+
+States and words are those of Talos 1.0 to 1.14: pkg/system/service_runner.go and runner/*, api/machine/machine.proto.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.timestamps import Stamp
+
+_XID_ALPHABET = "0123456789abcdefghijklmnopqrstuv"
+CHANGING = re.compile(
+    r"ApplyConfiguration|Bootstrap|Reboot|Reset|Shutdown|Upgrade|Rollback|Restart|Service(?:Start|Stop|Restart)"
+    r"|Etcd(?:Recover|RemoveMember\w*|LeaveCluster|ForfeitLeadership|AlarmDisarm|Defragment)|BlockDeviceWipe"
+    r"|Meta(?:Write|Delete)"
+)
+"""Calls of a machine's API that change something."""
+LEARNS = "rpc not supported for learner"
+"""What etcd answers to a check of its health while it has no vote: it is no fault of its own."""
+_TASK = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
+
+
+class Sense(NamedTuple):
+    """What something means: its kind, its severity, what it names."""
+
+    kind: str = ""
+    level: str = "info"
+    fields: Mapping[str, Any] = {}
+
+
+_SERVICE = (
+    # state, how the message begins, kind, severity
+    ("Running", "Health check successful", "healthy", "info"),
+    ("Running", "Health check failed", "unhealthy", "error"),
+    ("Running", "", "started", "info"),
+    ("Waiting", "Runner ", "stopped", "warning"),
+    ("Waiting", "Error running", "crash", "error"),
+    ("Failed", "", "crash", "error"),
+    ("Finished", "", "stopped", "notice"),
+    ("Stopping", "Service hasn't stopped", "unhealthy", "warning"),
+)
+
+
+def service(name: str, state: str, message: str) -> Sense:
+    """Gives what a change of a service's state means. A runner that ends without an error was not asked to end."""
+    fields: dict[str, Any] = {"service": name, "state": state}
+    pid = _TASK.search(message)
+    if pid:
+        fields["pid"] = int(pid[1] or pid[2])
+    if message.endswith(LEARNS):
+        fields["learner"] = True
+    for of, begin, kind, level in _SERVICE:
+        if state == of and message.startswith(begin):
+            return Sense(kind, level, fields)
+    return Sense("", "info", fields)
+
+
+def sequence(name: str, action: str, error: str = "") -> Sense:
+    """Gives what it means that a sequence (``boot``, ``reboot``, ``upgrade``) begins, ends or fails."""
+    fields = {"sequence": name, "action": action}
+    if error:
+        return Sense("crash", "error", fields | {"error": error})
+    if action != "START":
+        return Sense("", "info", fields)
+    if name in ("boot", "initialize", "install"):
+        return Sense("started" if name == "boot" else "", "info", fields)
+    return Sense("stopped", "notice", fields)
+
+
+def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str, Any]) -> LogRecord:
+    """Gives what an event of a machine says. Its id holds its time, to the second."""
+    name = kind.rsplit(".", 1)[-1].removesuffix("Event")
+    sense = _meant(name, data)
+    second = xid_seconds(identity)
+    stamp = Stamp(float(second), 1.0) if second is not None else None
+    fields = {"event": name, "event_id": identity, "actor": actor, **sense.fields}
+    asked = f", asked for by {actor}" if actor else ""
+    return LogRecord(
+        _worded(name, data, fields) + asked, stamp, sense.level, "talos", machine, sense.kind, fields
+    )
+
+
+def _worded(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> str:
+    if name == "ServiceState":
+        return f"{fields['service']} is {fields['state']}: {data.get('message', '')}"
+    if name == "Sequence":
+        return f"sequence {fields['sequence']}: {fields.get('error') or fields['action']}"
+    return f"{name} {in_words(data, joint=' ')}".strip()
+
+
+def _meant(name: str, data: Mapping[str, Any]) -> Sense:
+    if name == "ServiceState":
+        return service(
+            str(data.get("service", "")),
+            str(data.get("action", "")).title(),
+            str(data.get("message", "")),
+        )
+    if name == "Sequence":
+        error = data.get("error")
+        return sequence(
+            str(data.get("sequence", "")), str(data.get("action", "NOOP")), in_words(error) if error else ""
+        )
+    if name == "MachineStatus":
+        status = data.get("status")
+        ready = status.get("ready", False) if isinstance(status, Mapping) else True
+        fields = {"stage": str(data.get("stage", "")).lower(), "ready": ready}
+        return Sense("state", "info" if ready else "warning", fields)
+    if name in ("ConfigLoadError", "ConfigValidationError"):
+        return Sense("crash", "error", {"error": str(data.get("error", ""))})
+    if name == "Address":
+        return Sense(
+            "state", "info", {"name": data.get("hostname", ""), "addresses": data.get("addresses", [])}
+        )
+    return Sense("stopped", "notice") if name == "Restart" else Sense()
+
+
+def in_words(value: Any, joint: str = ", ") -> str:
+    """Gives a value of an event or a resource in words: no braces, no quotes, nothing that is empty."""
+    if isinstance(value, Mapping):
+        parts = [(str(key).replace("_", " "), in_words(one)) for key, one in value.items()]
+        return joint.join(f"{key} {text}" for key, text in parts if text)
+    if isinstance(value, (list, tuple)):
+        return "; ".join(filter(None, map(in_words, value)))
+    return "" if value is None else str(value)
+
+
+def xid_seconds(text: str) -> int | None:
+    """Gives the Unix second in which an xid (20 characters, base32hex) was made; None if it is none."""
+    if len(text) != 20 or any(c not in _XID_ALPHABET for c in text):
+        return None
+    number = 0
+    for character in text[:7]:
+        number = number * 32 + _XID_ALPHABET.index(character)
+    return number >> 3

@@ -1,0 +1,278 @@
+"""Resources of Talos and Omni, as ``talosctl get`` and ``omnictl get`` print them: YAML, JSON, a row of a table.
+
+Names and fields are those of Talos 1.5 to 1.14 (pkg/machinery/resources) and Omni 0.30 to 1.10 (specs/omni.proto, whose
+YAML has lower-case keys and numbers for enums). Only the fields named here are told: others may hold secrets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.incident.parse.parsers.etcd import hexadecimal
+from meshlab.incident.parse.parsers.interface import NOTHING, Item, LogRecord
+from meshlab.incident.parse.parsers.sidero.machine import in_words
+from meshlab.incident.parse.timestamps import Stamp, rfc3339, span
+
+_SHOWN: dict[str, tuple[str, ...]] = {
+    # Talos
+    "Member": ("hostname", "machinetype", "addresses", "operatingsystem"),
+    "Affiliate": ("hostname", "machinetype", "addresses", "operatingsystem"),
+    "MachineStatus": (
+        "stage",
+        "ready",
+        "unmetconditions",
+        "talosversion",
+        "connected",
+        "lasterror",
+        "cluster",
+    ),
+    "Service": ("running", "healthy", "unknown"),
+    "TimeStatus": ("synced", "syncdisabled"),
+    "EtcdMember": ("memberid",),
+    "NodeStatus": ("nodename", "nodeready", "unschedulable"),
+    "StaticPodStatus": ("ready",),
+    "Diagnostic": ("message", "details"),
+    "OOMAction": ("processes", "score"),
+    "VolumeStatus": ("type", "phase", "location", "errormessage", "prettysize", "size"),
+    "LinkStatus": ("mtu", "operationalstate", "linkstate", "kind"),
+    "HostnameStatus": ("hostname", "domainname"),
+    "NodeAddress": ("addresses",),
+    "NetworkStatus": ("addressready", "connectivityready", "hostnameready", "etcfilesready"),
+    "SiderolinkStatus": ("connected", "host"),
+    "NfTablesChain": ("hook", "policy", "rules"),
+    "KubeSpanEndpoint": ("affiliateid", "endpoint"),
+    # Omni
+    "ClusterStatus": ("phase", "ready", "available", "machines", "kubernetesapiready", "controlplaneready"),
+    "ClusterMachineStatus": ("stage", "ready", "configuptodate", "lastconfigerror", "managementaddress"),
+    "MachineSetStatus": ("phase", "ready", "error", "machines"),
+    "TalosUpgradeStatus": ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion"),
+    "KubernetesUpgradeStatus": (
+        "phase",
+        "step",
+        "status",
+        "error",
+        "lastupgradeversion",
+        "currentupgradeversion",
+    ),
+    "EtcdAuditResult": ("etcdmemberids",),
+    "EtcdBackupStatus": ("status", "error", "lastbackuptime", "lastbackupattempt"),
+    "LoadBalancerStatus": ("healthy", "stopped"),
+    "ControlPlaneStatus": ("conditions",),
+}
+_KINDS = {
+    "EtcdMember": "membership",
+    "EtcdAuditResult": "membership",
+    "Diagnostic": "unhealthy",
+    "OOMAction": "killed",
+    "TimeStatus": "clock",
+}
+_NUMBERED = {
+    ("ClusterStatus", "phase"): ("unknown", "scaling up", "scaling down", "running", "destroying"),
+    ("ClusterMachineStatus", "stage"): (
+        *(
+            "unknown",
+            "booting",
+            "installing",
+            "configuring",
+            "running",
+            "destroying",
+            "upgrading",
+            "rebooting",
+        ),
+        *("shutting down", "before destroy", "powering on", "powered off"),
+    ),
+    ("TalosUpgradeStatus", "phase"): (
+        "unknown",
+        "upgrading",
+        "done",
+        "failed",
+        "reverting",
+        "updating schematics",
+    ),
+    ("KubernetesUpgradeStatus", "phase"): ("unknown", "upgrading", "done", "failed", "reverting"),
+    ("EtcdBackupStatus", "status"): ("unknown", "ok", "error", "running"),
+}
+"""What Omni's numbers mean, by resource and field."""
+_GOOD = (
+    "ready",
+    "healthy",
+    "synced",
+    "connected",
+    "available",
+    "nodeready",
+    "kubernetesapiready",
+    "configuptodate",
+)
+_ERRORS = ("error", "lasterror", "lastconfigerror", "errormessage", "unmetconditions")
+_COLUMNS = {
+    "os": "operatingsystem",
+    "operstate": "operationalstate",
+    "rx": "receivebytes",
+    "tx": "transmitbytes",
+    "healthunknown": "unknown",
+}
+"""Headings of tables that are not called as the field is."""
+_HOSTNAME, _CLUSTER = "omni.sidero.dev/hostname", "omni.sidero.dev/cluster"
+
+
+def resource(item: Item, domain: str) -> LogRecord | None:
+    """Gives what a resource of a domain (``talos.dev``, ``sidero.dev``) says, from YAML or JSON."""
+    metadata = item.get("metadata")
+    if not isinstance(metadata, Mapping):
+        return None
+    kind = str(metadata.get("type", ""))
+    if not kind.endswith(domain):
+        return None
+    spec = item.get("spec")
+    known = {_bare(key): value for key, value in spec.items()} if isinstance(spec, Mapping) else {}
+    status = known.get("status")
+    if isinstance(status, Mapping):  # a machine's: stage beside status{ready, unmetConditions}
+        known |= {_bare(key): value for key, value in status.items()}
+    labels = metadata.get("labels")
+    labels = labels if isinstance(labels, Mapping) else NOTHING
+    name, identity = singular(kind.split(".")[0]), str(metadata.get("id", ""))
+    of = str(item.get("node") or labels.get(_HOSTNAME) or "")
+    changed = rfc3339(str(metadata.get("updated") or "")) or rfc3339(str(metadata.get("created") or ""))
+    more: dict[str, Any] = {"cluster": labels[_CLUSTER]} if labels.get(_CLUSTER) else {}
+    if created := rfc3339(str(metadata.get("created") or "")):
+        more["created"] = created.seconds
+    if item.get("event"):
+        more["event"] = str(item["event"])
+    program = "omni" if "omni" in kind or domain == "sidero.dev" else "talos"
+    return _told(program, name, identity, of, known, changed, more)
+
+
+def listed(cells: Mapping[str, str], program: str) -> LogRecord:
+    """Gives what a row of ``get`` says: namespace, type, id and version, then columns of its own."""
+    own = {key: value for key, value in cells.items() if key not in _GENERAL}
+    known: dict[str, Any] = {
+        _COLUMNS.get(_bare(key), _bare(key)): _typed(value) for key, value in own.items()
+    }
+    mark = {"+": "created", "-": "destroyed"}.get(cells.get("*", ""), "")
+    more = {"event": mark} if mark else {}
+    of = cells.get("node", "")
+    return _told(program, singular(cells["type"]), cells["id"], of, known, None, more)
+
+
+_GENERAL = ("node", "*", "namespace", "type", "id", "version")
+
+
+def _told(
+    program: str,
+    name: str,
+    identity: str,
+    of: str,
+    spec: Mapping[str, Any],
+    changed: Stamp | None,
+    more: Mapping[str, Any],
+) -> LogRecord:
+    fields = {"resource": name, "id": identity, **more}
+    if name == "KubeSpanPeerStatus":
+        return _peer(of, identity, spec, changed, fields)
+    if name == "AdjtimeStatus":
+        return _adjusted(of, spec, changed, fields)
+    shown = {
+        key: _plain(name, key, spec[key]) for key in _SHOWN.get(name, ()) if spec.get(key) not in (None, "")
+    }
+    bad = any(shown.get(key) in (False, "False") for key in _GOOD) or any(shown.get(key) for key in _ERRORS)
+    kind = _KINDS.get(name, "state")
+    if name == "Service" and shown.get("unknown") is not True and "healthy" in shown:
+        kind = "healthy" if shown["healthy"] else "unhealthy"
+    if name == "EtcdMember":
+        shown["member"] = hexadecimal(str(shown.pop("memberid", "")))
+    if name == "EtcdAuditResult":
+        removed = shown.pop("etcdmemberids", None)
+        shown["removed"] = (
+            [f"{one:x}" for one in removed if type(one) is int] if isinstance(removed, list) else []
+        )
+    told = in_words({key: value for key, value in shown.items() if value is not False or key in _GOOD})
+    text = (
+        f"{name} {identity}"
+        + (f" {more['event']}" if "event" in more else "")
+        + (f": {told}" if told else "")
+    )
+    severe = bad or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
+    return LogRecord(text, changed, "warning" if severe else "info", program, of, kind, fields | shown)
+
+
+def _peer(
+    of: str, identity: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]
+) -> LogRecord:
+    """Gives how one machine sees its tunnel to another. The year 1 means never."""
+    peer, state = str(spec.get("label") or identity), str(spec.get("state", ""))
+    shaken = rfc3339(str(spec.get("lasthandshaketime") or ""))
+    moved = rfc3339(str(spec.get("lastendpointchange") or ""))
+    received, sent = _whole(spec.get("receivebytes")), _whole(spec.get("transmitbytes"))
+    fields |= {
+        "pair": [of, peer],
+        "peer": peer,
+        "key": identity,
+        "state": state,
+        "endpoint": str(spec.get("endpoint", "")),
+        "received": received,
+        "sent": sent,
+    }
+    text = f"tunnel to {peer}: {state}, {received} B received, {sent} B sent, endpoint {fields['endpoint']}"
+    if "lasthandshaketime" in spec:
+        fields["handshake"] = shaken.seconds if shaken else None
+        fields["endpoint_since"] = moved.seconds if moved else None
+        text += f", last handshake {spec['lasthandshaketime']}" if shaken else ", never a handshake"
+    return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", of, "mesh", fields)
+
+
+def _adjusted(of: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]) -> LogRecord:
+    """Gives how far the kernel finds its clock off, in seconds."""
+    for key in ("offset", "maxerror", "esterror"):
+        text = str(spec.get(key, ""))
+        seconds = span(text.lstrip("-"))
+        if seconds is not None:
+            fields[key] = -seconds if text.startswith("-") else seconds
+    synced = spec.get("syncstatus", spec.get("sync"))
+    fields["synced"] = synced
+    told = ", ".join(
+        f"{key} {fields[key]:g} s" for key in ("offset", "maxerror", "esterror") if key in fields
+    )
+    level = "warning" if synced is False else "info"
+    return LogRecord(
+        f"the clock is {'not ' * (synced is False)}synchronised: {told}",
+        changed,
+        level,
+        "talos",
+        of,
+        "clock",
+        fields,
+    )
+
+
+def singular(kind: str) -> str:
+    """Gives a resource's name as tables have it: ``KubeSpanPeerStatus`` for ``KubeSpanPeerStatuses``."""
+    if kind.endswith(("sses", "uses")):
+        return kind[:-2]
+    return kind[:-1] if kind.endswith("s") and not kind.endswith(("ss", "us")) else kind
+
+
+def _plain(name: str, key: str, value: Any) -> Any:
+    """Gives a value in plain types: Omni's numbers as the words that they stand for."""
+    words = _NUMBERED.get((name, key), ())
+    if isinstance(value, int) and not isinstance(value, bool) and 0 <= value < len(words):
+        return words[value]
+    if isinstance(value, Mapping):
+        return {str(inner): one for inner, one in value.items() if isinstance(one, (str, int, float, bool))}
+    return value
+
+
+def _typed(text: str) -> Any:
+    if text in ("true", "false"):
+        return text == "true"
+    if text[:1] == "[" and text[-1:] == "]":
+        return [part.strip('"') for part in text[1:-1].replace(",", " ").split()]
+    return text
+
+
+def _whole(value: Any) -> int:
+    return int(value) if str(value).isascii() and str(value).isdigit() else 0
+
+
+def _bare(key: object) -> str:
+    return str(key).lower().replace("_", "").replace(" ", "")

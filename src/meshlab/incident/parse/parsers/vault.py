@@ -1,0 +1,506 @@
+"""Vault and OpenBao: their log as text and as JSON, the audit log, and what their command line says of the cluster.
+
+Both log through hashicorp/go-hclog (intlogger.go). The messages are those of hashicorp/raft 1.1 to 1.7 (raft.go,
+replication.go), raft-autopilot 0.1 to 0.3, Vault 1.4 to 2.0 and OpenBao 2.0 to 2.6 (vault/core.go, ha.go, raft.go,
+expiration.go, request_handling.go, audit_broker.go). Consul writes the same lines and is told by its modules.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from functools import cache
+from typing import Any
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning, Words
+from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, span, utc, utc_seconds
+
+_WORDS = Words(
+    (
+        (
+            r"failed to audit|no audit backend succeeded|not processed by enough 'sink' nodes"
+            r"|backend failed to log (?:request|response)|failed to (?:create audit entry|setup audit table)",
+            "audit-blocked",
+            "critical",
+        ),
+        (r"(?P<audit>audit device) recovered", "healthy", "notice"),
+        (r"no space left on device", "nospace", "critical"),
+        # The key that was put together does not fit the data (vault/barrier_aes_gcm.go)
+        (
+            r"cipher: (?P<foreign>message authentication failed)|(?P<foreign_>Unseal failed, invalid key)",
+            "sealed",
+            "error",
+        ),
+        # raft: who leads
+        (r"^election won", "election", "notice"),
+        (r"^entering leader state", "leader-known", ""),
+        (r"^entering follower state", "follower", ""),
+        (r"^entering candidate state|^Election timeout reached, restarting", "campaign", ""),
+        (r"^heartbeat timeout reached, starting election", "campaign", "warning"),
+        (r"^pre-vote (?:successful|campaign failed)", "campaign", ""),
+        (r"^rejecting (?:pre-)?vote request since (?P<reason>.+?)(?::|$)", "campaign", "warning"),
+        (r"^failed to contact quorum of nodes, stepping down", "no-quorum", "error"),
+        (
+            r"^peer has newer term|^new leader elected, stepping down|^leadership lost|^lost leadership because"
+            r"|^stepping down from active operation",
+            "deposed",
+            "warning",
+        ),
+        (r"local node not active but active cluster node not found", "leader-lost", "error"),
+        (r"^acquired lock, enabling active operation", "leader-known", "notice"),
+        (r"^starting leadership transfer|^Transferring leadership", "leader-transfer", "notice"),
+        # raft: who is a member
+        (r"^updating configuration", "membership", "notice"),
+        (r"^Attempting removal of (?P<dead>failed)", "membership", "warning"),
+        (r"^removing (?P<dead>dead) server", "membership", "warning"),
+        (r"^removed server|^removed peer, stopping replication|^removed ourself", "membership", "warning"),
+        (r"^added peer, starting replication|^initial configuration|^updating peer", "membership", ""),
+        (r"^Promoting server|^Demoting server|^promoting non-voter|^demoting voter", "membership", "notice"),
+        (r"(?P<outside>not part of) (?:a )?stable configuration", "membership", "warning"),
+        (r"no known peers, aborting", "membership", "warning"),
+        (r"(?P<answered>answered) the raft bootstrap", "membership", "notice"),
+        (r"successfully joined the raft cluster", "membership", "notice"),
+        (r"^asking for (?:pre-)?vote", "membership", ""),
+        (r"^attempting to join possible raft leader", "membership", ""),
+        (r"^failed to (?:retry )?join raft|^join attempt failed|^failed to get raft chall", "membership", ""),
+        # raft: reaching each other
+        (r"^failed to contact", "peer-lost", ""),
+        (
+            r"^failed to (?:heartbeat to|appendEntries to|pipeline appendEntries|make requestV)",
+            "peer-lost",
+            "",
+        ),
+        (r"^failed to start pipeline replication|^failed to send snapshot", "peer-lost", ""),
+        (r"^pipelining replication", "peer-back", ""),
+        (r"[Ss]napshot", "snapshot", ""),
+        # seal, life and service
+        (r"^(?:vault|Vault|OpenBao) is sealed|^marked as sealed", "sealed", "error"),
+        (r"stored unseal keys?(?:\(s\))? (?:are )?supported,? but (?P<empty>none)", "sealed", "warning"),
+        (r"^failed to unseal|still sealed after", "sealed", ""),
+        (r"^security barrier (?P<empty>not) initialized", "sealed", ""),
+        (r"^vault is unsealed", "unsealed", "notice"),
+        (r"^post-unseal setup (?P<active>complete)", "healthy", "notice"),
+        (r"^proxy environment", "started", ""),
+        (r"^shutting down core|^shutdown called", "stopped", "notice"),
+        (r"seal health test value|seal backend may be unreachable", "unhealthy", "error"),
+        (r"^seal backend is now healthy again", "healthy", "notice"),
+        (r"^(?:enabled|disabled) credential backend|^successful mount|^successfully unmounted", "change", ""),
+        (
+            r"^updated autopilot configuration|^rekey initialized|^security barrier rekeyed",
+            "change",
+            "notice",
+        ),
+        (r"lease count exceeds", "expiry", "warning"),
+        (r"^failed to revoke lease|^error restoring leases|irrevocable", "expiry", ""),
+        (r"no TLS config found for ALPN", "refused", ""),
+    )
+)
+_LINE = re.compile(
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:?\d\d)) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
+    r"(?!plugin/|CoreDNS-|linux/)(.*)",
+    re.S,
+)
+"""CoreDNS writes its lines in the same form."""
+_OLD = re.compile(
+    r"(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})?) \[(TRACE|DEBUG|INFO|WARN|ERROR) ?\]\s+([\w./]+: .*)",
+    re.S,
+)
+"""Before 0.10 there was no zone."""
+_TIMELESS = re.compile(
+    r"\[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+((?:(?:core|storage|seal|expiration|identity|rollback|secrets|auth)"
+    r"(?:\.[\w.-]+)?: |failed to unseal core|proxy environment).*)",
+    re.S,
+)
+_PLAIN = re.compile(
+    r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
+    r"([a-z][\w./()-]*): (?:raft: )?([^:=\"\n]+)(?:: ([^\s=\"]+=[^\"\n]*))?$"
+)
+"""A line with at most one sentence and its pairs, none of which is quoted."""
+_LEVELS = {"trace": "debug", "debug": "debug", "info": "info", "warn": "warning", "error": "error"}
+_MODULE = re.compile(r"(?:[\w.-]+\.go:\d+: )?([\w./()-]+): ")
+_FIELDS = re.compile(
+    r":(?= (?:backoff time|vault version|upgrade time|commit date|[^\s=\"]+)=|\n\s*[^\s=]+=(?:\n|$))"
+)
+_PAIR = re.compile(
+    r" (backoff time|vault version|upgrade time|commit date|[^\s=\"]+)="
+    r"(\"(?:[^\"\\]|\\.)*(?:\"|$)|\[[^\]\n]*\]\S*|\S*)"
+)
+_LINES = re.compile(r"\n[ \t]*([^\s=]+)=\n((?:[ \t]*\|[^\n]*(?:\n|$))+)")
+_BANNER = re.compile(r"==> (Vault|OpenBao) (\w+ configuration:|[^\n]*)|Administrative Namespace:")
+_SHOWN = ("version", "api_address", "cluster_address", "storage", "recovery_mode")
+_ENDED = re.compile(
+    r"[Ee]rror (?:initializing (?:storage|listener) of type|initializing core:|parsing Seal configuration:"
+    r"|finalizing seals:|detecting api address:)|Failed to initiate raft retry join,"
+)
+_BELOW = re.compile(r"\s+\S")
+_REFUSED = re.compile(r"(?:Error [\w ]{1,60}: )?Error making API request\.")
+"""What ``vault`` and ``bao`` print where a server refuses what they ask …"""
+_ANSWERED = re.compile(r"URL: |Code: \d|\* |[a-z][\w ]{8,80}: ")
+"""… and the lines below it: what was asked, and why not."""
+_KEEPER = re.compile(
+    r"fetching stored unseal keys failed|decrypt encrypted stored keys|error (?:decrypting|encrypting) data|KMS"
+    r"|seal (?:health test|backend may be unreachable)|[Ee]rror (?:parsing Seal|finalizing seals|creating auto seal)"
+    r"|unseal with stored key failed|seal wrapper|transit seal"
+)
+"""A server that unseals itself asks another service for its key; these errors are of that way (vault/seal.go)."""
+_CONSUL = re.compile(r"agent(?:$|\.(?:server|client|anti_entropy|fsm|http)\b)")
+_AUDIT = re.compile(r"(?:write|open|dial) (?:\w+ )?([^\s:]+(?::\d+)?): ([^;\n]+)")
+"""Which audit device failed, and why, in the words of the system."""
+_SECRET = re.compile(r"hmac-sha\d+:\w*|\b(?:hv[sbr]|[sb])\.[\w-]{20,}")
+_PEER = re.compile(r"\{(Voter|Nonvoter|Staging) (\S+) (\S+)\}")
+_SERVER = re.compile(r"\{Suffrage:(\w+) ID:(\S+) Address:(\S+)\}")
+_NODE = re.compile(r"Node at (\S+) \[\w+\]")
+_SUFFRAGE = ("Voter", "Nonvoter", "Staging")
+_SPANS = frozenset(("time", "elapsed", "backoff_time", "retry", "reconcile_interval", "delay"))
+_IDS = ("server_id", "follower_server_id", "id", "candidate_id", "from")
+_ADDRESSES = ("server_addr", "address", "peer", "target", "candidate", "from")
+_READ = NAMES.union(_IDS, _ADDRESSES, ("error", "err", "follower", "leader", "servers", "command"))
+"""Fields that a glance is not enough for."""
+_CHANGED = {
+    "AddVoter": "added",
+    "AddStaging": "added",
+    "AddNonvoter": "added",
+    "RemoveServer": "removed",
+    "DemoteVoter": "demoted",
+    "Promote": "promoted",
+}
+_MANAGED = re.compile(
+    r"sys/(?:seal$|step-down|raw/|rekey|rotate|generate-root|mounts/|auth/|remount|audit/|polic(?:y|ies)/|plugins/"
+    r"|leases/revoke|config/|namespaces/|quotas/|storage/raft/(?:remove-peer|join|snapshot|autopilot))"
+)
+
+
+class Vault(Family):
+    """Vault's and OpenBao's logs, and what their command line prints."""
+
+    name = "vault"
+
+    def line(self, text: str) -> LogRecord | None:
+        start = text[:1]
+        if start.isdigit():
+            match = _LINE.match(text)
+            if match is None and text[4:5] == "/" and (old := _OLD.match(text)) and "plugin/" not in old[3]:
+                return _logged(old[3], full(old[1].replace("/", "-")), old[2].lower())
+            return _logged(match[3], utc(match[1]), match[2].lower()) if match else None
+        if start == "[":
+            match = _TIMELESS.match(text)
+            return _logged(match[2], None, match[1].lower()) if match else None
+        if start in ("=", "A"):
+            match = _BANNER.match(text)
+            return _banner(text, match) if match else None
+        if start in ("E", "e", "F") and _ENDED.match(text):
+            keeper = {"keeper": True} if _KEEPER.search(text) else {}
+            return LogRecord(
+                text, None, "critical", "vault", "", "crash", {"error": text, **keeper}, more=_BELOW
+            )
+        if start == "E" and _REFUSED.match(text):
+            told = " ".join(text.split())
+            meaning = _WORDS.of(told)
+            severity = meaning.severity or "error"
+            return LogRecord(told, None, severity, "vault", "", meaning.kind, meaning.fields, more=_ANSWERED)
+        return None
+
+    def glance(self, text: str) -> Shape | None:
+        match = _PLAIN.match(text)
+        if match is None:
+            return None
+        written, level, module, message, rest = match.groups()
+        if rest and not _READ.isdisjoint([pair.partition("=")[0] for pair in rest.split()]):
+            return None
+        if _WORDS.of(message).kind or module.startswith("agent"):
+            return None
+        return _shape(level, len(written))
+
+    def item(self, item: Item) -> Iterable[LogRecord] | None:
+        if "@message" in item:
+            rest = {_key(key): value for key, value in item.items() if key[:1] != "@"}
+            stamp = full(str(item.get("@timestamp", "")))
+            level, module = str(item.get("@level", "")), str(item.get("@module", ""))
+            return (_said(module, str(item["@message"]), rest, stamp, level),)
+        if item.get("type") in ("request", "response") and "time" in item:
+            return (_audited(item),)
+        if "sealed" in item and "initialized" in item:
+            return (_status(item),)
+        if item.get("---") == "-----":
+            return (_sheet(item),)
+        return _cluster(item)
+
+    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
+        if cells.keys() == {"node", "address", "state", "voter"}:
+            return _member(cells["node"], cells["address"], cells["state"], cells["voter"] == "true")
+        if "active node" in cells and "cluster address" in cells:
+            what = "the active node" if cells["active node"] == "true" else "a standby"
+            text = (
+                f"{cells['host name']} is {what}, {cells.get('version', '')}, at {cells['cluster address']}"
+            )
+            return LogRecord(text, None, "info", "vault", cells["host name"], "state", dict(cells))
+        return None
+
+
+@cache
+def _shape(level: str, length: int) -> Shape:
+    """Gives what all lines of a level say of which a glance is enough, by how long their stamp is."""
+    resolution = 10.0 ** -max(0, length - len("2026-03-04T10:26:22.Z"))
+    return Shape("vault", "vault", _LEVELS[level.lower()], "", slice(length), utc_seconds, resolution)
+
+
+def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
+    """Gives what a line of text says: module, message, pairs, and values that go over several lines."""
+    found = _MODULE.match(text)
+    module, text = (found[1], text[found.end() :]) if found else ("", text)
+    begin = _FIELDS.search(text)
+    message, rest = (text[: begin.start()], text[begin.end() :]) if begin else (text, "")
+    fields: dict[str, Any] = {}
+    lines = _LINES.findall(rest) if "\n" in rest else ()
+    for name, value in _PAIR.findall(_LINES.sub("", rest) if lines else rest):
+        if value[:1] == '"':
+            value = value[1:].removesuffix('"').replace('\\"', '"').replace("\\n", " ").replace("\\t", " ")
+        fields[_key(name)] = int(value) if value.isascii() and value.isdigit() and len(value) < 16 else value
+    for name, value in lines:
+        whole = " ".join(filter(None, (part.strip(" \t|") for part in value.split("\n"))))
+        fields[_key(name)] = whole.replace(": * ", ": ").replace(" * ", "; ")
+    return _said(module, message.rstrip(": "), fields, stamp, level)
+
+
+def _said(module: str, message: str, rest: dict[str, Any], stamp: Stamp | None, level: str) -> LogRecord:
+    error = str(rest.get("error") or rest.get("err") or "")
+    meaning = _WORDS.of(f"{message}: {error}" if error else message)
+    fields = _plain(rest, module, message)
+    failure = FAILURES.of(error) if error else NO_MEANING
+    if not meaning.kind:
+        meaning = failure
+    elif failure.kind:
+        more = {"dialled" if key == "peer" else key: value for key, value in failure.fields.items()}
+        fields |= {"failure": failure.kind, **more}
+    if meaning.kind and not _foreign(meaning) and _KEEPER.search(f"{message}: {error}"):
+        fields["keeper"] = True
+    if meaning.kind == "audit-blocked" and (device := _AUDIT.search(error)):
+        fields |= {"device": device[1], "reason": device[2]}
+    kind, took = meaning.kind, 0.0
+    if message.startswith("failed to contact") and isinstance(fields.get("time"), float):
+        took = fields["time"]
+    if kind == "campaign" and rest.get("last_leader_addr", rest.get("last_leader")):
+        kind = "leader-lost"
+    told = "".join(
+        f", {key.replace('_', ' ')} {_shown(fields[key])}"
+        for key, value in rest.items()
+        if value not in ("", None)
+    )
+    program = "consul" if _CONSUL.match(module) else "vault"
+    severity = meaning.severity or _LEVELS.get(level, level)
+    text = _hidden(("autopilot: " if module.endswith("autopilot") else "") + message + told)
+    return LogRecord(text, stamp, severity, program, "", kind, {**fields, **meaning.fields}, took)
+
+
+def _foreign(meaning: Meaning) -> bool:
+    """Tells a key that does not fit the data from one that was not to be had."""
+    return any(name.startswith("foreign") for name in meaning.fields)
+
+
+def _plain(rest: Mapping[str, Any], module: str, message: str) -> dict[str, Any]:
+    """Gives a line's fields in plain types: whom it is about (`server`, `address`), seconds, the list of servers."""
+    fields = {key: _hidden(value) if isinstance(value, str) else value for key, value in rest.items()}
+    if module:
+        fields["module"] = module
+    for key in _SPANS & fields.keys():
+        value = fields[key]
+        if isinstance(value, int):  # JSON holds Go's durations: nanoseconds
+            fields[key] = value / 1e9
+        elif isinstance(value, str) and (seconds := span(value)) is not None:
+            fields[key] = seconds
+    for key in ("node", "follower", "leader"):
+        if isinstance(value := fields.get(key), str) and (own := _NODE.match(value)):
+            fields["self"] = own[1]
+    if "raft" not in module and "server_id" not in fields and "follower_server_id" not in fields:
+        return fields
+    for key in (*_IDS, *_ADDRESSES):
+        if value := fields.get(key):
+            fields = _about(value, key in _IDS) | fields
+    if "servers" in fields:
+        found = _SERVER.findall(str(fields["servers"]))
+        fields["servers"] = [{"suffrage": a, "id": b, "address": c} for a, b, c in found]
+    if command := fields.get("command"):
+        fields["change"] = _CHANGED.get(str(command), str(command))
+    elif message.startswith(("removed ", "removing ", "Attempting removal")):
+        fields["change"] = "removed"
+    return fields
+
+
+def _about(value: Any, ids: bool) -> dict[str, Any]:
+    """Gives whom a value names, as raft writes it: by id, by address, or by both and whether it votes."""
+    if isinstance(value, Mapping):
+        number = value.get("Suffrage")
+        suffrage = _SUFFRAGE[number] if number in (0, 1, 2) else str(number)
+        return {"server": value.get("ID", ""), "address": value.get("Address", ""), "suffrage": suffrage}
+    text = str(value)
+    if peer := _PEER.match(text):
+        return {"server": peer[2], "address": peer[3], "suffrage": peer[1]}
+    return {"address": text} if ":" in text else {"server": text} if ids or " " not in text else {}
+
+
+def _key(name: str) -> str:
+    return name.replace(" ", "_").replace("-", "_")
+
+
+def _shown(value: Any) -> str:
+    if isinstance(value, float):
+        return f"{value:.3g} s"
+    if isinstance(value, Mapping):
+        return " ".join(str(part) for part in value.values())
+    if isinstance(value, list):
+        return ", ".join(map(_shown, value))
+    text = str(value)
+    return text if len(text) <= 400 else text[:400] + " …"
+
+
+def _hidden(text: str) -> str:
+    """Gives a text without tokens and hashes of secrets."""
+    found = "hmac" in text or "hv" in text or "s." in text or "b." in text
+    return _SECRET.sub("(hidden)", text) if found else text
+
+
+def _banner(text: str, match: re.Match[str]) -> LogRecord:
+    """Gives what a server says when it starts or ends: without time, and its version is no event."""
+    pairs = (line.split(":", 1) for line in text.split("\n")[bool(match[1]) :] if ":" in line)
+    fields = {_key(key.strip().lower()): value.strip() for key, value in pairs}
+    what = match[2] or ""
+    if fields or "configuration" in what:
+        told = ", ".join(f"{key.replace('_', ' ')} {fields[key]}" for key in _SHOWN if fields.get(key))
+        return LogRecord(
+            f"{match[1] or 'Vault'}'s configuration: {told}", None, "info", "vault", "", "", fields
+        )
+    kind = "started" if "started" in what else "stopped" if "shutdown" in what or "shut down" in what else ""
+    return LogRecord(f"{match[1]} {what}", None, "info", "vault", "", kind)
+
+
+def _audited(item: Item) -> LogRecord:
+    """Gives who did what by the audit log. Of a line that was cut, its pairs stand side by side."""
+    request, auth = (
+        part if isinstance(part := item.get(name), Mapping) else item for name in ("request", "auth")
+    )
+    who = str(auth.get("display_name") or "somebody")
+    operation, path = str(request.get("operation", "")), _hidden(str(request.get("path", "")))
+    error = _hidden(str(item.get("error") or ""))
+    answered = item["type"] == "response"
+    fields = {
+        "request": str(request.get("id", "")),
+        "who": who,
+        "operation": operation,
+        "path": path,
+        "from": str(request.get("remote_address", "")),
+        "answered": answered,
+        "error": error,
+    }
+    changes = operation in ("create", "update", "delete", "patch") and _MANAGED.match(path) is not None
+    # Sealing and stepping down are never answered; the rest counts once, when it is.
+    told = answered != path.startswith(("sys/seal", "sys/step-down"))
+    kind = "change" if changes and told and not error else ""
+    what = f"{operation} {path}".strip() or "something (the line is cut)"
+    text = f"{who} {'was answered' if answered else 'asked'}: {what}" + (f": {error}" if error else "")
+    stamp = rfc3339(str(item["time"]))
+    return LogRecord(text, stamp, "warning" if error else "info", "vault-audit", "", kind, fields)
+
+
+def _status(item: Item) -> LogRecord:
+    """Gives ``vault status`` or the answer of ``sys/health``, which has a time."""
+    sealed = item.get("sealed") in (True, "true")
+    fields = {
+        key: value for key, value in item.items() if isinstance(value, (str, int, bool)) and key != "nonce"
+    }
+    mode = "active" if item.get("is_self") or item.get("standby") is False else ""
+    seconds = item.get("server_time_utc")
+    stamp = Stamp(float(seconds), 1.0) if isinstance(seconds, (int, float)) else None
+    if not item["initialized"]:
+        text = "Vault is not initialized"
+    elif sealed:
+        text = f"Vault is sealed, {item.get('progress', 0)} of {item.get('t', '?')} keys given"
+    else:
+        text = f"Vault is unsealed{', active' if mode else ''}"
+    text += f", version {item['version']}" if item.get("version") else ""
+    kind = "sealed" if sealed or not item["initialized"] else "state"
+    return LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
+
+
+def _sheet(item: Item) -> LogRecord:
+    """Gives a table of ``Key`` and ``Value``: a status, or a secret, of which only the names are told."""
+    if "Sealed" not in item:
+        names = ", ".join(str(key) for key in item if key not in ("Key", "---"))
+        return LogRecord(f"vault printed {names} (values are not shown)", None, "info", "vault")
+    fields = {_key(str(key).lower()): value for key, value in item.items() if key not in ("Key", "---")}
+    fields.pop("unseal_nonce", None)
+    sealed = fields["sealed"] == "true"
+    text = (
+        f"Vault is sealed, {fields.get('unseal_progress', '?')} keys given" if sealed else "Vault is unsealed"
+    )
+    if not sealed and "ha_mode" in fields:
+        leader = fields.get("active_node_address", "")
+        text += f", {fields['ha_mode']}" + (f" (active is {leader})" if leader else "")
+    text += f", version {fields['version']}" if "version" in fields else ""
+    return LogRecord(
+        text, None, "error" if sealed else "info", "vault", "", "sealed" if sealed else "state", fields
+    )
+
+
+def _member(server: str, address: str, state: str, voter: bool) -> LogRecord:
+    text = f"Vault's raft lists {server} as a {'voter' if voter else 'non-voter'}, {state}, at {address}"
+    fields = {"server": server, "address": address, "state": state, "voter": voter}
+    return LogRecord(text, None, "info", "vault", server, "membership", fields)
+
+
+def _cluster(item: Item) -> Iterable[LogRecord] | None:
+    """Gives the members by ``operator raft list-peers`` or the state of autopilot; None where it is neither."""
+    enveloped = "request_id" in item or ("pod" in item and "data" in item)  # the second as it is collected
+    data = item.get("data") if enveloped else item
+    if not isinstance(data, Mapping):
+        return None
+    config = data.get("config")
+    if enveloped and isinstance(config, Mapping) and isinstance(config.get("servers"), list):
+        return [
+            _member(
+                str(one.get("node_id", "")),
+                str(one.get("address", "")),
+                "leader" if one.get("leader") else "follower",
+                bool(one.get("voter")),
+            )
+            for one in config["servers"]
+            if isinstance(one, Mapping)
+        ]
+    state = {_bare(key): value for key, value in data.items()}
+    return list(_autopilot(state)) if "failuretolerance" in state and "healthy" in state else None
+
+
+def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
+    healthy = str(state["healthy"]).lower() == "true"
+    tolerance, voters = str(state["failuretolerance"]), state.get("voters")
+    fields = {
+        "tolerance": int(tolerance) if tolerance.isdecimal() else None,
+        "voters": list(voters) if isinstance(voters, (list, dict)) else [],
+        "leader": state.get("leader", ""),
+    }
+    text = f"autopilot finds the cluster {'healthy' if healthy else 'unhealthy'}, {tolerance} may fail"
+    yield LogRecord(text, None, "", "vault", "", "healthy" if healthy else "unhealthy", fields)
+    servers = state.get("servers")
+    for name, server in servers.items() if isinstance(servers, Mapping) else ():
+        if isinstance(server, Mapping):
+            of = {_bare(key): value for key, value in server.items()}
+            good = str(of.get("healthy")).lower() == "true"
+            known = {"server": name, "address": of.get("address", ""), "status": of.get("status", "")}
+            known |= {"last_contact": span(str(of.get("lastcontact", ""))), "index": of.get("lastindex")}
+            told = f"{name} is {'healthy' if good else 'unhealthy'}, {known['status']}, at {known['address']}"
+            told += f", last contact {of.get('lastcontact') or 'never'}"
+            yield LogRecord(
+                told,
+                None,
+                "info" if good else "warning",
+                "vault",
+                str(name),
+                "healthy" if good else "unhealthy",
+                known,
+            )
+
+
+def _bare(key: object) -> str:
+    return str(key).lower().replace("_", "").replace(" ", "")

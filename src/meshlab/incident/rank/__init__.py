@@ -1,0 +1,1 @@
+"""Rank the possible causes of an episode."""

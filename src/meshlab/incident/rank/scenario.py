@@ -1,0 +1,212 @@
+"""The scenario of a cause that lines name: the vocabulary's example, moved to the parts and the time of its fact."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Any
+
+from meshlab.incident.catalogue.played import PLAYED
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.interface import UNKNOWN, Finding
+from meshlab.incident.rank.joined import BY_OTHERS
+from meshlab.incident.record import Incident
+from meshlab.incident.store.rows import Row
+from meshlab.model import State, Topology
+from meshlab.model.spec import reference
+from meshlab.model.units import duration
+from meshlab.simulate import Fault, Scenario, parse_scenario
+from meshlab.simulate.scenario.checks import faults_findings
+from meshlab.simulate.scenario.kinds.interface import KUBELET
+
+BEFORE_S = 10.0
+"""A scenario begins so long before its fault."""
+SHORTEST_S = 10.0
+"""Files that end sooner after a fault without an end leave nothing to play: no election of Vault is over by then."""
+LONGEST_S = 86400.0
+OF_ANY_PROGRAM = frozenset(
+    {"ended", "oom-kill", "killed-by-oom-controller", "crash", "process-lost", "open-files", "evicted"}
+    | {"ends-again", "full-disk", "throttled", "overload"}
+)
+"""Faults whose example has one program, and which any may have."""
+PROGRAMS = {"kube-apiserver": "kubernetes-api", "bao": "vault"} | {
+    name: name for name in ("etcd", "vault", KUBELET)
+}
+"""What the examples call the programs that lines name."""
+_NAMING = ("process", "processes", "service", "unit", "container")
+NO_DESIGN = (
+    "no design of the cluster was given; read the files with one: meshlab incident ingest PATH… --spec SPEC"
+)
+
+
+class NotPlayedError(Exception):
+    """Says what is not known, without which there is no scenario."""
+
+
+@dataclass(frozen=True)
+class Staged:
+    """A scenario and the fact that it plays; `zero` is its beginning in Unix seconds.
+
+    `endless`: the fault needs a length and no line shows its end, so it lasts as long as the scenario.
+    """
+
+    scenario: Scenario
+    finding: Finding
+    zero: float
+    endless: bool
+
+
+def designed(incident: Incident) -> bool:
+    """Says whether somebody gave the topology of an incident; else it is put together of names and assumptions."""
+    return bool(incident.about.get("asked", {}).get("designed"))
+
+
+def fact_of(incident: Incident, cause: Mapping[str, Any]) -> Finding | None:
+    """Gives the fact that an entry of a ranking's JSON stands for."""
+    ends = cause["chain"][0]["components"]
+    own = [
+        one
+        for one in incident.findings
+        if (one.kind, one.component.split("--"), one.text) == (cause["kind"], ends, cause["text"])
+    ]
+    at = datetime.fromisoformat(cause["at"]).timestamp() if cause["at"] else None
+    return min(own, key=lambda one: abs(sum(one.start) / 2 - at) if at else 0.0, default=None)
+
+
+def staged(incident: Incident, finding: Finding) -> Staged:
+    """Gives the scenario of a fact on the incident's design, until the files end and for a day at most.
+
+    Raises
+    ------
+    NotPlayedError
+        The design, the part, the time or the size of the fault is not known, or the simulator has nothing for it.
+    """
+    if not designed(incident):
+        raise NotPlayedError(NO_DESIGN)
+    word, topology = finding.fault or finding.kind, incident.topology
+    examples = _examples(word)
+    rows = [row for row in incident.rows if row.evidence in finding.proof]
+    faults = [_moved(one, word, finding.component, rows, topology) for one in examples]
+    finding = _taking_effect(finding, incident.findings)
+    if finding.start == UNKNOWN:
+        raise NotPlayedError("no line says when it began")
+    began = sum(finding.start) / 2
+    lasts = round(sum(finding.end) / 2 - began, 1) if finding.end else math.inf
+    left = (incident.timeline.epoch or 0.0) + incident.timeline.horizon - began
+    timed = any(map(_has_length, faults))
+    if timed and lasts <= 0:
+        raise NotPlayedError("how long it lasted is not known: its lines are all of one moment")
+    if timed and math.isinf(lasts) and left < SHORTEST_S:
+        after = duration(round(max(left, 0.0), 1))
+        raise NotPlayedError(f"how long it lasted is not known: the files end {after} after it began")
+    scenario = Scenario(
+        incident.name,
+        BEFORE_S + min(max(round(left, 1), SHORTEST_S), LONGEST_S),
+        tuple(replace(one, lasts=lasts) if _has_length(one) else one for one in faults),
+    )
+    if wrong := next(faults_findings(scenario, topology), None):
+        raise NotPlayedError(f"its scenario does not fit the design: {wrong.message}")
+    return Staged(scenario, finding, began - BEFORE_S, timed and math.isinf(lasts))
+
+
+def _examples(word: str) -> tuple[Fault, ...]:
+    """Gives the faults that play a word on the reference cluster, where nothing in them is a guess elsewhere."""
+    if not PLAYED[word].faults:
+        raise NotPlayedError(f"the simulator has no scenario for a fault of the kind {word}")
+    listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in PLAYED[word].faults)
+    faults = parse_scenario(f"horizon: 1h\nfaults: [{listed}]\n", reference()).faults
+    if any(one.latency or one.loss or one.back for one in faults):
+        raise NotPlayedError("its scenario needs a delay, a loss or a length of chain, and the fact has none")
+    if any(one.direction != "both" for one in faults):
+        raise NotPlayedError(
+            "its scenario needs the sender and the receiver, and the fact does not order them"
+        )
+    if word in BY_OTHERS:
+        raise NotPlayedError("lines tell who refused a certificate, and not which program that stopped")
+    return faults
+
+
+def _has_length(fault: Fault) -> bool:
+    """A restart takes what it takes, and so does the replacement of a disk."""
+    return fault.lasts > 0 and not (fault.kind == "lose-disk" and math.isinf(fault.lasts))
+
+
+def _taking_effect(finding: Finding, found: Iterable[Finding]) -> Finding:
+    """Gives the fact that has a fault's time: that an instance is to be ended is told before it is off."""
+    if finding.state is not None or "instance" not in FAULTS[finding.fault or finding.kind].leads_to:
+        return finding
+    off = (
+        one
+        for one in found
+        if (one.kind, one.component, one.state) == ("instance", finding.component, State.DOWN)
+        and one.start[1] >= finding.start[0]
+    )
+    return next(off, replace(finding, end=None))
+
+
+def _moved(example: Fault, word: str, component: str, rows: list[Row], topology: Topology) -> Fault:
+    """Gives an example with the parts of a fact in the place of those of the reference cluster."""
+    if example.groups:
+        return replace(example, groups=_sides(example, component, topology))
+    (target,) = example.targets
+    chains = {one.name: one for one in topology.workloads if one.role != "vault"}
+    if word in OF_ANY_PROGRAM and component not in chains:
+        machine = _machine(component, topology)
+        return replace(example, targets=(_service(_program(rows), topology),), machine=machine)
+    kind = "" if target == KUBELET else reference()[target].kind
+    if word in OF_ANY_PROGRAM or kind == "workload":
+        if component not in chains:
+            raise NotPlayedError(f"the design has no chain node {component}")
+        if example.machine and chains[component].replicas > 1:
+            raise NotPlayedError(f"the fact does not say which of the nodes of {component} it is of")
+        return replace(
+            example, targets=(component,), machine=example.machine and chains[component].machines[0]
+        )
+    if kind in ("machine", "zone"):
+        return replace(example, targets=(_machine(component, topology) if kind == "machine" else component,))
+    machine = example.machine and _machine(component, topology)
+    return replace(example, targets=(_service(target, topology),), machine=machine)
+
+
+def _sides(example: Fault, component: str, topology: Topology) -> tuple[tuple[str, ...], ...]:
+    if len(example.groups[1]) > 1:  # one machine against all others
+        alone = _machine(component, topology)
+        return (alone,), tuple(one.name for one in topology.machines if one.name != alone)
+    if len(ends := component.split("--")) != 2:
+        raise NotPlayedError(f"its scenario needs both ends of a way, and the fact names {component} only")
+    return tuple((end,) for end in ends)
+
+
+def _machine(component: str, topology: Topology) -> str:
+    if all(one.name != component for one in topology.machines):
+        hint = "" if component in topology else f" (--map {component}=MACHINE says which it is)"
+        raise NotPlayedError(f"its scenario needs a machine, and {component} is none of the design{hint}")
+    return component
+
+
+def _program(rows: list[Row]) -> str:
+    """Gives the one program that lines are about, or else are by."""
+    about = [str(row.keys[key]) for row in rows for key in _NAMING if row.keys.get(key)]
+    words = {
+        word.rpartition("/")[2].removesuffix(".service")
+        for text in about or [row.actor for row in rows]
+        for word in re.findall(r"[\w./-]+", text)
+    }
+    if len(named := {PROGRAMS[word] for word in words if word in PROGRAMS}) != 1:
+        raise NotPlayedError("its lines do not name one of etcd, the API server, Vault and the kubelet")
+    return named.pop()
+
+
+def services(topology: Topology) -> dict[str, str]:
+    """Gives what a design calls etcd, the API, Vault and Omni, by the names that facts and examples have for them."""
+    found = [("etcd" if one.engine == "etcd" else "vault", one.name) for one in topology.raft_groups]
+    found += [("kubernetes-api", one.name) for one in topology.services if one.role == "api"]
+    found += [("omni", one.name) for one in topology if one.kind == "orchestrator"]
+    return dict(reversed(found))
+
+
+def _service(name: str, topology: Topology) -> str:
+    return services(topology).get(name, name)

@@ -1,0 +1,1 @@
+"""Store log records in columns, and query them by time."""

@@ -1,0 +1,145 @@
+"""Whatever a person saved of an incident becomes rows on one clock, of the cluster's own parts."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.incident.clocks import Clocks
+from meshlab.incident.collect.files import NotRead, Source, opened
+from meshlab.incident.parse.names import Names
+from meshlab.incident.parse.parallel import readings
+from meshlab.incident.parse.records import Piece, Run, Tally
+from meshlab.incident.store.conclusions import conclude, span
+from meshlab.incident.store.events import rfc3339
+from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.store.store import FILE, Entry, Writer, entries, entry
+from meshlab.model import InputError
+
+if TYPE_CHECKING:
+    from meshlab.model import Topology
+
+Progress = Callable[[str], None]
+"""Called with the name of each file before it is read."""
+
+
+@dataclass(frozen=True)
+class Ingested:
+    """What was made of a person's files.
+
+    `tallies` says per file what became of its lines, `not_read` which files were not read and why, `clocks` what is
+    known of each clock, `contradictions` which lines cannot both be right about time,
+    `names` which machine goes by which names; `sources` are the copies.
+    """
+
+    folder: Path
+    tallies: Mapping[str, Tally]
+    not_read: Sequence[NotRead]
+    clocks: Sequence[Mapping[str, Any]]
+    names: Names = field(repr=False)
+    sources: Sequence[Source] = field(default=(), repr=False)
+    contradictions: Sequence[str] = ()
+
+
+def ingest(
+    paths: Sequence[str | Path],
+    folder: Path,
+    *,
+    topology: Topology | None = None,
+    given: Mapping[str, str] | None = None,
+    zone: str = "",
+    year: int | None = None,
+    progress: Progress | None = None,
+) -> Ingested:
+    """Reads files, folders, archives and standard input (``-``) into an incident's folder.
+
+    Parameters
+    ----------
+    topology
+        The design; without one, machines are those that the evidence names.
+    given
+        What the user says of names: ``{"i-0a1b9c3d4e5f60718": "master-2"}``.
+    zone, year
+        Those of stamps that have none, where the evidence itself does not tell.
+
+    Raises
+    ------
+    InputError
+        The folder is another's.
+    """
+    names, clocks = Names(topology, given), Clocks(zone=zone, year=year)
+    tallies: dict[str, Tally] = {}
+    sources = opened(paths, folder)
+    with Writer(folder / FILE, Entry) as said, closing(readings(sources, folder)) as each:
+        for source, pieces, tally in each:
+            if progress:
+                progress(source.name)
+            machine_of_file = source.about.get("machine", "")
+            own = machine_of_file or source.about.get("pod", "")
+            for piece in pieces:
+                if isinstance(piece, Run):  # they name nobody
+                    on = clocks.follow(piece, source.name, machine_of_file)
+                    said.put(entries(piece, source.name, on, own))
+                    continue
+                machine = _machine(piece) if piece.outer else ""
+                names.see(piece.said, machine, own, source.name)
+                clock = clocks.see(piece, source.name, machine or machine_of_file)
+                said.add(entry(piece, source.name, clock, own))
+            tallies[source.name] = tally
+    names.settle()
+    settled = clocks.settled(lambda name: names.meant(name).component)
+    conclude(folder, names, settled)
+    left, kept = tuple(sources.not_read), tuple(sources.kept)
+    return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions)
+
+
+def _machine(piece: Piece) -> str:
+    """Gives whose clock wrote a piece, as far as its own words say: the host around it comes before what it is of."""
+    return next((layer.of for layer in piece.outer if layer.of), "")
+
+
+def insist_on_lines(ingested: Ingested, within: tuple[float, float]) -> None:
+    """Refuses a time to be judged of which no line tells.
+
+    Raises
+    ------
+    InputError
+        All lines with a time are from before or after it.
+    """
+    _, earliest, latest = span(ingested.folder)
+    if math.isfinite(earliest) and (latest < within[0] or within[1] < earliest):
+        there = f"the lines are of {rfc3339(earliest)} to {rfc3339(latest)}"
+        raise InputError.single("--since, --until", "no line is of that time", there)
+
+
+def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:
+    """Gives what `meshlab incident ingest --json` says."""
+    components, earliest, latest = span(ingested.folder)
+    cut = math.isfinite(earliest) and (earliest < within[0] or within[1] < latest)
+    earliest, latest = max(earliest, within[0]), min(latest, within[1])
+    if latest < earliest:
+        earliest, latest = math.inf, -math.inf
+    return {
+        "files": [
+            {
+                "path": name,
+                "formats": sorted(tally.formats),
+                "lines": tally.lines,
+                "rows": tally.rows,
+                "blank": tally.blank,
+                "not_understood": tally.not_understood,
+            }
+            for name, tally in ingested.tallies.items()
+        ],
+        "unread": [{"path": one.name, "why": one.why} for one in ingested.not_read],
+        "clocks": ingested.clocks,
+        "contradictions": list(ingested.contradictions),
+        "components": components,
+        "from": rfc3339(earliest),
+        "to": rfc3339(latest),
+        **({"cut": True} if cut else {}),
+    }

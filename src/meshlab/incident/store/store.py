@@ -1,0 +1,317 @@
+"""What was read, kept in columns: written while it is read, so that memory does not grow with the evidence."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from pathlib import Path
+from types import TracebackType
+from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar, get_type_hints
+
+import orjson
+
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import Piece, Run
+from meshlab.model import InputError
+from meshlab.model.formats import check_format, marker
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+FILE, CONCLUDED = "evidence.parquet", "concluded.parquet"
+_BATCH = 50_000
+_ROWS = 1_000
+"""Rows that wait as objects: the garbage collector looks at each, again and again."""
+_ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
+_TEXTS = ("text", "fields")
+"""Columns of texts; the others of that type have few different words."""
+T = TypeVar("T", bound=tuple)  # type: ignore[type-arg]
+
+
+class Entry(NamedTuple):
+    """One thing that was said, as it is kept: nothing is concluded yet.
+
+    `seconds` is the stamp as written (None where there is none) on the clock `stream`; `of` is what it is about in
+    the words of who wrote it; `fields` is JSON, empty where nothing of note was said. `reader` is who gives text and
+    fields of a line that was only glanced at: they are not kept.
+    """
+
+    file: str
+    line: int
+    lines: int
+    offset: int
+    length: int
+    stream: str
+    seconds: float | None
+    resolution: float
+    lacks: str
+    took: float
+    program: str
+    of: str
+    level: str
+    kind: str
+    text: str
+    fields: str
+    reader: str = ""
+
+
+def entry(piece: Piece, file: str, stream: str, own: str = "") -> Entry:
+    """Gives a piece of a file as it is kept; `own` is the machine that the file is of, where its place says so."""
+    said, glanced = piece.said, piece.glanced is not None
+    stamp = said.stamp
+    of, program = said.of, said.program
+    for layer in reversed(piece.outer):
+        if stamp is None:
+            stamp = layer.stamp
+        of = of or layer.of
+        program = program or layer.program
+    seconds, resolution, lacks = stamp if stamp is not None else (None, 0.0, "")
+    return Entry(
+        file,
+        piece.line,
+        piece.lines,
+        piece.offset,
+        piece.length,
+        stream,
+        seconds,
+        resolution,
+        lacks,
+        said.took,
+        program,
+        of or own,
+        said.level,
+        said.kind,
+        "" if glanced else said.text,
+        fields_of(said),
+        piece.reader if glanced else "",
+    )
+
+
+def entries(run: Run, file: str, streams: pa.Array, own: str = "") -> list[pa.Array]:
+    """Gives what `entry` does for many lines, column by column; what hangs on the shape is looked at once for each."""
+    import numpy as np
+    import pyarrow as pa
+
+    block, glances, some = run.block, run.glances, run.some
+    number, codes, edges = (
+        run.end - run.begin,
+        pa.array(glances.codes[some]),
+        block.edges[run.begin : run.end + 1],
+    )
+
+    def words(each: list[str]) -> pa.Array:
+        """Gives a column of what each shape has."""
+        return pa.array(each).dictionary_encode().take(codes)
+
+    def always(word: str) -> pa.Array:
+        return pa.DictionaryArray.from_arrays(np.zeros(number, np.int32), [word])
+
+    shapes, nothing = glances.shapes, pa.repeat("", number)
+    return [
+        always(file),
+        pa.array(np.arange(block.number + run.begin, block.number + run.end)),
+        pa.repeat(1, number),
+        pa.array(edges[:-1] + block.offset),
+        pa.array(np.diff(edges) - 1),
+        streams,
+        pa.array(glances.seconds[some]),
+        pa.array([shape.resolution for shape in shapes]).take(codes),
+        words([shape.lacks for shape in shapes]),
+        pa.array(glances.took[some]),
+        words([shape.program for shape in shapes]),
+        pa.array([name or own for name in glances.names])
+        .dictionary_encode()
+        .take(pa.array(glances.about[some])),
+        words([shape.level for shape in shapes]),
+        words([shape.kind for shape in shapes]),
+        nothing,
+        nothing,
+        words([shape.reader for shape in shapes]),
+    ]
+
+
+def fields_of(said: LogRecord) -> str:
+    """Gives the fields of what is of note, as JSON."""
+    if not (said.kind and said.fields):
+        return ""
+    try:
+        return orjson.dumps(said.fields, default=str, option=orjson.OPT_NON_STR_KEYS).decode()
+    except TypeError:
+        return orjson.dumps(_writable(said.fields), default=str).decode()
+
+
+def _writable(value: object, depth: int = 20) -> object:
+    """Gives a value without what is not written: whole numbers beyond 64 bits, and what stands too deep."""
+    if not depth or (isinstance(value, int) and value.bit_length() > 63):
+        return None
+    if isinstance(value, Mapping):
+        return {str(key): _writable(one, depth - 1) for key, one in value.items()}
+    return [_writable(one, depth - 1) for one in value] if isinstance(value, (list, tuple)) else value
+
+
+class Concluded(NamedTuple):
+    """What is concluded of an entry when all evidence was read: who is meant, and when it was, as an interval.
+
+    What has no time of its own lies between minus and plus infinity.
+    """
+
+    component: str
+    earliest: float
+    latest: float
+
+
+class Writer(Generic[T]):
+    """Keeps rows of one kind in a Parquet file; a file that was not closed is none, and is written anew.
+
+    One batch is encoded and packed by another thread while the next is read.
+    """
+
+    def __init__(self, path: Path, kind: type[T]) -> None:
+        import pyarrow as pa
+        import pyarrow.parquet as parquet
+
+        self._path = path
+        self._part = path.with_name(path.name + ".part")
+        self._schema = _schema(kind)
+        words = [field.name for field in self._schema if pa.types.is_dictionary(field.type)]
+        numbers = {name: _ENCODINGS[hint] for name, hint in get_type_hints(kind).items() if hint is not str}
+        self._file = parquet.ParquetWriter(
+            self._part,
+            self._schema,
+            compression="zstd",
+            use_dictionary=words,
+            column_encoding=numbers,
+            write_statistics=["line"],
+            store_schema=False,  # words are read as plain texts
+        )
+        self._file.add_key_value_metadata({"format": marker("evidence")})
+        self._beside = ThreadPoolExecutor(1, "meshlab-writes")
+        self._writing: Future[None] | None = None
+        self._rows: list[T] = []
+        self._held: list[pa.RecordBatch] = []
+        self._count = 0
+
+    def add(self, one: T) -> None:
+        """Keeps a row."""
+        self._rows.append(one)
+        if len(self._rows) >= _ROWS:
+            self._hold_rows()
+
+    def put(self, columns: Sequence[pa.Array]) -> None:
+        """Keeps many rows at once, given as arrays."""
+        self._hold_rows()
+        self._hold(columns)
+
+    def _hold_rows(self) -> None:
+        import pyarrow as pa
+
+        rows, self._rows = self._rows, []
+        if rows:
+            self._hold(
+                [
+                    pa.array(one, of.type)
+                    for one, of in zip(zip(*rows, strict=True), self._schema, strict=True)
+                ]
+            )
+
+    def _hold(self, columns: Sequence[pa.Array]) -> None:
+        import pyarrow as pa
+
+        typed = [one.cast(field.type) for one, field in zip(columns, self._schema, strict=True)]
+        self._held.append(pa.record_batch(typed, schema=self._schema))
+        self._count += len(columns[0])
+        while self._count >= _BATCH:
+            self._flush()
+
+    def _written(self) -> None:
+        writing, self._writing = self._writing, None
+        if writing is not None:
+            writing.result()
+
+    def _flush(self) -> None:
+        """Writes a group of rows; all but the last are of one size, so that two files are read in step."""
+        import pyarrow as pa
+
+        held = pa.Table.from_batches(self._held, self._schema)
+        self._held, self._count = held.slice(_BATCH).to_batches(), max(0, self._count - _BATCH)
+        if held.num_rows:
+            self._written()
+            self._writing = self._beside.submit(
+                self._file.write_table, held.slice(0, _BATCH).unify_dictionaries()
+            )
+
+    def __enter__(self) -> Writer[T]:
+        return self
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        try:
+            with self._file, self._beside:
+                if kind is None:
+                    self._hold_rows()
+                    self._flush()
+                    self._written()
+            if kind is None:
+                self._part.replace(self._path)
+        finally:
+            self._part.unlink(missing_ok=True)
+
+
+def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
+    """Gives columns of what a file keeps, in the order in which it was written, some rows at a time.
+
+    Raises
+    ------
+    InputError
+        It is not there, or is no such file.
+    """
+    import pyarrow.parquet as parquet
+
+    with _readable(path):
+        yield from parquet.ParquetFile(path).iter_batches(_BATCH, columns=list(names))
+
+
+def table(path: Path, names: Sequence[str]) -> pa.Table:
+    """Gives whole columns of what a file keeps; raises what `columns` does."""
+    import pyarrow.parquet as parquet
+
+    with _readable(path):
+        return parquet.ParquetFile(path).read(columns=list(names))
+
+
+@contextmanager
+def _readable(path: Path) -> Iterator[None]:
+    import pyarrow as pa
+    import pyarrow.parquet as parquet
+
+    if not path.exists():
+        hint = "meshlab incident ingest PATH… makes a folder that has"
+        raise InputError.single(path.parent, "is no folder of an incident that was made of files", hint)
+    try:
+        check_format("evidence", (parquet.read_metadata(path).metadata or {}).get(b"format"), path)
+        yield
+    except (OSError, KeyError, pa.ArrowException) as error:
+        raise InputError.single(
+            path, f"cannot be read: {str(error)[:200]}", "read the evidence again: meshlab incident ingest"
+        ) from None
+
+
+def made(kind: type[T], batch: pa.RecordBatch) -> Iterator[T]:
+    """Gives the rows of a batch that has all columns of their kind."""
+    make = kind._make  # type: ignore[attr-defined]
+    return map(make, zip(*(column.to_pylist() for column in batch.columns), strict=True))
+
+
+def _schema(kind: type) -> pa.Schema:
+    import pyarrow as pa
+
+    types = {
+        int: pa.int64(),
+        float: pa.float64(),
+        float | None: pa.float64(),
+        str: pa.dictionary(pa.int32(), pa.string()),
+    }
+    hints = get_type_hints(kind).items()
+    return pa.schema([(name, pa.string() if name in _TEXTS else types[hint]) for name, hint in hints])
