@@ -55,7 +55,7 @@ def test_a_shell_can_be_taught_to_complete_commands() -> None:
 
 
 def test_a_command_does_not_wait_for_the_rooms_of_the_others() -> None:
-    heavy = {"meshlab.incident.evidence", "meshlab.model.exchange", "meshlab.simulate", "asyncio", "numpy"}
+    heavy = {"meshlab.incident.parse", "meshlab.model.exchange", "meshlab.simulate", "asyncio", "numpy"}
     code = f"import sys, meshlab.cli; print(sorted({heavy!r} & sys.modules.keys()))"
     done = subprocess.run([sys.executable, "-c", code], check=True, capture_output=True, text=True)
     assert done.stdout == "[]\n"
