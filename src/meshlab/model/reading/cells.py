@@ -1,0 +1,127 @@
+"""Numbers, units and dates in table cells. An ambiguous cell raises `ValueError` instead of being guessed."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterable
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+from meshlab.model.units import UNITS
+
+MISSING = frozenset({"", "-", "\u2013", "\u2014", "n/a", "#n/a", "na", "nan", "null", "none", "undefined"})
+"""Lower-case spellings of an empty cell."""
+
+_AMOUNT = re.compile(
+    r"([$€£]|USD|EUR|GBP)?\s*([+-]?(?:\d|[.,]\d)(?:[\d.,]|[\s'\u2019_](?=\d{3}))*)([eE][+-]?\d+)?\s*(\D.*)?"
+)
+_GROUPED = {mark: re.compile(rf"[+-]?[1-9]\d{{0,2}}(?:[{mark}]\d{{2,3}})*[{mark}]\d{{3}}") for mark in ".,"}
+_NUMERIC_DATE = re.compile(r"(\d{1,2})([/.-])(\d{1,2})\2(\d{4}|\d{2})(?!\d)")
+_SIZES = {unit.lower(): scale for unit, scale in UNITS["size"].items()}
+_SIZES |= {unit[:-1]: scale for unit, scale in _SIZES.items() if unit != "b"} | {"byte": 1.0, "bytes": 1.0}
+
+
+def amount(text: str, decimal: str = ".") -> tuple[float, str]:
+    """Split a cell into its number and its unit. `decimal` decides cells such as ``1,234``.
+
+    Examples
+    --------
+    >>> amount("1.234,5 GB"), amount("$12/month"), amount("1,234", ",")
+    ((1234.5, 'GB'), (12.0, '$/month'), (1.234, ''))
+    """
+    found = _AMOUNT.fullmatch(text.strip().lstrip("'").replace("\u2212", "-")[:200])
+    if not found:
+        raise ValueError(f"{text[:60]!r} is not a number")
+    digits = re.sub(r"[\s'\u2019_]", "", found[2])
+    mark = _mark(digits) or decimal
+    if not mark and not digits.lstrip("+-").isdigit():
+        raise ValueError(f"{text!r} is ambiguous; remove the thousands separator or add a trailing zero")
+    whole, _, fraction = digits.partition(mark or ".")
+    group = "." if mark == "," else ","
+    if _GROUPED[group].fullmatch(whole):
+        whole = whole.replace(group, "")
+    with suppress(ValueError):
+        if math.isfinite(value := float(f"{whole}.{fraction}{found[3] or ''}")):
+            return value, (found[1] or "") + (found[4] or "")
+    raise ValueError(f"{text[:60]!r} is not a number")
+
+
+def number(text: str, decimal: str = ".") -> float:
+    """Parse a cell that holds a number without a unit."""
+    value, unit = amount(text, decimal)
+    if unit:
+        raise ValueError(f"{text[:60]!r} is not a number")
+    return value
+
+
+def size_unit(unit: str) -> float | None:
+    """Return the bytes in a unit of any letter case (``GiB``, ``gb``, ``Gi``), or None if it is not a size."""
+    return _SIZES.get(unit.strip().lower())
+
+
+def decimal_mark(cells: Iterable[str]) -> str:
+    """Return the decimal mark of the first number that shows it, or an empty string."""
+    for cell in cells:
+        found = _AMOUNT.fullmatch(cell[:200]) if "," in cell or "." in cell else None
+        if found and (mark := _mark(found[2])):
+            with suppress(ValueError):  # addresses, versions and dates are no evidence
+                amount(cell, mark)
+                return mark
+    return ""
+
+
+def _mark(digits: str) -> str:
+    marks = [char for char in digits if char in ".,"]
+    if not marks or (len(marks) == 1 and _GROUPED[marks[0]].fullmatch(digits)):
+        return ""
+    if len(marks) > 1 and len(set(marks)) == 1:
+        return "." if marks[0] == "," else ","
+    return marks[-1]
+
+
+def day_first(cells: Iterable[str]) -> bool | None:
+    """Return whether a column's dates put the day before the month, or None if no date shows it."""
+    for cell in cells:
+        if found := _NUMERIC_DATE.match(cell):
+            if int(found[1]) > 12 or int(found[3]) > 12:
+                return int(found[1]) > 12
+            if found[2] == ".":
+                return True
+    return None
+
+
+def timestamp(text: str, dayfirst: bool | None = None) -> datetime:
+    """Parse a date or time, a Unix time or a spreadsheet serial date. UTC is assumed; a month means its 15th.
+
+    Examples
+    --------
+    >>> {str(timestamp(text).date()) for text in ("2026-03-25", "25.03.2026", "Mar 25, 2026", "1774396800000")}
+    {'2026-03-25'}
+    """
+    dayfirst = day_first([text]) if dayfirst is None else dayfirst
+    numeric = _NUMERIC_DATE.match(text)
+    if numeric and dayfirst is None and int(numeric[1]) != int(numeric[3]):
+        raise ValueError(f"the order of day and month in {text!r} is ambiguous; use YYYY-MM-DD")
+    try:
+        found = _timestamp(text[:80], bool(numeric and dayfirst))
+        return found.astimezone(UTC) if found.tzinfo else found.replace(tzinfo=UTC)
+    except (ValueError, OverflowError, OSError):
+        raise ValueError(f"{text[:60]!r} is not a date; use YYYY-MM-DD") from None
+
+
+def _timestamp(text: str, dayfirst: bool) -> datetime:
+    if re.fullmatch(r"\d{5}([.,]\d+)?", text):
+        return datetime(1899, 12, 30, tzinfo=UTC) + timedelta(days=number(text))
+    if re.fullmatch(r"\d{9,19}([.,]\d+)?|\d[.,]\d+[eE]\+?\d\d?|\d{1,3}([,. ]\d{3}){3,}", text):
+        seconds = number(text)
+        while seconds > 1e11:  # milliseconds, microseconds or nanoseconds
+            seconds /= 1_000
+        return datetime.fromtimestamp(seconds, UTC)
+    with suppress(ValueError):
+        return datetime.fromisoformat(f"{text}-15" if re.fullmatch(r"\d{4}-\d\d", text) else text)
+    if not re.search(r"(?:19|2\d)\d\d|\d[/. -]\w+[/. -]\d\d", text):  # pandas would assume the current year
+        raise ValueError(text)
+    import pandas as pd
+
+    return pd.to_datetime(text, dayfirst=dayfirst, format="mixed").to_pydatetime(warn=False)
