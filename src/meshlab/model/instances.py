@@ -1,66 +1,72 @@
-"""What an EC2 instance type has by its name, where no table lists it (AWS, "Instance types: naming conventions").
-
-Within the C, M and R families, and those with local disks or graphics that are listed here, a size has so many virtual
-processors, and the family so many GiB for each of them.
-"""
+"""The sizes of cloud instance types, from data/instances.csv."""
 
 from __future__ import annotations
 
+import csv
 import re
+from dataclasses import dataclass
+from functools import cache
 
-_NAME = re.compile(
-    r"(?:(?P<family>[cmr])\d[a-z]*|(?P<wide>i3en|i4[ig]|i7ie?|i8ge?|z1d)|(?P<usual>im4gn|g4dn|g5|g6))"
-    r"\.(?P<size>medium|large|\d*xlarge)"
-)
-_PER_CORE = {"c": 2.0, "m": 4.0, "r": 8.0}
-_BURSTABLE = {
-    "nano": (2, 0.5),
-    "micro": (2, 1.0),
-    "small": (2, 2.0),
-    "medium": (2, 4.0),
-    "large": (2, 8.0),
-    "xlarge": (4, 16.0),
-    "2xlarge": (8, 32.0),
-}
-"""Of t3, t3a and t4g; of t2 the three smallest have one processor."""
 GIB = 2.0**30
+_MIB = 2.0**20
+_SIZE_IN_NAME = (
+    ("digitalocean", r"(?:s|g|gd|c2|m|m3|m6|so|so1_5)-(\d{1,3})vcpu-(\d{1,4})gb(?:-[\w-]+)?", GIB),
+    ("vultr", r"v(?:c2|hf|hp|oc-[a-z])-(\d{1,3})c-(\d{1,4})gb(?:-[\w-]+)?", GIB),
+    ("scaleway", r"pop2(?:-h[cm])?-(\d{1,3})c-(\d{1,4})g", GIB),
+    ("gcp", r"(?:[a-z]\d[a-z]?-)?custom-(\d{1,3})-(\d{1,8})(?:-ext)?", _MIB),
+)
+"""Types whose names spell out their vCPUs and memory."""
+
+
+@dataclass(frozen=True)
+class InstanceType:
+    """An instance type. `cores` are vCPUs; `memory` and the included system `disk` (0: none) are in bytes."""
+
+    name: str
+    provider: str
+    cores: int
+    memory: float
+    disk: float = 0.0
+
+
+@cache
+def _catalogue() -> dict[str, InstanceType]:
+    from meshlab.model.spec.bundled import data_file
+
+    _, *rows = csv.reader(data_file("instances.csv").read_text(encoding="utf-8").splitlines())
+    return {
+        name.lower(): InstanceType(name, provider, int(cores), int(memory) * _MIB, int(disk or 0) * 1e9)
+        for provider, name, cores, memory, disk in rows
+    }
+
+
+def instance_type(name: str) -> InstanceType | None:
+    """Look up an instance type, ignoring letter case; return None if it is unknown.
+
+    Examples
+    --------
+    >>> instance_type("cx43").cores, instance_type("t3.medium").provider
+    (8, 'aws')
+    """
+    for provider, pattern, unit in _SIZE_IN_NAME:
+        if match := re.fullmatch(pattern, name.lower()):
+            return InstanceType(name, provider, int(match[1]), int(match[2]) * unit)
+    return _catalogue().get(name.lower()) if name else None
+
+
+def instance_types(provider: str) -> list[InstanceType]:
+    """Return the catalogue of one provider (``aws``, ``gcp``, ``hetzner``), smallest first."""
+    found = (one for one in _catalogue().values() if one.provider == provider)
+    return sorted(found, key=lambda one: (one.cores, one.memory, one.name))
 
 
 def of_instance(name: str) -> tuple[int, float] | None:
-    """Gives the processors and the bytes of memory of an instance type; None for other families."""
-    if burstable := re.fullmatch(r"t(2|3a?|4g)\.(\w+)", name):
-        cores, memory = _BURSTABLE.get(burstable[2], (0, 0.0))
-        if burstable[1] == "2" and burstable[2] in ("nano", "micro", "small"):
-            cores = 1
-        return (cores, memory * GIB) if cores else None
-    match = _NAME.fullmatch(name)
-    if not match:
-        return None
-    cores = _cores(match["size"])
-    family = match["family"] or ("r" if match["wide"] else "m")
-    return cores, cores * _PER_CORE[family] * GIB
-
-
-def _cores(size: str) -> int:
-    return {"medium": 1, "large": 2}.get(size) or 4 * int(size.removesuffix("xlarge") or 1)
+    """Return the vCPUs and bytes of memory of an instance type, or None if it is unknown."""
+    found = instance_type(name)
+    return (found.cores, found.memory) if found else None
 
 
 def fitting(cores: int, memory: float) -> str:
-    """Gives the smallest current instance type of these families that has at least so much."""
-    sizes = (
-        "large",
-        "xlarge",
-        "2xlarge",
-        "4xlarge",
-        "8xlarge",
-        "12xlarge",
-        "16xlarge",
-        "24xlarge",
-        "32xlarge",
-    )
-    for size in sizes:
-        for family in "cmr":
-            here = _cores(size)
-            if here >= cores and here * _PER_CORE[family] * GIB >= memory:
-                return f"{family}6i.{size}"
-    return ""
+    """Return the smallest c6i, m6i or r6i type with at least these vCPUs and bytes, or an empty string."""
+    general = (one for one in instance_types("aws") if re.fullmatch(r"[cmr]6i\.\w*large", one.name))
+    return next((one.name for one in general if one.cores >= cores and one.memory >= memory), "")

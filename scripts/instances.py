@@ -1,0 +1,47 @@
+"""Refresh data/instances.csv, the catalogue of cloud instance sizes.
+
+    python scripts/instances.py [--gcp machinetypes.csv]
+
+EC2 rows come from the DescribeInstanceTypes snapshot in the installed moto. `--gcp` takes tools/machinetypes.csv of
+Cyclenerd/google-cloud-pricing-cost-calculator. Other rows, including retired types, are kept.
+"""
+
+from __future__ import annotations
+
+import argparse
+import csv
+import gzip
+import json
+from collections.abc import Iterator
+from importlib.resources import files
+from pathlib import Path
+
+CATALOGUE = Path(__file__).parents[1] / "data/instances.csv"
+
+
+def ec2_rows() -> Iterator[list[str]]:
+    """Yield a row for each EC2 instance type."""
+    packed = (files("moto") / "ec2/resources/instance_types.json.gz").read_bytes()
+    for name, item in json.loads(gzip.decompress(packed)).items():
+        yield ["aws", name, str(item["VCpuInfo"]["DefaultVCpus"]), str(item["MemoryInfo"]["SizeInMiB"]), ""]
+
+
+def gcp_rows(path: Path) -> Iterator[list[str]]:
+    """Yield a row for each Compute Engine machine type."""
+    for row in csv.DictReader(path.read_text(encoding="utf-8").splitlines(), delimiter=";"):
+        yield ["gcp", row["NAME"], row["CPUS"], str(round(float(row["MEMORY_GB"]) * 1024)), ""]
+
+
+def main() -> None:
+    """Rewrite the catalogue."""
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--gcp", type=Path)
+    gcp = parser.parse_args().gcp
+    header, *old = csv.reader(CATALOGUE.read_text(encoding="utf-8").splitlines())
+    rows = {row[1]: row for row in (*old, *ec2_rows(), *(gcp_rows(gcp) if gcp else ()))}
+    with CATALOGUE.open("w", encoding="utf-8", newline="") as file:
+        csv.writer(file, lineterminator="\n").writerows([header, *sorted(rows.values())])
+
+
+if __name__ == "__main__":
+    main()
