@@ -5,7 +5,11 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 
+from meshlab.model.constraints import DisruptionBudget, Labels, PodAffinity, TopologySpread, Volume, tolerates
 from meshlab.model.distribution import Distribution
+
+Medium = Literal["nvme", "ssd", "hdd", "gp2", "gp3", "io1", "io2", "st1", "sc1", "standard", "unknown"]
+Controller = Literal["deployment", "statefulset", "daemonset", "job", "static", "none"]
 
 
 @dataclass(frozen=True)
@@ -60,6 +64,16 @@ class Zone(Component):
     subnet: str = ""
 
 
+@dataclass(frozen=True, kw_only=True)
+class Host(Component):
+    """A hypervisor, whose machines fail with it. `memory` is in bytes and `monthly_cost` in USD."""
+
+    kind: ClassVar[str] = "host"
+    cores: int = 0
+    memory: float = 0.0
+    monthly_cost: float | None = None
+
+
 @dataclass(frozen=True)
 class Disk:
     """A disk. `size` and `endurance` are in bytes, `fsync` in seconds.
@@ -69,7 +83,7 @@ class Disk:
 
     name: str
     size: float
-    medium: Literal["nvme", "ssd", "gp3", "io2"] = "nvme"
+    medium: Medium = "nvme"
     system: bool = False
     endurance: float = 0.0
     iops: int = 0
@@ -83,6 +97,9 @@ class Machine(Component):
 
     `address` is the private IP address. `nat` means that other sites cannot reach its WireGuard port. `sysctls` are
     `key=value` kernel parameters. With `elastic_ip`, an EC2 public address survives a stop or replacement.
+
+    A size of 0 is unknown. Allocatable CPU and memory are the size minus `reserved_cores` and `reserved_memory` (None:
+    the Talos defaults); `ephemeral_storage` and `extended_resources` are allocatable amounts. `monthly_cost` is in USD.
     """
 
     kind: ClassVar[str] = "machine"
@@ -101,6 +118,16 @@ class Machine(Component):
     disks: tuple[Disk, ...] = ()
     sysctls: tuple[str, ...] = ()
     boot: Distribution = Distribution.lognormal(90.0, 0.35)
+    host: str = ""
+    labels: Labels = ()
+    taints: tuple[str, ...] = ()
+    unschedulable: bool = False
+    reserved_cores: float | None = None
+    reserved_memory: float | None = None
+    ephemeral_storage: float = 0.0
+    extended_resources: tuple[tuple[str, float], ...] = ()
+    max_pods: int = 110
+    monthly_cost: float | None = None
 
     @property
     def place(self) -> str:
@@ -219,18 +246,24 @@ class Service(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class Workload(Component):
-    """Vault or blockchain pods. Blockchain data is tied to one machine's disk.
+    """A set of identical pods. `role` names its profile, such as Vault or a blockchain, or is empty.
 
-    `machines` has one entry per replica. Sizes are in bytes per pod and durations in seconds; empty or 0 means
-    unspecified. `seal`, `audit_*` and `snapshot_*` apply to Vault, and `mode` to blockchain nodes.
+    `machines` is the current placement; see `bound`. Requests and sizes are per pod, in cores and bytes, and durations
+    are in seconds; empty or 0 means unspecified. The workload is available while `min_ready` pods run and everything in
+    `needs` is available. `seal`, `audit_*` and `snapshot_*` apply to Vault, and `mode` to blockchain nodes.
+
+    Examples
+    --------
+    >>> Workload(name="web", replicas=3, machines=("a", "b")).bound
+    ('a', 'b', 'a')
     """
 
     kind: ClassVar[str] = "workload"
-    role: Literal["vault", "solana", "ethereum", "tron"]
-    machines: tuple[str, ...]
+    role: str = ""
+    machines: tuple[str, ...] = ()
     replicas: int = 1
     storage: float = 0.0
-    volume: Literal["local", "network"] = "local"
+    volume: Literal["local", "zonal", "network"] = "local"
     seal: Literal["shamir", "awskms", ""] = ""
     audit_devices: tuple[str, ...] = ()
     audit_storage: float = 0.0
@@ -242,6 +275,64 @@ class Workload(Component):
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = ""
     cores: float = 0.0
     memory: float = 0.0
+    ephemeral_storage: float = 0.0
+    extended_resources: tuple[tuple[str, float], ...] = ()
+    controller: Controller = "deployment"
+    unscheduled: int = 0
+    namespace: str = "default"
+    labels: Labels = ()
+    node_selector: str = ""
+    node_affinity: tuple[str, ...] = ()
+    tolerations: tuple[str, ...] = ()
+    affinity: tuple[PodAffinity, ...] = ()
+    anti_affinity: tuple[PodAffinity, ...] = ()
+    spread: tuple[TopologySpread, ...] = ()
+    host_ports: tuple[str, ...] = ()
+    priority: int = 0
+    preempts: bool = True
+    disruption_budget: DisruptionBudget | None = None
+    extra_volumes: tuple[Volume, ...] = ()
+    needs: tuple[str, ...] = ()
+    min_ready: int = 1
+    eviction_delay: float = 300.0
+    startup: float = 0.0
+
+    @property
+    def bound(self) -> tuple[str, ...]:
+        """The stated machine of each pod; an empty string leaves the pod to the scheduler.
+
+        Pods are distributed over `machines` in turn, except for the last `unscheduled` ones. Every listed machine runs
+        a pod. A DaemonSet also gets a pod on each other eligible node when it is placed.
+        """
+        if self.controller == "daemonset":
+            return tuple(dict.fromkeys(self.machines))
+        if not self.machines or not self.replicas:
+            return ("",) * self.replicas
+        count = max(self.replicas - self.unscheduled, len(self.machines))
+        placed = tuple(self.machines[i % len(self.machines)] for i in range(count))
+        return placed + ("",) * (self.replicas - count)
+
+    @property
+    def claims(self) -> tuple[Volume, ...]:
+        """All persistent volumes of one pod. A workload with a profile always has a data volume."""
+        sizes = {"data": self.storage, "audit": self.audit_storage, "snapshots": self.snapshot_storage}
+        own = (
+            Volume(n, size, self.volume) for n, size in sizes.items() if size or (self.role and n == "data")
+        )
+        return (*own, *self.extra_volumes)
+
+    @property
+    def mobility(self) -> Literal["none", "zone", "any"]:
+        """Where a pod can be replaced after its node is lost: nowhere, in the same zone, or on any node."""
+        types = {claim.type for claim in self.claims} | ({self.volume} - {"local"})
+        if "local" in types or self.controller in ("daemonset", "static", "none"):
+            return "none"
+        return "zone" if "zonal" in types else "any"
+
+    @property
+    def evictable(self) -> bool:
+        """Whether pods are evicted from an unreachable node, which happens after `eviction_delay`."""
+        return not tolerates(self.tolerations, "node.kubernetes.io/unreachable:NoExecute")
 
     @property
     def volumes(self) -> dict[str, float]:
@@ -253,16 +344,10 @@ class Workload(Component):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Application(Component):
-    """Other pods. Their resource use is counted, but their availability is not simulated."""
+class Application(Workload):
+    """A workload without a profile. It is analysed like any other, but provisioning does not deploy it."""
 
     kind: ClassVar[str] = "application"
-    machines: tuple[str, ...] = ()
-    replicas: int = 1
-    storage: float = 0.0
-    image: str = ""
-    cores: float = 0.0
-    memory: float = 0.0
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -385,11 +470,21 @@ class Networks:
     time_servers: tuple[str, ...] = ()
 
 
+@dataclass(frozen=True)
+class Tables:
+    """The user's planning tables. Each is a file name relative to the spec, or rows of (column, text) pairs."""
+
+    prices: str | tuple[Labels, ...] = ()
+    growth: str | tuple[Labels, ...] = ()
+    requirements: str | tuple[Labels, ...] = ()
+
+
 KINDS: dict[str, type[Component]] = {
     cls.kind: cls
     for cls in (
         Site,
         Zone,
+        Host,
         Machine,
         Link,
         Overlay,
@@ -416,6 +511,7 @@ __all__ = [
     "EgressRule",
     "Firewall",
     "FirewallRule",
+    "Host",
     "Link",
     "LoadBalancer",
     "Machine",
@@ -427,6 +523,7 @@ __all__ = [
     "Reliability",
     "Service",
     "Site",
+    "Tables",
     "Versions",
     "Workload",
     "Zone",

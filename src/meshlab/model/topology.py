@@ -15,6 +15,7 @@ from meshlab.model.components import (
     Discovery,
     DrawnEdge,
     Firewall,
+    Host,
     Link,
     LoadBalancer,
     Machine,
@@ -25,6 +26,7 @@ from meshlab.model.components import (
     RaftGroup,
     Service,
     Site,
+    Tables,
     Versions,
     Workload,
     Zone,
@@ -85,6 +87,7 @@ class Topology:
     settings: ControlPlane = ControlPlane()
     left_out: tuple[str, ...] = ()
     origin: str = ""
+    tables: Tables = Tables()
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -105,8 +108,14 @@ class Topology:
         return iter(self.components)
 
     def of(self, cls: type[C]) -> tuple[C, ...]:
-        """Return the components of one class, in spec order."""
-        return tuple(component for component in self.components if isinstance(component, cls))
+        """Return the components of one kind, in spec order. Applications are a kind of their own."""
+        found = (component for component in self.components if isinstance(component, cls))
+        return tuple(one for one in found if cls is not Workload or not isinstance(one, Application))
+
+    @cached_property
+    def hosts(self) -> tuple[Host, ...]:
+        """The hypervisors."""
+        return self.of(Host)
 
     @cached_property
     def sites(self) -> tuple[Site, ...]:
@@ -164,7 +173,18 @@ class Topology:
 
     @cached_property
     def workloads(self) -> tuple[Workload, ...]:
-        return self.of(Workload)
+        """The workloads that have a profile. Provisioning deploys only these."""
+        return tuple(workload for workload in self.all_workloads if workload.role)
+
+    @cached_property
+    def applications(self) -> tuple[Workload, ...]:
+        """The workloads that have no profile."""
+        return tuple(workload for workload in self.all_workloads if not workload.role)
+
+    @cached_property
+    def all_workloads(self) -> tuple[Workload, ...]:
+        """Every workload, with or without a profile."""
+        return tuple(component for component in self.components if isinstance(component, Workload))
 
     @cached_property
     def overlay(self) -> Overlay | None:
@@ -196,11 +216,11 @@ class Topology:
         return component
 
     def machines_in(self, place: str) -> tuple[Machine, ...]:
-        """Return the machines in a site, zone or group. A machine name returns that machine."""
+        """Return the machines in a site, zone, host or group. A machine name returns that machine."""
         component = self[place]
         if isinstance(component, MachineGroup):
             return tuple(self.machine(name) for name in component.machines)
-        return tuple(m for m in self.machines if place in (m.name, m.zone, m.site))
+        return tuple(m for m in self.machines if place in (m.name, m.host, m.zone, m.site))
 
     def link_between(self, a: str, b: str) -> Link | None:
         """Return the most specific link between two machines, zones or sites, or None."""
@@ -244,7 +264,7 @@ class Topology:
         """
         gone = {name for name in names if self[name]}
         gone |= {z.name for z in self.zones if z.site in gone}
-        gone |= {m.name for m in self.machines if {m.zone, m.site} & gone}
+        gone |= {m.name for m in self.machines if {m.host, m.zone, m.site} & gone}
         gone |= {link.name for link in self.links if {link.a, link.b} & gone}
         kept: list[Component] = []
         for component in self.components:
@@ -295,6 +315,7 @@ class Topology:
                     yield component.name, "in", component.site
                 case Machine():
                     yield component.name, "in", component.place
+                    yield component.name, "runs-on", component.host
                 case Link():
                     yield component.a, "link", component.b
                     yield component.b, "link", component.a
@@ -305,10 +326,9 @@ class Topology:
                     yield from ((component.name, "needs", need) for need in component.needs)
                 case LoadBalancer():
                     yield from ((component.name, "leads-to", machine) for machine in component.targets)
-                case Application():
-                    yield from ((component.name, "runs-on", machine) for machine in component.machines)
                 case Workload():
                     yield from ((component.name, "runs-on", machine) for machine in component.machines)
+                    yield from ((component.name, "needs", need) for need in component.needs)
                     if component.group:
                         yield component.name, "needs", component.group
                 case Overlay():

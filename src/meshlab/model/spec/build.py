@@ -7,6 +7,7 @@ from dataclasses import fields
 from typing import Any
 
 from meshlab.model import components as c
+from meshlab.model.constraints import DisruptionBudget, PodAffinity, TopologySpread, Volume
 from meshlab.model.spec import schema as s
 from meshlab.model.topology import Topology
 
@@ -26,6 +27,7 @@ def topology(spec: s.Spec, origin: str = "") -> Topology:
         settings=c.ControlPlane(**spec.control_plane.model_dump()),
         left_out=spec.left_out,
         origin=origin,
+        tables=c.Tables(spec.prices, spec.growth, spec.requirements),
     )
 
 
@@ -40,10 +42,13 @@ def _components(spec: s.Spec) -> Iterator[c.Component]:
     for site in spec.sites:
         yield _make(c.Site, site)
         yield from (_make(c.Zone, zone, site=site.name) for zone in site.zones)
+    yield from (_make(c.Host, host) for host in spec.hosts)
     for machine in spec.machines:
         site_name = machine.site or zone_site[machine.zone or ""]
         disks = tuple(c.Disk(**dict(disk)) for disk in machine.disks)
-        yield _make(c.Machine, machine, site=site_name, zone=machine.zone or "", disks=disks)
+        yield _make(
+            c.Machine, machine, site=site_name, zone=machine.zone or "", host=machine.host or "", disks=disks
+        )
     for link in spec.links:
         a, b = link.between
         yield _make(c.Link, link, name=link.name or link_name(a, b), a=a, b=b)
@@ -63,15 +68,29 @@ def _components(spec: s.Spec) -> Iterator[c.Component]:
             lease=lease if group.lease is None else group.lease,
         )
     yield from (_make(c.Service, service) for service in spec.services)
-    for workload in spec.workloads:
-        yield _make(c.Workload, workload, group=workload.group or "")
-    yield from (_make(c.Application, application) for application in spec.applications)
+    yield from (_workload(c.Workload, w, group=w.group or "") for w in spec.workloads if w.role)
+    ordinary = (*(w for w in spec.workloads if not w.role), *spec.applications)
+    yield from (_workload(c.Application, w, role="", group="") for w in ordinary)
     yield from (_make(c.LoadBalancer, balancer) for balancer in spec.load_balancers)
     yield from (_make(c.MachineGroup, group) for group in spec.groups)
     for firewall in spec.firewalls:
         rules = tuple(c.FirewallRule(r.protocol, r.ports, r.sources, r.reason) for r in firewall.rules)
         egress = tuple(c.EgressRule(r.protocol, r.ports, r.destinations, r.reason) for r in firewall.egress)
         yield _make(c.Firewall, firewall, rules=rules, egress=egress)
+
+
+def _workload(cls: type[c.Workload], part: s.ApplicationSpec, **override: Any) -> Any:
+    budget = part.disruption_budget
+    return _make(
+        cls,
+        part,
+        affinity=tuple(PodAffinity(**dict(term)) for term in part.affinity),
+        anti_affinity=tuple(PodAffinity(**dict(term)) for term in part.anti_affinity),
+        spread=tuple(TopologySpread(**dict(term)) for term in part.spread),
+        extra_volumes=tuple(Volume(**dict(volume)) for volume in part.extra_volumes),
+        disruption_budget=DisruptionBudget(**dict(budget)) if budget else None,
+        **override,
+    )
 
 
 def link_name(a: str, b: str) -> str:

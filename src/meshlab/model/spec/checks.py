@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator
 
 from meshlab.model.errors import Problem
 from meshlab.model.near import near_names
-from meshlab.model.spec import meant
+from meshlab.model.spec import meant, workload_checks
 from meshlab.model.spec.build import link_name
 from meshlab.model.spec.doubt import Doubt
 from meshlab.model.spec.found import Found
@@ -54,6 +54,7 @@ def _parts(spec: Spec) -> Iterator[tuple[Path, Named, str]]:
         if part:
             yield (key,), part, key
     for key, parts in (
+        ("hosts", spec.hosts),
         ("raft-groups", spec.raft_groups),
         ("services", spec.services),
         ("workloads", spec.workloads),
@@ -76,6 +77,7 @@ def _named(spec: Spec) -> Iterator[tuple[Path, str, str]]:
 
 
 _OPTIONAL = {
+    "host": "hosts",
     "overlay": "overlay",
     "discovery": "discovery",
     "orchestrator": "orchestrator",
@@ -143,6 +145,7 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
     for i, machine in enumerate(spec.machines):
         yield from look(("machines", i, "site"), machine.site, "site")
         yield from look(("machines", i, "zone"), machine.zone, "zone")
+        yield from look(("machines", i, "host"), machine.host, "host")
     for i, link in enumerate(spec.links):
         for j, end in enumerate(link.between):
             yield from look(("links", i, "between", j), end, *places)
@@ -167,13 +170,13 @@ def references_are_known(spec: Spec) -> Iterator[Found]:
                 "orchestrator",
                 "workload",
             )
+    for path, pods in workload_checks.entries(spec):
+        for j, name in enumerate(pods.machines):
+            yield from look((*path, "machines", j), name, "machine")
+        for j, name in enumerate(pods.needs):
+            yield from look((*path, "needs", j), name, "workload", "application", "service", "raft-group")
     for i, workload in enumerate(spec.workloads):
-        for j, name in enumerate(workload.machines):
-            yield from look(("workloads", i, "machines", j), name, "machine")
         yield from look(("workloads", i, "group"), workload.group, "raft-group")
-    for i, application in enumerate(spec.applications):
-        for j, name in enumerate(application.machines):
-            yield from look(("applications", i, "machines", j), name, "machine")
     for i, balancer in enumerate(spec.load_balancers):
         for j, name in enumerate(balancer.targets):
             yield from look(("load-balancers", i, "targets", j), name, "machine")
@@ -281,10 +284,12 @@ def _overlap(a: str, b: str) -> bool:
 
 
 def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
-    """Two members of one raft group on one machine die together: the group is smaller than it looks."""
+    """A node runs one etcd member. Voters that are pods may share a node; the design review reports that."""
+    pods = Counter((w.group, machine) for w in spec.workloads for machine in w.machines)
+    voters = Counter((g.name, machine) for g in spec.raft_groups for machine in g.voters)
     for i, group in enumerate(spec.raft_groups):
         for machine, count in Counter(group.voters).items():
-            if count > 1:
+            if count > 1 and (group.engine == "etcd" or count != pods[group.name, machine]):
                 j = [k for k, voter in enumerate(group.voters) if voter == machine][1]
                 yield Found(
                     ("raft-groups", i, "voters", j),
@@ -292,7 +297,11 @@ def raft_members_are_apart(spec: Spec) -> Iterator[Found]:
                     "they would fail together; use separate machines",
                 )
     for i, workload in enumerate(spec.workloads):
-        repeated = [m for m, count in Counter(workload.machines).items() if count > 1]
+        repeated = [
+            m
+            for m, count in Counter(workload.machines).items()
+            if count > max(1, voters[workload.group or "", m])
+        ]
         if workload.group and repeated:
             j = [k for k, m in enumerate(workload.machines) if m == repeated[0]][1]
             yield Found(
@@ -339,7 +348,7 @@ def raft_times_are_legal(spec: Spec) -> Iterator[Found]:
 def replicas_have_machines(spec: Spec) -> Iterator[Found]:
     """As many machines as replicas: where each one's local volume is."""
     for i, workload in enumerate(spec.workloads):
-        if len(workload.machines) != workload.replicas:
+        if workload.role and len(workload.machines) != workload.replicas:
             yield Found(
                 ("workloads", i, "replicas" if workload.replicas != 1 else "machines"),
                 f"{workload.name} has {workload.replicas} replicas but {len(workload.machines)} machines",
@@ -352,6 +361,9 @@ def needs_are_acyclic(spec: Spec) -> Iterator[Found]:
     """What needs itself, by whatever way round, never starts."""
     needs: dict[str, tuple[str, ...]] = {s.name: s.needs for s in spec.services}
     paths: dict[str, Path] = {s.name: ("services", i, "needs") for i, s in enumerate(spec.services)}
+    for path, pods in workload_checks.entries(spec):
+        if pods.needs:
+            needs[pods.name], paths[pods.name] = pods.needs, (*path, "needs")
     reported: set[frozenset[str]] = set()
     for start in needs:
         cycle = _cycle(start, needs)
@@ -434,4 +446,5 @@ RULES: tuple[Callable[[Spec], Iterator[Found]], ...] = (
     places_are_linked,
     failures_are_whole,
     *meant.RULES,
+    *workload_checks.RULES,
 )

@@ -36,7 +36,7 @@ def compact_lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Itera
 
 
 def _entry(key: str, value: Any, indent: str, anchors: set[str]) -> Iterator[str]:
-    start = f"{indent}{key}:"
+    start = f"{indent}{_key(key)}:"
     inline = _inline(start, value, f"{indent}  ")
     entries = isinstance(value, list) and any(isinstance(item, dict) for item in value)
     if inline and not (entries and (len(inline) > 1 or not indent)):
@@ -123,8 +123,12 @@ def _new_anchor(item: dict[str, Any], anchors: set[str]) -> str:
 
 def _parts(value: dict[str, Any] | list[Any]) -> list[str]:
     if isinstance(value, dict):
-        return [f"{key}: {_flow(part)}" for key, part in value.items()]
+        return [f"{_key(key)}: {_flow(part)}" for key, part in value.items()]
     return [_flow(part) for part in value]
+
+
+def _key(key: str) -> str:
+    return key if key == "<<" else _flow(key)
 
 
 def _flow(value: Any) -> str:

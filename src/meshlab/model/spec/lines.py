@@ -18,10 +18,10 @@ def lines(data: Mapping[str, Any], comments: Mapping[str, str]) -> Iterator[str]
         if key in comments:
             yield from comment(comments[key])
         if isinstance(value, dict | list) and value:
-            yield f"{key}:"
+            yield f"{scalar(key)}:"
             yield from (f"  {line}" for line in _block(value))
         else:
-            yield f"{key}: {scalar(value)}"
+            yield f"{scalar(key)}: {scalar(value)}"
 
 
 def comment(text: str) -> Iterator[str]:
@@ -45,7 +45,8 @@ def _block(value: dict[str, Any] | list[Any]) -> Iterator[str]:
 def _gaps(part: Mapping[str, Any]) -> dict[str, str]:
     """What to say at each field; a gap of the name, or of a field that is not written, stands at `gaps`."""
     said: dict[str, list[str]] = {}
-    for gap in part.get("gaps", ()):
+    gaps = part.get("gaps")
+    for gap in gaps if isinstance(gaps, list | tuple) else ():
         field, _, why = gap.partition(": ")
         key, told = (field, why or "assumed") if field in part and field != "name" else ("gaps", gap)
         said.setdefault(key, []).append(f"gap: {told}")

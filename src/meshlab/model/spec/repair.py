@@ -116,7 +116,7 @@ class Repair:
     def _neutral(self, path: Path) -> Any:
         key = str(path[-1])
         if key == "role":
-            return "worker" if path[0] == "machines" else "solana"
+            return "worker"
         if key == "between":
             return [self._name(), self._name()]
         if key == "machines":
@@ -225,6 +225,7 @@ def _where(path: Path) -> str:
 
 
 _PLURALS = (
+    "hosts",
     "raft-groups",
     "services",
     "workloads",

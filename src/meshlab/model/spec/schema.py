@@ -4,11 +4,26 @@ from __future__ import annotations
 
 from typing import Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, StringConstraints
+from pydantic import BaseModel, ConfigDict, Field, StringConstraints, model_validator
 
-from meshlab.model.components import Reliability
+from meshlab.model.components import Controller, Medium, Reliability
 from meshlab.model.distribution import Distribution
+from meshlab.model.spec.scheduling_values import (
+    Cores,
+    HostPort,
+    LabelKey,
+    LabelMap,
+    PodCount,
+    Resources,
+    Selector,
+    Table,
+    Taint,
+    Toleration,
+)
 from meshlab.model.spec.values import Address, Duration, Frequency, Ports, Prefix, Rate, Share, Size, Spread
+
+MAX_PODS = 150_000
+"""The number of pods that Kubernetes supports in one cluster."""
 
 Name = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=63)]
 
@@ -64,12 +79,20 @@ class SiteSpec(Named):
 class DiskSpec(Part):
     name: Name = Field(description="Device name, such as nvme0n1.")
     size: Size = Field(description="Capacity, such as 100GiB.")
-    medium: Literal["nvme", "ssd", "gp3", "io2"] = Field("nvme", description="Disk or EBS volume type.")
+    medium: Medium = Field("nvme", description="Disk or EBS volume type.")
     system: bool = Field(False, description="Talos is installed on this disk.")
     endurance: Size = Field(0.0, description="Rated lifetime writes (TBW), such as 14PB; 0: unknown.")
     iops: int = Field(0, ge=0, description="Provisioned IOPS; 0: the medium's default.")
     throughput: Size = Field(0.0, description="Provisioned bytes per second, such as 125MiB; 0: default.")
     fsync: Spread = Field(Distribution.lognormal(0.0007, 0.33), description="Duration of one fsync.")
+
+
+class HostSpec(Named):
+    cores: int = Field(0, ge=0, description="CPU cores.")
+    memory: Size = Field(0.0, description="RAM, such as 128GiB.")
+    monthly_cost: float | None = Field(
+        None, ge=0, le=1e9, description="USD per month, including its machines."
+    )
 
 
 class MachineSpec(Named):
@@ -90,6 +113,22 @@ class MachineSpec(Named):
         (), description="Kernel parameters, such as vm.max_map_count=1000000."
     )
     boot: Spread = Field(Distribution.lognormal(90.0, 0.35), description="Boot duration.")
+    host: Name | None = Field(None, description="Hypervisor that runs this machine.")
+    labels: LabelMap = Field((), description="Node labels, in addition to the well-known ones.")
+    taints: tuple[Taint, ...] = Field((), description="Taints, such as dedicated=db:NoSchedule.")
+    unschedulable: bool = Field(False, description="The node is cordoned.")
+    reserved_cores: Cores | None = Field(
+        None, description="CPU that is not allocatable; default: as in Talos."
+    )
+    reserved_memory: Size | None = Field(
+        None, description="RAM that is not allocatable; default: as in Talos."
+    )
+    ephemeral_storage: Size = Field(0.0, description="Allocatable amount; default: from the system disk.")
+    extended_resources: Resources = Field((), description="Allocatable amounts, such as {nvidia.com/gpu: 2}.")
+    max_pods: int = Field(110, ge=0, le=MAX_PODS, description="The kubelet's pod limit.")
+    monthly_cost: float | None = Field(
+        None, ge=0, le=1e9, description="USD per month; overrides the price table."
+    )
 
 
 class LinkSpec(Named):
@@ -159,12 +198,82 @@ class ServiceSpec(Named):
     needs: tuple[Name, ...] = Field((), description="Components that the service depends on.")
 
 
-class WorkloadSpec(Named):
-    role: Literal["vault", "solana", "ethereum", "tron"] = Field(description="Type of workload.")
-    machines: tuple[Name, ...] = Field(min_length=1, description="One machine per replica, in order.")
-    replicas: int = Field(1, ge=1, description="Number of pods.")
+class TopologyTerm(Part):
+    """A constraint over topology domains. A bare name, such as `zone`, is short for `{topology: zone}`."""
+
+    topology: LabelKey = Field(description="`node`, `host`, `zone`, `site` or a node label.")
+    selector: Selector = Field("", description="Pods to count; default: this workload's.")
+    required: bool = Field(True, description="If false, only a preference.")
+
+    @model_validator(mode="before")
+    @classmethod
+    def _expand(cls, value: Any) -> Any:
+        return {"topology": value} if isinstance(value, str) else value
+
+    model_config = ConfigDict(json_schema_extra={"type": ["object", "string"]})
+
+
+class AffinitySpec(TopologyTerm):
+    namespaces: tuple[str, ...] = Field((), description="Default: the workload's; `*`: all.")
+
+
+class SpreadSpec(TopologyTerm):
+    max_skew: int = Field(1, ge=1, le=MAX_PODS, description="Largest difference in pods between domains.")
+    min_domains: int = Field(1, ge=1, description="Minimum number of eligible domains.")
+    honor_node_affinity: bool = Field(True, description="`nodeAffinityPolicy: Honor`.")
+    honor_taints: bool = Field(False, description="`nodeTaintsPolicy: Honor`.")
+
+
+class DisruptionBudgetSpec(Part):
+    min_available: PodCount | None = Field(None, description="Pods that must stay ready, such as 2 or 50%.")
+    max_unavailable: PodCount | None = Field(None, description="Pods that may be unavailable.")
+
+
+class VolumeSpec(Part):
+    name: Name = Field(description="Volume name.")
+    size: Size = Field(0.0, description="Size, such as 10GiB.")
+    type: Literal["local", "zonal", "network"] = Field("local", description="Where it can be attached.")
+    shared: bool = Field(False, description="One volume for all pods.")
+
+
+class ApplicationSpec(Named):
+    machines: tuple[Name, ...] = Field(
+        (), description="Where the pods run now, in turn; if omitted, they are scheduled."
+    )
+    replicas: int = Field(1, ge=0, le=MAX_PODS, description="Number of pods.")
+    unscheduled: int = Field(0, ge=0, description="Replicas that are not on `machines` yet.")
+    controller: Controller = Field("deployment", description="What creates the pods.")
+    image: str = Field("", description="Container image.")
+    cores: Cores = Field(0.0, description="CPU request per pod, such as 2 or 500m.")
+    memory: Size = Field(0.0, description="Memory request per pod, such as 1GiB.")
+    ephemeral_storage: Size = Field(0.0, description="Ephemeral storage request per pod.")
+    extended_resources: Resources = Field((), description="Other requests, such as {nvidia.com/gpu: 1}.")
     storage: Size = Field(0.0, description="Data volume size per pod, such as 2TiB.")
-    volume: Literal["local", "network"] = Field("local", description="Type of data volume.")
+    volume: Literal["local", "zonal", "network"] = Field("local", description="Type of data volume.")
+    extra_volumes: tuple[VolumeSpec, ...] = Field((), description="Other persistent volumes.")
+    namespace: Name = Field("default", description="Kubernetes namespace.")
+    labels: LabelMap = Field((), description="Pod labels; default: {app: NAME}.")
+    node_selector: Selector = Field("", description="Required node labels, such as disk=ssd.")
+    node_affinity: tuple[Selector, ...] = Field((), description="Node selectors, one of which must match.")
+    tolerations: tuple[Toleration, ...] = Field((), description="Each key[=value][:effect]; `*`: all taints.")
+    affinity: tuple[AffinitySpec, ...] = Field((), description="Pod affinity.")
+    anti_affinity: tuple[AffinitySpec, ...] = Field((), description="Pod anti-affinity, such as [node].")
+    spread: tuple[SpreadSpec, ...] = Field((), description="Topology spread constraints, such as [zone].")
+    host_ports: tuple[HostPort, ...] = Field((), description="Host ports, such as 443 or 53/udp.")
+    priority: int = Field(0, ge=-(2**31), lt=2**31, description="Pod priority.")
+    preempts: bool = Field(True, description="May preempt pods of lower priority.")
+    disruption_budget: DisruptionBudgetSpec | None = Field(None, description="PodDisruptionBudget.")
+    needs: tuple[Name, ...] = Field((), description="Workloads and services that it depends on.")
+    min_ready: int = Field(1, ge=1, description="Pods that must run for it to be available.")
+    eviction_delay: Duration = Field(300.0, description="How long a pod tolerates an unreachable node.")
+    startup: Duration = Field(0.0, description="Time from scheduling to readiness; 0: unspecified.")
+    grace_period: Duration = Field(0.0, description="Termination grace period, such as 5m; 0: unspecified.")
+
+
+class WorkloadSpec(ApplicationSpec):
+    role: Literal["vault", "solana", "ethereum", "tron"] | None = Field(
+        None, description="Profile; requires one entry in `machines` per replica."
+    )
     seal: Literal["shamir", "awskms", ""] = Field("", description="Vault seal type.")
     audit_devices: tuple[Literal["file", "syslog", "socket"], ...] = Field(
         (), description="Vault audit devices."
@@ -172,23 +281,10 @@ class WorkloadSpec(Named):
     audit_storage: Size = Field(0.0, description="Size of each Vault pod's volume for rotated audit logs.")
     snapshot_storage: Size = Field(0.0, description="Size of each Vault pod's volume for Raft snapshots.")
     snapshot_every: Duration = Field(0.0, description="Vault snapshot interval, 1m or more.")
-    grace_period: Duration = Field(0.0, description="Termination grace period, such as 5m; 0: unspecified.")
     group: Name | None = Field(None, description="Raft group that the pods form.")
-    image: str = Field("", description="Container image.")
     mode: Literal["full", "archive", "expiry", "lite", "validator", "rpc", ""] = Field(
         "", description="Blockchain node mode; determines its resource needs."
     )
-    cores: float = Field(0.0, ge=0, description="CPU cores per pod.")
-    memory: Size = Field(0.0, description="Memory per pod, such as 1GiB.")
-
-
-class ApplicationSpec(Named):
-    machines: tuple[Name, ...] = Field((), description="Machines that run the pods.")
-    replicas: int = Field(1, ge=1, description="Number of pods.")
-    storage: Size = Field(0.0, description="Storage per pod, such as 10GiB.")
-    image: str = Field("", description="Container image.")
-    cores: float = Field(0.0, ge=0, description="CPU cores per pod.")
-    memory: Size = Field(0.0, description="Memory per pod, such as 1GiB.")
 
 
 class LoadBalancerSpec(Named):
@@ -278,6 +374,7 @@ class Spec(Part):
     networks: NetworksSpec = Field(NetworksSpec(), description="Address ranges and API endpoint.")
     control_plane: ControlPlaneSpec = Field(ControlPlaneSpec(), description="Control-plane settings.")
     sites: tuple[SiteSpec, ...] = Field(min_length=1, description="Cloud regions and data centres.")
+    hosts: tuple[HostSpec, ...] = Field((), description="Hypervisors.")
     machines: tuple[MachineSpec, ...] = Field(min_length=1, description="Talos nodes.")
     links: tuple[LinkSpec, ...] = Field((), description="Network links between or within sites and zones.")
     overlay: OverlaySpec | None = Field(None, description="KubeSpan mesh.")
@@ -285,16 +382,19 @@ class Spec(Part):
     orchestrator: OrchestratorSpec | None = Field(None, description="Omni instance.")
     raft_groups: tuple[RaftGroupSpec, ...] = Field((), description="etcd and Vault Raft clusters.")
     services: tuple[ServiceSpec, ...] = Field((), description="Services whose availability is reported.")
-    workloads: tuple[WorkloadSpec, ...] = Field((), description="Vault and blockchain pods.")
-    applications: tuple[ApplicationSpec, ...] = Field(
-        (), description="Other pods; only resource use is modelled."
+    workloads: tuple[WorkloadSpec, ...] = Field(
+        (), description="Sets of pods. Provisioning deploys those with a `role`."
     )
+    applications: tuple[ApplicationSpec, ...] = Field((), description="Workloads without a `role`.")
     load_balancers: tuple[LoadBalancerSpec, ...] = Field((), description="Load balancers and virtual IPs.")
     groups: tuple[GroupSpec, ...] = Field((), description="Machine groups, such as Auto Scaling groups.")
     firewalls: tuple[FirewallSpec, ...] = Field((), description="Firewalls; on EC2, security groups.")
     drawn: tuple[DrawnEdgeSpec, ...] = Field(
         (), description="Imported diagram arrows, for the design review."
     )
+    prices: Table = Field((), description="Your prices: a CSV file or a list of rows.")
+    growth: Table = Field((), description="Your data sizes and growth rates, in the same forms.")
+    requirements: Table = Field((), description="Your resource requirements, in the same forms.")
     left_out: tuple[str, ...] = Field((), description="Items that an import skipped, with their locations.")
 
 

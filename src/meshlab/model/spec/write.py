@@ -16,6 +16,7 @@ from meshlab.model.units import UNITS, Dimension
 
 _SECTIONS: dict[type[c.Component], str] = {
     c.Site: "sites",
+    c.Host: "hosts",
     c.Machine: "machines",
     c.Link: "links",
     c.Overlay: "overlay",
@@ -49,6 +50,8 @@ _DURATIONS = {
     "grace_period",
     "snapshot_every",
     "backup_every",
+    "eviction_delay",
+    "startup",
 }
 
 
@@ -69,6 +72,9 @@ def document(topology: Topology) -> dict[str, Any]:
             data[section] = parts[0] if section in _SINGLE else parts
     if topology.drawn:
         data["drawn"] = [_part(edge) for edge in topology.drawn]
+    for key, table in vars(topology.tables).items():
+        if table:
+            data[key] = table if isinstance(table, str) else [dict(row) for row in table]
     if topology.left_out:
         data["left-out"] = list(topology.left_out)
     return data
@@ -200,12 +206,22 @@ def _value(name: str, given: Any) -> Any:
         return _distribution(given)
     if name in _DURATIONS:
         return _seconds(given)
-    if name in ("memory", "size", "endurance", "throughput", "quota") or name.endswith("storage"):
+    if name in ("memory", "reserved_memory", "size", "endurance", "throughput", "quota") or name.endswith(
+        "storage"
+    ):
         return _quantity(given, "size")
     if name in ("bandwidth", "network_rate"):
         return _quantity(given, "rate")
     if name == "ports":
         return given[0] if given[0] == given[1] else f"{given[0]}-{given[1]}"
+    if name == "labels":
+        return dict(given)
+    if name == "extended_resources":
+        return {key: int(amount) if amount == int(amount) else amount for key, amount in given}
+    if name == "disruption_budget":
+        return _part(given)
+    if name in ("affinity", "anti_affinity", "spread"):
+        return [term if len(term) > 1 else term["topology"] for term in map(_part, given)]
     if isinstance(given, tuple):
         return [_part(item) if hasattr(item, "__dataclass_fields__") else item for item in given]
     return given

@@ -1,0 +1,190 @@
+"""Scheduling constraints of a workload: label selectors, taints, affinity, topology spread and disruption budgets."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Literal, NamedTuple
+
+Labels = tuple[tuple[str, str], ...]
+"""Key and value pairs, sorted by key."""
+
+TOPOLOGY_KEYS = {
+    "node": "kubernetes.io/hostname",
+    "host": "meshlab.io/host",
+    "zone": "topology.kubernetes.io/zone",
+    "site": "topology.kubernetes.io/region",
+}
+"""The node label that each short topology name stands for."""
+EFFECTS = ("NoSchedule", "PreferNoSchedule", "NoExecute")
+
+_KEY, _VALUE = r"[A-Za-z0-9][\w./-]*", r"[\w.-]*"
+_REQUIREMENT = re.compile(
+    rf"!\s*(?P<absent>{_KEY})|(?P<key>{_KEY})(?:\s*(?P<sign>==|=|!=|>|<)\s*(?P<value>{_VALUE})"
+    r"|\s+(?P<set>in|notin)\s*\((?P<values>[\w.,\s-]*)\))?",
+    re.ASCII,
+)
+_TAINT = re.compile(rf"(\*|{_KEY})(?:=({_VALUE}))?(?::({'|'.join(EFFECTS)}))?", re.ASCII)
+_OPERATORS = {"=": "In", "==": "In", "in": "In", "!=": "NotIn", "notin": "NotIn", ">": "Gt", "<": "Lt"}
+_INTEGER = re.compile(r"-?\d{1,19}")
+_MAX_SELECTOR = 50_000
+
+
+@dataclass(frozen=True)
+class PodAffinity:
+    """A pod affinity or anti-affinity term.
+
+    `topology` is a node label or a key of `TOPOLOGY_KEYS`. An empty `selector` selects the workload's own pods and
+    ``*`` all pods. Empty `namespaces` means the workload's namespace, and ``*`` all namespaces.
+    """
+
+    topology: str
+    selector: str = ""
+    namespaces: tuple[str, ...] = ()
+    required: bool = True
+
+
+@dataclass(frozen=True)
+class TopologySpread:
+    """A topology spread constraint; `required` is ``DoNotSchedule``. See `PodAffinity` for the first two fields."""
+
+    topology: str
+    selector: str = ""
+    max_skew: int = 1
+    min_domains: int = 1
+    required: bool = True
+    honor_node_affinity: bool = True
+    honor_taints: bool = False
+
+
+@dataclass(frozen=True)
+class DisruptionBudget:
+    """A PodDisruptionBudget. One field is set, to a number of pods or a percentage such as ``"50%"``."""
+
+    min_available: int | str | None = None
+    max_unavailable: int | str | None = None
+
+    def allowed(self, replicas: int, healthy: int | None = None) -> int:
+        """Return how many pods may be evicted while `healthy` (default: all) of `replicas` are ready.
+
+        Examples
+        --------
+        >>> DisruptionBudget(min_available="50%").allowed(3)
+        1
+        """
+
+        def pods(value: int | str) -> int:
+            return value if isinstance(value, int) else -(-int(value.rstrip("%")) * replicas // 100)
+
+        if self.max_unavailable is None:
+            desired = pods(self.min_available or 0)
+        else:
+            desired = max(0, replicas - pods(self.max_unavailable))
+        return max(0, (replicas if healthy is None else healthy) - desired)
+
+
+@dataclass(frozen=True)
+class Volume:
+    """A persistent volume of `size` bytes: one per pod, or one for all pods if `shared`.
+
+    A ``local`` volume ties its pod to a node and a ``zonal`` one to a zone; a ``network`` volume attaches anywhere.
+    """
+
+    name: str
+    size: float = 0.0
+    type: Literal["local", "zonal", "network"] = "local"
+    shared: bool = False
+
+
+class Requirement(NamedTuple):
+    """One requirement of a label selector, with the operator names of the Kubernetes API."""
+
+    key: str
+    operator: str
+    values: tuple[str, ...] = ()
+
+    def matches(self, labels: Mapping[str, str]) -> bool:
+        """Return whether the labels satisfy this requirement."""
+        value = labels.get(self.key)
+        if self.operator in ("In", "NotIn"):
+            return (value in self.values) == (self.operator == "In")
+        if self.operator in ("Exists", "DoesNotExist"):
+            return (value is not None) == (self.operator == "Exists")
+        if value is None or not _INTEGER.fullmatch(value):
+            return False
+        return int(value) > int(self.values[0]) if self.operator == "Gt" else int(value) < int(self.values[0])
+
+
+@lru_cache(maxsize=8192)
+def parse_selector(text: str) -> tuple[Requirement, ...]:
+    """Parse a selector in the syntax of ``kubectl --selector``; raise ValueError if it is invalid."""
+    if text.strip() in ("", "*"):
+        return ()
+    if len(text) > _MAX_SELECTOR:
+        raise ValueError(f"a label selector cannot exceed {_MAX_SELECTOR:,} characters")
+    found = []
+    for part in re.findall(r"(?:^|,)((?:[^,(]|\([^)]*\)?)*)", text):
+        match = _REQUIREMENT.fullmatch(part.strip())
+        if not match or (match["sign"] in ("<", ">") and not _INTEGER.fullmatch(match["value"])):
+            raise ValueError(
+                f"{text[:80]!r} is not a label selector such as 'disk=ssd, tier in (a, b), !spot'"
+            )
+        if operator := match["sign"] or match["set"]:
+            values = (match["value"] or match["values"] or "").split(",")
+            found.append(Requirement(match["key"], _OPERATORS[operator], tuple(v.strip() for v in values)))
+        else:
+            found.append(
+                Requirement(match["key"] or match["absent"], "Exists" if match["key"] else "DoesNotExist")
+            )
+    return tuple(found)
+
+
+def selects(selector: str, labels: Mapping[str, str]) -> bool:
+    """Return whether labels match a selector.
+
+    Examples
+    --------
+    >>> selects("tier in (web, api), !spot", {"tier": "web"})
+    True
+    """
+    return all(requirement.matches(labels) for requirement in parse_selector(selector))
+
+
+def selector_text(selector: Mapping[str, Any]) -> str:
+    """Convert a Kubernetes LabelSelector or NodeSelectorTerm to text; raise ValueError for an unknown operator."""
+    forms = {
+        "In": "{} in ({})",
+        "NotIn": "{} notin ({})",
+        "Exists": "{}",
+        "DoesNotExist": "!{}",
+        "Gt": "{}>{}",
+        "Lt": "{}<{}",
+    }
+    parts = [f"{key}={value}" for key, value in sorted((selector.get("matchLabels") or {}).items())]
+    for one in (*(selector.get("matchExpressions") or ()), *(selector.get("matchFields") or ())):
+        if one.get("operator") not in forms:
+            raise ValueError(f"unknown selector operator {one.get('operator')!r}")
+        parts.append(
+            forms[one["operator"]].format(one.get("key", ""), ", ".join(map(str, one.get("values") or ())))
+        )
+    return ", ".join(parts) or "*"
+
+
+@lru_cache(maxsize=1024)
+def parse_taint(text: str) -> tuple[str, str | None, str]:
+    """Split a taint or toleration, ``key[=value][:effect]``; raise ValueError if it is invalid."""
+    match = _TAINT.fullmatch(text)
+    if not match:
+        raise ValueError(f"{text[:80]!r} is not of the form key=value:effect (effects: {', '.join(EFFECTS)})")
+    return match[1], match[2], match[3] or ""
+
+
+def tolerates(tolerations: Iterable[str], taint: str) -> bool:
+    """Return whether a toleration matches the taint. An omitted value or effect, or the key ``*``, matches any."""
+    key, value, effect = parse_taint(taint)
+    return any(
+        k in ("*", key) and v in (None, value or "") and e in ("", effect)
+        for k, v, e in map(parse_taint, tolerations)
+    )

@@ -1,0 +1,117 @@
+"""Spec values for scheduling: CPU quantities, labels, selectors, taints, host ports and pod counts."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from typing import Annotated, Any
+
+from pydantic import BeforeValidator, WithJsonSchema
+
+from meshlab.model.constraints import Labels, parse_selector, parse_taint
+from meshlab.model.units import quantity
+
+_KEY = re.compile(r"[A-Za-z0-9][\w./-]{0,316}", re.ASCII)
+_OWN_KEYS = {"cpu": "cores", "memory": "memory", "ephemeral-storage": "ephemeral-storage", "pods": "max-pods"}
+
+
+def _value(
+    convert: Callable[[Any], Any], description: str, *types: str
+) -> tuple[BeforeValidator, WithJsonSchema]:
+    return BeforeValidator(convert), WithJsonSchema({"type": list(types), "description": description})
+
+
+def _amount(value: Any) -> float:
+    try:
+        number = float(quantity(str(value)))
+    except (ValueError, TypeError):
+        number = -1.0
+    if not 0 <= number <= 2.0**60:
+        raise ValueError(f"expected a non-negative quantity such as 2, 0.5 or 500m, got {str(value)[:80]!r}")
+    return number
+
+
+def _key(value: Any) -> str:
+    if not isinstance(value, str) or not _KEY.fullmatch(value):
+        raise ValueError(f"{str(value)[:80]!r} is not a valid label key")
+    return value
+
+
+def _labels(value: Any) -> Labels:
+    if not isinstance(value, dict):
+        raise ValueError("expected a mapping such as {disk: ssd}")
+    found = {}
+    for key, item in value.items():
+        text = str(item).lower() if isinstance(item, bool) else "" if item is None else str(item)
+        if not re.fullmatch(r"[\w.-]{0,253}", text, re.ASCII):
+            raise ValueError(f"{text[:80]!r} is not a valid label value")
+        found[_key(key)] = text
+    return tuple(sorted(found.items()))
+
+
+def _resources(value: Any) -> tuple[tuple[str, float], ...]:
+    if not isinstance(value, dict):
+        raise ValueError("expected a mapping such as {nvidia.com/gpu: 1}")
+    for key in value:
+        if key in _OWN_KEYS or key in _OWN_KEYS.values():
+            raise ValueError(f"{key} is not an extended resource; use the `{_OWN_KEYS.get(key, key)}` key")
+    return tuple(sorted((_key(key), _amount(item)) for key, item in value.items()))
+
+
+def _selector(value: Any) -> str:
+    if isinstance(value, dict):
+        return ", ".join(f"{key}={item}" for key, item in _labels(value))
+    if not isinstance(value, str):
+        raise ValueError("expected a label selector such as disk=ssd")
+    parse_selector(value)
+    return value
+
+
+def _toleration(value: Any) -> str:
+    parse_taint(str(value))
+    return str(value)
+
+
+def _taint(value: Any) -> str:
+    key, _, effect = parse_taint(str(value))
+    if key == "*" or not effect:
+        raise ValueError(f"the taint {value!r} needs a key and an effect, such as dedicated=db:NoSchedule")
+    return str(value)
+
+
+def _host_port(value: Any) -> str:
+    match = re.fullmatch(r"(?:[0-9a-f.:]+:)?(\d{1,5})(?:/(?:tcp|udp|sctp))?", str(value).lower(), re.ASCII)
+    if not match or not 0 < int(match[1]) < 65536:
+        raise ValueError(f"{str(value)[:80]!r} is not a host port such as 443, 53/udp or 10.0.0.1:80")
+    return match[0]
+
+
+def _pod_count(value: Any) -> int | str:
+    if not re.fullmatch(r"\d{1,9}|(?:100|\d\d?)%", text := str(value), re.ASCII):
+        raise ValueError(f"expected a number of pods or a percentage such as 50%, got {text[:80]!r}")
+    return text if text.endswith("%") else int(text)
+
+
+def _table(value: Any) -> str | tuple[Labels, ...]:
+    if isinstance(value, str):
+        return value
+    if not isinstance(value, list | tuple) or not all(
+        isinstance(row, dict) and not any(isinstance(cell, dict | list) for cell in row.values())
+        for row in value
+    ):
+        raise ValueError("expected a file name or a list of rows, each a mapping from column to value")
+    return tuple(tuple((str(k), "" if v is None else str(v)) for k, v in row.items()) for row in value)
+
+
+Cores = Annotated[float, *_value(_amount, "CPU cores, for example 2 or 500m", "number", "string")]
+LabelKey = Annotated[str, *_value(_key, "a label key", "string")]
+LabelMap = Annotated[Labels, *_value(_labels, "labels by key", "object")]
+Resources = Annotated[tuple[tuple[str, float], ...], *_value(_resources, "quantities by name", "object")]
+Selector = Annotated[str, *_value(_selector, "a label selector", "string", "object")]
+Taint = Annotated[str, *_value(_taint, "key=value:effect", "string")]
+Toleration = Annotated[str, *_value(_toleration, "key[=value][:effect]", "string")]
+HostPort = Annotated[str, *_value(_host_port, "a port such as 443 or 53/udp", "integer", "string")]
+PodCount = Annotated[int | str, *_value(_pod_count, "a number of pods or a percentage", "integer", "string")]
+Table = Annotated[
+    str | tuple[Labels, ...], *_value(_table, "a CSV file or a list of rows", "string", "array")
+]
