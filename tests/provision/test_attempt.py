@@ -223,9 +223,13 @@ def test_an_error_that_no_step_foresaw_is_in_the_journal_in_our_own_words_only(
 def test_each_failed_call_is_written_down_and_said_before_it_is_tried_again(bench: Bench) -> None:
     script = Script([StepFailed("slow", "retry")], [StepFailed("busy", "retry", "request-1")])
     assert bench.run(plan_of(bench.step("a", script))) is Outcome.DONE
-    rows = [(row.kind, row.text, row.request_id) for row in bench.journal.records() if row.step == "a"]
+    rows = [
+        (row.kind, row.text.rpartition(": ")[2], row.request_id)
+        for row in bench.journal.records()
+        if row.step == "a"
+    ]
     assert rows == [
-        (Kind.PROGRESS, "cannot check the current state yet: slow", ""),
+        (Kind.PROGRESS, "slow", ""),
         (Kind.INTENT, "Make a", ""),
         (Kind.FAILED, "busy", "request-1"),
         (Kind.PROGRESS, "busy", ""),

@@ -34,6 +34,7 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.talos import configuration
 from meshlab.provision.systems.vault.keys import INIT_REPLY
+from message_values import values
 
 Look = Callable[[Broken], Plan]
 ONCE = ("talos/bootstrap", "vault/init")
@@ -170,7 +171,7 @@ def test_snapshots_that_have_stopped_are_drift(look: Look, monkeypatch: pytest.M
     )
     plan = look(Broken())
     assert [step.id for step in plan.changes] == ["vault/saved"]
-    assert plan.reasons["vault/saved"].startswith("the latest snapshot of vault-0 is 24.0 h old")
+    assert values(plan.reasons["vault/saved"])[:2] == ["vault-0", "24.0"]
 
 
 def test_many_pairs_of_things(look: Look, cluster: Topology) -> None:

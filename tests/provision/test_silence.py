@@ -109,10 +109,10 @@ def test_secrets_are_compared_and_never_shown() -> None:
 def test_a_document_more_or_less_is_named_and_what_the_plan_does_not_set_is_not_shown() -> None:
     wanted = CONFIG.format(token="t", key="k") + "---\nkind: HostnameConfig\nhostname: worker-1\n"
     live = CONFIG.format(token="t", key="k").replace("type: worker", "type: worker, env: {PASS: canary}")
-    assert list(map(str, config_drift(text(wanted), text(live)))) == [
-        "config document HostnameConfig is missing",
-        "machine.env is set, but is not in the plan",
-    ]
+    missing, extra = config_drift(text(wanted), text(live))
+    assert (missing.place, missing.there) == ("document HostnameConfig", None)
+    assert (extra.place, extra.wanted) == ("machine.env", None)
+    assert "canary" not in f"{extra} {extra!r}"
 
 
 def test_silence_is_its_own_outcome_of_a_look() -> None:

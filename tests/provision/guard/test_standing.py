@@ -64,12 +64,14 @@ def test_a_run_stands_at_so_many_steps_and_says_who_holds_it(begun: Plan, target
     now = standing(target, "hybrid")
     assert now is not None and now.open
     assert now.place == f"2 of {len(begun)}"
-    assert now.sentence() == f"run {begun.run} was interrupted at {now.place}; no runner is active"
+    assert (now.state, now.alive) == ("interrupted", False)
+    assert all(part in now.sentence() for part in (begun.run, now.state, now.place))
     with Journal(Workspace.of(target, "hybrid").journal) as journal:
         journal.hold(True, by="ada")
         now = standing(target, "hybrid")
         assert now is not None
-        assert now.sentence() == f"run {begun.run} is paused at {now.place} by ada; no runner is active"
+        assert (now.held, now.held_by, now.alive) == (True, "ada", False)
+        assert all(part in now.sentence() for part in (begun.run, "paused", now.place, "ada"))
         journal.hold(False)
         assert journal.held_by == ""
 

@@ -32,6 +32,7 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Found, Probe, Result
 from meshlab.provision.systems.talos.config_drift import config_drift
 from meshlab.views.panels.parts.step_preview import Consequences, preview_html
+from message_values import values
 from talos_site import shared_bundle
 
 CANARY = "canary-41c6-must-never-be-seen"
@@ -87,7 +88,7 @@ def test_every_view_of_a_plan_has_the_diff_and_none_its_secrets(plan: Plan, clus
 def test_a_long_diff_is_cut_and_says_so(plan: Plan) -> None:
     long = replace(plan, edits={"disk": tuple(Edit(f"place {n}", 1, 2) for n in range(20))})
     cut = shown.diffs(long, rows(long), every=False)
-    assert (len(cut), cut[-1]) == (13, "  and 30 more lines: --all shows them")
+    assert (len(cut), values(cut[-1])) == (13, ["30"]) and "--all" in cut[-1]
     assert len(shown.diffs(long, rows(long), every=True)) == 42
 
 

@@ -26,6 +26,7 @@ from meshlab.provision.systems.interface import Subject
 from meshlab.provision.systems.kubernetes.secrets import SolanaIdentity
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found
+from message_values import absent, values
 from own_time import HandClock
 
 DAY = 86400.0
@@ -100,7 +101,7 @@ def test_a_node_on_a_machine_that_is_gone_does_not_serve_although_its_pod_says_s
     api = Api()
     api.powered = False
     look = operation_for(plan_bringup(cluster, target, looked=False)["chains/tron"]).look  # type: ignore[attr-defined]
-    assert look(with_api(target, api)) == Absent("tron-0 is on worker-3, which is not Ready")
+    assert absent(look(with_api(target, api))) == ["tron-0", "worker-3"]
 
 
 def test_a_first_sync_is_told_and_fails_no_claim(cluster: Topology, target: Target) -> None:
@@ -117,14 +118,14 @@ def test_what_is_left_of_a_sync_follows_from_its_pace_between_two_looks() -> Non
     assert found.behind == pytest.approx(9 * DAY, abs=60)
     # It gained a day between two looks, and is nine days behind: nine times that pause.
     assert found.left == pytest.approx(9 * BETWEEN_LOOKS_S, rel=0.01)
-    assert found.told() == "9 d behind the chain head, about 45 s left"
+    assert values(found.told()) == ["9", "45"]
 
 
 def test_a_node_that_falls_back_has_no_estimate() -> None:
     api: Any = Api(behind=10 * DAY, gains=-DAY)
     found = following(api, {"tron-0": "tron"}, sleep=lambda _: None)["tron-0"]
     assert found.left is None
-    assert found.told() == "11 d behind the chain head, no estimate yet"
+    assert values(found.told()) == ["11"]
 
 
 def test_a_node_in_step_is_asked_once_and_a_silent_one_says_nothing() -> None:

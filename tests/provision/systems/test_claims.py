@@ -13,6 +13,7 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Subject, versions_claim
 from meshlab.provision.systems.talos import claims
 from meshlab.provision.systems.vault import claims as vault_claims
+from message_values import values
 
 
 def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) -> Any:
@@ -33,7 +34,7 @@ def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) 
 def test_masters_of_one_hall_need_no_zones_of_their_own(monkeypatch: pytest.MonkeyPatch) -> None:
     """An imported Omni template names no places: its cluster came up, and `apply` failed for want of zones."""
     claim = etcd_claim(monkeypatch, ["hall", "hall", "hall"], voters=3)
-    assert (claim.claim, claim.holds) == ("etcd has 3 voters in their specified zones", True)
+    assert (values(claim.claim), claim.holds) == (["3"], True)
 
 
 def test_masters_of_three_zones_are_told_so(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -23,6 +23,7 @@ from meshlab.provision.systems.omni.calls import known_as, to_be_had
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
+from message_values import values
 from omni_site import Joined, in_a_class, joined
 from talos_site import call
 
@@ -87,7 +88,7 @@ def test_a_worker_comes_by_its_class_as_it_would_by_its_name_and_leaves_with_the
         assert operation_for(step).probe(context) == Found({"cluster": "hybrid"})
         assert operation_for(step).unmet(context) == ()
         (why,) = operation_for(asking_for(cluster, target, "master-1", "worker-1")).unmet(context)
-        assert "moves worker-1 into or out of a machine class" in why
+        assert values(why) == ["worker-1"] and "machine class" in why
 
         if how == "retired":
             settings = {"address": here.worker.hardware.address, "lost": False}

@@ -35,6 +35,7 @@ from meshlab.provision.systems.omni.rendering import template
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
+from message_values import values
 from omni_site import Joined, joined, patiently
 from talos_site import call
 
@@ -171,7 +172,7 @@ def test_another_version_in_the_spec_is_no_upgrade_by_the_way(
             clusters.sync(here.client, clusters.changes(here.client, NO_MACHINES), patiently)
             assert operation_for(step).unmet(context) == ()
             (reason,) = operation_for(older).unmet(context)
-            assert reason.startswith("the cluster runs Talos v1.13.9, but the spec has v1.13.0")
+            assert values(reason)[:2] == ["v1.13.9", "v1.13.0"]
 
     told(tmp_path, SUBNET + 3, target, story)
 

@@ -29,6 +29,7 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed, Unreachable
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.calls import peer_hosts
+from message_values import values
 from one_master import SUBNET, looked, moved, told
 from own_time import PATIENCE_S
 from talos_site import Cluster, call, shared_bundle
@@ -61,7 +62,7 @@ def test_another_version_in_the_spec_upgrades_nobody_by_the_way(
         newer = {**step.settings["cluster"], "kubernetes_version": "v1.36.9"}
         changed = Step.from_dict(step.to_dict() | {"settings": {**step.settings, "cluster": newer}})
         (reason,) = await call(operation_for(changed).unmet, context)
-        assert reason.startswith("the node runs Kubernetes v1.36.3, but the spec has v1.36.9")
+        assert values(reason)[:2] == ["v1.36.3", "v1.36.9"]
         assert "--upgrade kubernetes" in reason
 
     told(tmp_path, target, configure, story)
@@ -185,7 +186,7 @@ def test_a_changed_configuration_differs_until_it_is_applied_again(
         documents[0]["cluster"]["etcd"]["extraArgs"] = {"heartbeat-interval": "200"}
         await call(client.apply_configuration, Secret(yaml_text.dump_all(documents), name="changed"))
         probe = await looked(step, context, Found, lambda found: found.differs)
-        assert probe.reason.endswith("machine.sysctls is set, but is not in the plan")
+        assert (probe.differs[-1].place, probe.differs[-1].wanted) == ("machine.sysctls", None)
         done = await call(operation_for(step).perform, context)
         assert "--reboot" in done["said"]
         assert (await looked(step, context, Found)).differs == ()

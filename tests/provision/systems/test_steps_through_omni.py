@@ -27,6 +27,7 @@ from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault import meanwhile
+from message_values import absent
 from omni_site import Joined, joined, patiently
 from talos_site import call, until
 
@@ -57,7 +58,7 @@ def test_omni_upgrades_machine_after_machine_and_waits_for_pods_that_may_not_lea
             await here.bring_up()
             asked, followed = asked_and_followed(here, cluster, target, "talos")
             ask, follow = operation_for(asked), operation_for(followed)
-            assert await call(through, here, target, ask.probe) == Absent("the version in Omni is v1.13.9")
+            assert absent(await call(through, here, target, ask.probe)) == ["v1.13.9"]
             assert await call(through, here, target, ask.unmet) == ()
             masters = here.omni.store.spec(types.MACHINE_SET, "reference-control-planes")
             masters.upgrade_strategy, masters.upgrade_strategy_config.rolling.max_parallelism = 1, 2

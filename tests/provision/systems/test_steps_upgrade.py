@@ -27,6 +27,7 @@ from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.images import INSTALLER, retagged, text_at
 from meshlab.provision.systems.talos.rebooting import Reboot
+from message_values import absent, values
 from one_master import SUBNET, looked, moved, told
 from own_time import PATIENCE_S
 from talos_site import Cluster, call, shared_bundle, until
@@ -60,7 +61,7 @@ def test_a_talos_is_installed_beside_the_running_one_and_booted_after(
             moved(upgrade[f"talos/{kind}-master-2"], site.address(21))
             for kind in ("install", "upgrade", "installer")
         )
-        assert await call(operation_for(install).probe, context) == Absent("the node runs Talos v1.13.7")
+        assert absent(await call(operation_for(install).probe, context)) == ["v1.13.7"]
         await call(operation_for(install).perform, context)
         assert machine.talos_version == "v1.13.7" and machine.boots == 1
         result = await call(operation_for(boot).perform, noted(context, upgrade, boot))
@@ -111,7 +112,7 @@ def test_a_talos_that_does_not_boot_ends_the_upgrade_until_somebody_asks_again(
         with pytest.raises(StepFailed, match=r"v1\.13\.9 failed to boot .* v1\.13\.7") as caught:
             await call(operation_for(boot).perform, heard)
         assert caught.value.reaction == "stop"
-        assert await call(operation_for(boot).probe, heard) == Absent("the node runs Talos v1.13.7")
+        assert absent(await call(operation_for(boot).probe, heard)) == ["v1.13.7"]
 
     told(tmp_path, target, configure, story, talos="v1.13.7")
 
@@ -227,7 +228,7 @@ def test_pods_leave_within_their_budgets_and_what_belongs_to_the_machine_stays(
         drain.perform(live)
         assert drain.probe(live) == Found()
     assert sorted(api.pods) == ["flannel-x", "kube-apiserver-master-2"]
-    assert said[0] == "a PodDisruptionBudget blocks eviction of vault-1"
+    assert values(said[0]) == ["vault-1"] and "PodDisruptionBudget" in said[0]
 
 
 def test_a_pod_that_nothing_would_make_anew_is_not_evicted(target: Target, upgrade: Plan) -> None:

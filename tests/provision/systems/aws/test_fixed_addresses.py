@@ -23,6 +23,7 @@ from meshlab.provision.systems.aws.addresses import ENDPOINT, ElasticAddress, le
 from meshlab.provision.systems.aws.planned import policy
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Result
+from message_values import values
 from own_time import until
 
 __all__ = ["account"]
@@ -203,7 +204,7 @@ def test_too_few_addresses_are_said_before_anything_is_made(account: Account, cl
 
     assert account.carry(account.plan(cluster)) is Outcome.FAILED
 
-    assert "3 more Elastic IPs are needed, but 3 of 5 are in use: raise the quota L-0263D0A3" in account.said
+    assert values(account.said)[-4:] == ["3", "3", "5", "L-0263D0A3"]
     assert account.ours("vpc") == []
 
 

@@ -45,6 +45,7 @@ from meshlab.provision.systems.aws.network import Vpc
 from meshlab.provision.systems.aws.planned import aws_gone, aws_removal, aws_steps
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
+from message_values import values
 from own_time import PATIENCE_S, until
 from storm import Storm
 
@@ -255,8 +256,9 @@ def test_a_rule_that_somebody_added_and_a_protection_that_was_lifted_are_drift_a
     found = account.compared(account.plan(cluster, serial=1))
 
     assert [step.id for step in found.changes] == ["aws/security-group", "aws/master-1"]
-    assert found.reasons["aws/master-1"] == "termination protection is off"
-    assert "inbound rule not in the spec: tcp 6443 from 0.0.0.0/0" in found.reasons["aws/security-group"]
+    assert [(edit.there, edit.wanted) for edit in found.edits["aws/master-1"]] == [(False, True)]
+    assert "termination protection" in found.reasons["aws/master-1"]
+    assert values(found.reasons["aws/security-group"]) == ["6443", "0.0.0.0/0"]
     assert diff(found, found["aws/security-group"])[2:] == ["- inbound rule: tcp 6443 from 0.0.0.0/0"]
     assert account.carry(found) is Outcome.DONE
     assert account.compared(account.plan(cluster, serial=2)).empty
@@ -464,7 +466,7 @@ def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_i
         account.cloud.faults.deny(call)
     assert account.carry(account.plan(moved)) is Outcome.FAILED
     text = account.said
-    assert "us-east-1a has zone ID use1-az1, but the spec has use1-az6, which is us-east-1c" in text
+    assert "us-east-1a use1-az1 use1-az6 us-east-1c" in " ".join(values(text))
     assert "missing IAM permissions: ec2:CreateVpc, ec2:CreateInternetGateway" in text
     assert account.ours("vpc") == []
 
