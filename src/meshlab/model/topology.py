@@ -43,7 +43,6 @@ _MEMBER_FIELDS = {
     RaftGroup: "voters",
     Service: "members",
     Workload: "machines",
-    Application: "machines",
     LoadBalancer: "targets",
     MachineGroup: "machines",
     Firewall: "machines",
@@ -220,7 +219,15 @@ class Topology:
         component = self[place]
         if isinstance(component, MachineGroup):
             return tuple(self.machine(name) for name in component.machines)
-        return tuple(m for m in self.machines if place in (m.name, m.host, m.zone, m.site))
+        return tuple(self._machines_by_place.get(place, ()))
+
+    @cached_property
+    def _machines_by_place(self) -> dict[str, list[Machine]]:
+        found: dict[str, list[Machine]] = {}
+        for machine in self.machines:
+            for place in {machine.name, machine.host, machine.zone, machine.site}:
+                found.setdefault(place, []).append(machine)
+        return found
 
     def link_between(self, a: str, b: str) -> Link | None:
         """Return the most specific link between two machines, zones or sites, or None."""
@@ -272,7 +279,9 @@ class Topology:
                 continue
             member_field = _MEMBER_FIELDS.get(type(component))
             members = getattr(component, member_field) if member_field else ()
-            if members:
+            if isinstance(component, Application):
+                component = _without_machines(component, gone)
+            elif members:
                 left = tuple(m for m in members if m not in gone)
                 if not left:
                     gone.add(component.name)
@@ -343,6 +352,19 @@ class Topology:
                     yield from ((component.name, "guards", machine) for machine in component.machines)
                 case _:
                     pass
+
+
+def _without_machines(workload: Workload, gone: set[str]) -> Workload:
+    """Return the workload with the pods of removed machines left to the scheduler."""
+    if gone.isdisjoint(workload.machines):
+        return workload
+    pods = workload.bound
+    left = tuple(machine for machine in pods if machine and machine not in gone)
+    if workload.controller in ("daemonset", "static"):
+        return replace(workload, machines=left, replicas=len(left), unscheduled=0)
+    return replace(
+        workload, machines=left, replicas=len(pods), unscheduled=len(pods) - len(left) if left else 0
+    )
 
 
 def attributes(component: Component) -> dict[str, Any]:

@@ -22,11 +22,8 @@ def _value(
 
 
 def _amount(value: Any) -> float:
-    try:
-        number = float(quantity(str(value)))
-    except (ValueError, TypeError):
-        number = -1.0
-    if not 0 <= number <= 2.0**60:
+    number = quantity(value)
+    if number is None or not 0 <= number <= 2.0**60:
         raise ValueError(f"expected a non-negative quantity such as 2, 0.5 or 500m, got {str(value)[:80]!r}")
     return number
 

@@ -187,6 +187,7 @@ class RaftGroupSpec(Named):
     prevote: bool = Field(True, description="Raft pre-vote is enabled.")
     check_quorum: bool = Field(True, description="The leader steps down when it loses quorum.")
     quota: Size = Field(0.0, description="etcd database size limit; 0: the default, 2GiB.")
+    database_size: Size = Field(0.0, description="Measured database size; 0: unknown.")
     dead_server_after: Duration = Field(
         0.0, description="Time until Vault autopilot removes an unreachable voter; 0: never."
     )

@@ -206,9 +206,15 @@ def _value(name: str, given: Any) -> Any:
         return _distribution(given)
     if name in _DURATIONS:
         return _seconds(given)
-    if name in ("memory", "reserved_memory", "size", "endurance", "throughput", "quota") or name.endswith(
-        "storage"
-    ):
+    if name in (
+        "memory",
+        "reserved_memory",
+        "size",
+        "database_size",
+        "endurance",
+        "throughput",
+        "quota",
+    ) or name.endswith("storage"):
         return _quantity(given, "size")
     if name in ("bandwidth", "network_rate"):
         return _quantity(given, "rate")

@@ -1,0 +1,9 @@
+"""Pod placement by the rules of kube-scheduler, and the N+1 analysis built on it."""
+
+from __future__ import annotations
+
+from meshlab.model.scheduling.nodes import allocatable
+from meshlab.model.scheduling.placement import Move, Pending, Placement, place
+from meshlab.model.scheduling.redundancy import Loss, losses, n_plus_one, survives
+
+__all__ = ["Loss", "Move", "Pending", "Placement", "allocatable", "losses", "n_plus_one", "place", "survives"]

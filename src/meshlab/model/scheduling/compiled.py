@@ -1,0 +1,346 @@
+"""A topology compiled to arrays: everything about scheduling that does not depend on where pods run."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+import numpy as np
+from numpy.typing import NDArray
+
+from meshlab.model.components import Workload
+from meshlab.model.constraints import (
+    TOPOLOGY_KEYS,
+    PodAffinity,
+    TopologySpread,
+    parse_selector,
+    selects,
+    tolerates,
+)
+from meshlab.model.errors import MeshlabError
+from meshlab.model.scheduling.nodes import (
+    CONTROL_PLANE,
+    STATIC_PODS,
+    allocatable,
+    assumed,
+    node_labels,
+    node_taints,
+)
+from meshlab.model.topology import Topology
+
+Array = NDArray[Any]
+Scale = float | Mapping[tuple[str, str], float]
+"""A factor for all CPU and memory requests, or factors by (workload, resource)."""
+
+ARCHITECTURE = "kubernetes.io/arch"
+_DAEMON_TOLERATIONS = tuple(
+    f"node.kubernetes.io/{name}"
+    for name in (
+        "not-ready:NoExecute",
+        "unreachable:NoExecute",
+        "disk-pressure",
+        "memory-pressure",
+        "pid-pressure",
+        "unschedulable",
+    )
+)
+
+
+class Domains(NamedTuple):
+    """The domain of each node under one topology key. Domain 0 holds the nodes that lack the label."""
+
+    ids: Array
+    labelled: Array
+    size: int
+    per_node: bool
+
+    def totals(self, counts: Array) -> Array:
+        """Return, for each node, the sum of `counts` over its domain."""
+        if self.per_node:
+            return counts
+        sums: Array = np.bincount(self.ids, counts)
+        sums[0] = 0
+        return sums.take(self.ids)
+
+
+class Spread(NamedTuple):
+    """A required spread constraint. A pod fits where its domain has at most `slack` pods above the minimum."""
+
+    group: int
+    domains: Domains
+    counted: Array
+    slack: int
+    min_domains: int
+    honor_taints: bool
+
+
+@dataclass
+class Template:
+    """One workload's pod. A group is a set of workloads whose pods are counted together on each node."""
+
+    workload: Workload
+    request: Array
+    selected: Array
+    tolerated: Array
+    avoided: Array | None
+    mobility: str
+    tier: int
+    groups: list[int] = field(default_factory=list)
+    exclusions: dict[tuple[str, int, str], Domains] = field(default_factory=dict)
+    affinity: list[tuple[int, Domains]] = field(default_factory=list)
+    spread: list[Spread] = field(default_factory=list)
+    preferences: list[tuple[int, Domains, float]] = field(default_factory=list)
+
+    def __post_init__(self) -> None:
+        self.amounts = [(r, amount) for r, amount in enumerate(self.request.tolist()) if amount]
+        self.choices = int(np.count_nonzero(self.selected & self.tolerated))
+        self.shared = {claim.type for claim in self.workload.extra_volumes if claim.shared} - {"network"}
+
+
+class Compiled:
+    """Nodes and pod templates by index. Amounts are whole millicores and bytes, so sums are exact."""
+
+    def __init__(self, topology: Topology, scale: Scale = 1.0) -> None:
+        _check(scale, topology)
+        machines, self.workloads = topology.machines, topology.all_workloads
+        self.names = [machine.name for machine in machines]
+        self.node_index = {name: n for n, name in enumerate(self.names)}
+        self.workload_index = {workload.name: w for w, workload in enumerate(self.workloads)}
+        extended = sorted({name for w in self.workloads for name, _ in w.extended_resources})
+        self.resources = ("cores", "memory", "ephemeral-storage", "pods", *extended)
+        self.units = np.array([1000.0 if name == "cores" else 1.0 for name in self.resources])
+        self.allocatable = self._matrix([allocatable(machine) for machine in machines])
+        self._control_plane = {machine.name for machine in topology.control_plane}
+        listed = {
+            m
+            for w in self.workloads
+            if w.controller == "static" and "apiserver" in w.name + w.image
+            for m in w.machines
+        }
+        implied = self._control_plane - listed
+        self.system = self._matrix([STATIC_PODS if name in implied else {} for name in self.names])
+        self.unsized = np.isinf(self.allocatable)
+        self.any_unsized = self.unsized.any(axis=1).tolist()
+        self.inverse = 1 / np.maximum(self.allocatable[:2], 1)
+        self.priorities = sorted({workload.priority for workload in self.workloads})
+        self.assumptions = [
+            f"{key} request of {w.name}"
+            for w in self.workloads
+            for key in ("cores", "memory")
+            if assumed(w, key)
+        ]
+        self.lowest_tier: list[int] = []
+
+        self._labels = [node_labels(machine, topology) for machine in machines]
+        self._taints = [node_taints(machine, topology) for machine in machines]
+        places = [
+            labels.get(TOPOLOGY_KEYS["zone"], m.site)
+            for labels, m in zip(self._labels, machines, strict=True)
+        ]
+        self.zones = np.unique(places, return_inverse=True)[1]
+        self._domains: dict[str, Domains] = {}
+        self._selections: dict[str, Array] = {}
+        self._tolerations: dict[tuple[str, ...], tuple[Array, Array | None]] = {}
+        self._groups: dict[frozenset[int], int] = {}
+        self._matches: dict[tuple[str, tuple[str, ...]], frozenset[int]] = {}
+        self._pod_labels = [dict(w.labels) or {"app": w.name} for w in self.workloads]
+        self._by_label: dict[tuple[str, str], list[int]] = defaultdict(list)
+        for w, labels in enumerate(self._pod_labels):
+            for pair in labels.items():
+                self._by_label[pair].append(w)
+        self.templates = [self._template(workload, scale) for workload in self.workloads]
+        self._add_host_ports()
+        self._add_anti_affinity()
+        for w in range(len(self.templates)):
+            self._add_affinity(w)
+            self._add_spread(w)
+
+    def _matrix(self, rows: list[dict[str, float]]) -> Array:
+        amounts = np.array([[row.get(name, 0.0) for row in rows] for name in self.resources])
+        return np.rint(amounts * self.units[:, None])
+
+    def _template(self, workload: Workload, scale: Scale) -> Template:
+        amounts = {
+            "cores": workload.cores,
+            "memory": workload.memory,
+            "ephemeral-storage": workload.ephemeral_storage,
+        }
+        amounts |= dict(workload.extended_resources)
+        for name in amounts:
+            if isinstance(scale, Mapping):
+                amounts[name] *= scale.get((workload.name, name), 1.0)
+            elif name in ("cores", "memory"):
+                amounts[name] *= scale
+        amounts |= {"cores": round(amounts["cores"] * 1000, 6), "pods": 1.0}
+        request = np.ceil([float(amounts.get(name, 0.0)) for name in self.resources])
+        selected = self._select(workload.node_selector)
+        if workload.node_affinity:
+            selected = selected & np.any([self._select(term) for term in workload.node_affinity], axis=0)
+        tolerations = workload.tolerations
+        if workload.controller == "daemonset":
+            tolerations += _DAEMON_TOLERATIONS
+        # Specs often omit the toleration of pods that they place on the control plane.
+        if not self._control_plane.isdisjoint(workload.machines):
+            tolerations += (CONTROL_PLANE,)
+        tier = self.priorities.index(workload.priority)
+        return Template(workload, request, selected, *self._tolerate(tolerations), workload.mobility, tier)
+
+    def _select(self, selector: str) -> Array:
+        if selector not in self._selections:
+            mask = np.ones(len(self.names), bool)
+            for requirement in parse_selector(selector):
+                matches = np.array([requirement.matches(labels) for labels in self._labels], bool)
+                # Every real node has this label, so its absence means that the value is unknown.
+                if (
+                    requirement.key == ARCHITECTURE
+                    and (missing := ~self.domains(ARCHITECTURE).labelled).any()
+                ):
+                    matches |= missing
+                    if not all(requirement.matches({ARCHITECTURE: name}) for name in ("amd64", "arm64")):
+                        self.assumptions.append(f"node label {ARCHITECTURE}")
+                mask &= matches
+            self._selections[selector] = mask
+        return self._selections[selector]
+
+    def _tolerate(self, tolerations: tuple[str, ...]) -> tuple[Array, Array | None]:
+        if tolerations not in self._tolerations:
+            soft = [
+                [t.endswith(":PreferNoSchedule") for t in taints if not tolerates(tolerations, t)]
+                for taints in self._taints
+            ]
+            avoided = np.array([any(node) for node in soft], bool)
+            self._tolerations[tolerations] = (
+                np.array([all(node) for node in soft], bool),
+                avoided if avoided.any() else None,
+            )
+        return self._tolerations[tolerations]
+
+    def domains(self, topology: str) -> Domains:
+        """Return the domains of a node label or a short topology name."""
+        if topology not in self._domains:
+            literal = any(topology in labels for labels in self._labels)
+            key = topology if literal else TOPOLOGY_KEYS.get(topology, topology)
+            seen: dict[str | None, int] = {None: 0}
+            ids = np.array([seen.setdefault(labels.get(key), len(seen)) for labels in self._labels], np.intp)
+            self._domains[topology] = Domains(ids, ids > 0, len(seen) - 1, len(seen) - 1 == len(ids))
+        return self._domains[topology]
+
+    def _group(self, members: frozenset[int]) -> int:
+        if members not in self._groups:
+            self._groups[members] = len(self._groups)
+            self.lowest_tier.append(
+                min((self.templates[w].tier for w in members), default=len(self.priorities))
+            )
+            for w in members:
+                self.templates[w].groups.append(self._groups[members])
+        return self._groups[members]
+
+    def _matching(self, w: int, term: PodAffinity | TopologySpread) -> frozenset[int]:
+        if not term.selector:
+            return frozenset((w,))
+        namespaces = (term.namespaces if isinstance(term, PodAffinity) else ()) or (
+            self.workloads[w].namespace,
+        )
+        if (term.selector, namespaces) not in self._matches:
+            narrowed = [
+                [other for value in one.values for other in self._by_label.get((one.key, value), ())]
+                for one in parse_selector(term.selector)
+                if one.operator == "In"
+            ]
+            self._matches[term.selector, namespaces] = frozenset(
+                other
+                for other in (min(narrowed, key=len) if narrowed else range(len(self.workloads)))
+                if ("*" in namespaces or self.workloads[other].namespace in namespaces)
+                and selects(term.selector, self._pod_labels[other])
+            )
+        return self._matches[term.selector, namespaces]
+
+    def _exclude(self, w: int, cause: str, others: frozenset[int], topology: str) -> None:
+        self.templates[w].exclusions[cause, self._group(others), topology] = self.domains(topology)
+
+    def _add_host_ports(self) -> None:
+        users: dict[str, list[tuple[int, str]]] = defaultdict(list)
+        for w, workload in enumerate(self.workloads):
+            for text in workload.host_ports:
+                address, _, port = text.removesuffix("/tcp").rpartition(":")
+                users[port].append((w, "" if address == "0.0.0.0" else address))
+        for listeners in users.values():
+            for w, address in listeners:
+                others = frozenset(v for v, other in listeners if not address or other in ("", address))
+                self._exclude(w, "host-port", others, "metadata.name")
+
+    def _add_anti_affinity(self) -> None:
+        owners: dict[tuple[frozenset[int], str], set[int]] = defaultdict(set)
+        for w, template in enumerate(self.templates):
+            for term in template.workload.anti_affinity:
+                targets = self._matching(w, term)
+                if term.required:
+                    self._exclude(w, "anti-affinity", targets, term.topology)
+                    owners[targets, term.topology].add(w)
+                else:
+                    template.preferences.append((self._group(targets), self.domains(term.topology), 2.0))
+        # Required anti-affinity is symmetric: a running pod also repels the pods that its terms select.
+        for (targets, topology), members in owners.items():
+            repelling = frozenset(members)
+            for w in targets:
+                self._exclude(w, "anti-affinity", repelling, topology)
+
+    def _add_affinity(self, w: int) -> None:
+        template = self.templates[w]
+        required = [self._matching(w, term) for term in template.workload.affinity if term.required]
+        for term in template.workload.affinity:
+            if term.required:
+                # kube-scheduler counts only the pods that match all required terms.
+                template.affinity.append(
+                    (self._group(frozenset.intersection(*required)), self.domains(term.topology))
+                )
+            else:
+                template.preferences.append(
+                    (self._group(self._matching(w, term)), self.domains(term.topology), -2.0)
+                )
+
+    def _add_spread(self, w: int) -> None:
+        template, workload = self.templates[w], self.workloads[w]
+        keys = [self.domains(term.topology).labelled for term in workload.spread if term.required]
+        for term in workload.spread:
+            # Unlike in affinity terms, a selector that matches everything counts no pods here.
+            members = frozenset() if term.selector == "*" else self._matching(w, term)
+            group, domains = self._group(members), self.domains(term.topology)
+            if not term.required:
+                template.preferences.append((group, domains, 2.0))
+                continue
+            counted = np.all(keys, axis=0)
+            if term.honor_node_affinity:
+                counted &= template.selected
+            if term.honor_taints:
+                counted &= template.tolerated
+            template.spread.append(
+                Spread(
+                    group,
+                    domains,
+                    counted,
+                    term.max_skew - (w in members),
+                    term.min_domains,
+                    term.honor_taints,
+                )
+            )
+        if (
+            not workload.spread
+            and workload.replicas > 1
+            and workload.controller in ("deployment", "statefulset")
+        ):
+            # kube-scheduler's built-in constraints prefer other nodes and zones for the pods of one controller.
+            for domains in (self.domains("node"), self.domains("zone")):
+                if domains.size > 1:
+                    template.preferences.append((self._group(frozenset((w,))), domains, 0.5))
+
+
+def _check(scale: Scale, topology: Topology) -> None:
+    for name, _ in scale if isinstance(scale, Mapping) else ():
+        topology.workload(name)
+    for factor in scale.values() if isinstance(scale, Mapping) else (scale,):
+        if not isinstance(factor, int | float) or not 0 <= factor < math.inf:
+            raise MeshlabError(f"scale must be a finite, non-negative number, got {factor!r}")

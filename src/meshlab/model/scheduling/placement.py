@@ -1,0 +1,274 @@
+"""Where the pods of a cluster run, now and after machines are lost."""
+
+from __future__ import annotations
+
+import weakref
+from collections import Counter
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from functools import cached_property
+from typing import NamedTuple
+
+import numpy as np
+
+from meshlab.model.scheduling.compiled import Compiled, Scale
+from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
+from meshlab.model.topology import Topology, UnknownComponent
+
+CAUSES = {
+    "node-down": "down",
+    "taint": "with an untolerated taint",
+    "node-selector": "not matching the node selector or affinity",
+    "pinned": "other than the pod's own node",
+    "volume-zone": "outside the volume's zone",
+    "host-port": "with the host port in use",
+    "anti-affinity": "excluded by pod anti-affinity",
+    "affinity": "excluded by pod affinity",
+    "topology-spread": "excluded by topology spread",
+    "insufficient-cores": "with insufficient CPU",
+    "insufficient-pods": "at the pod limit",
+}
+_PINNED = {
+    "local-volume": "its local volume is on a lost node",
+    "zonal-volume": "its volume is in a zone with no node left",
+    "no-controller": "no controller recreates it",
+    "not-evicted": "it tolerates an unreachable node indefinitely",
+}
+
+
+class Move(NamedTuple):
+    """A displaced pod. `target` is empty if it is not running again."""
+
+    workload: str
+    replica: int
+    source: str
+    target: str
+
+
+@dataclass(frozen=True)
+class Pending:
+    """Pods of one workload that cannot run. `causes` pairs each cause id with the number of nodes it rules out."""
+
+    workload: str
+    pods: int
+    reason: str
+    causes: tuple[tuple[str, int], ...]
+
+    @property
+    def insufficient(self) -> tuple[str, ...]:
+        """The resources that otherwise suitable nodes lack."""
+        return tuple(c.removeprefix("insufficient-") for c, _ in self.causes if c.startswith("insufficient-"))
+
+    @property
+    def pinned(self) -> bool:
+        """Whether the pods are tied to lost nodes, so that spare capacity would not help."""
+        return any(cause in _PINNED for cause, _ in self.causes)
+
+    def __str__(self) -> str:
+        return f"{self.pods} {'pod' if self.pods == 1 else 'pods'} of {self.workload} ({self.reason})"
+
+
+class Placement:
+    """An immutable assignment of pods to machines; see `place`. `scheduler` returns a state that can be stepped."""
+
+    def __init__(
+        self,
+        state: Scheduler,
+        sources: Mapping[Pod, int],
+        pinned: Mapping[Pod, str],
+        earlier: tuple[Pending, ...] = (),
+    ) -> None:
+        self._state, self._cluster = state, state.cluster
+        self._sources, self._pinned, self._earlier = sources, pinned, earlier
+
+    def __repr__(self) -> str:
+        running, pending = sum(map(len, self._state.pods)), sum(one.pods for one in self.pending)
+        return f"<Placement: {running} pods running, {pending} Pending>"
+
+    def scheduler(self) -> Scheduler:
+        """Return a mutable copy of the state."""
+        return self._state.copy()
+
+    def _name(self, node: int) -> str:
+        return "" if node == UNBOUND else self._cluster.names[node]
+
+    @cached_property
+    def nodes(self) -> dict[str, tuple[str, ...]]:
+        """The machine of each pod, by workload; an empty string for a pod that is not running."""
+        return {
+            name: tuple(map(self._name, self._state.where[w]))
+            for name, w in self._cluster.workload_index.items()
+        }
+
+    @cached_property
+    def moves(self) -> tuple[Move, ...]:
+        """The pods that the last step displaced or preempted. DaemonSet and static pods end with their node."""
+        return tuple(
+            Move(
+                self._cluster.workloads[w].name,
+                replica,
+                self._name(source),
+                self._name(self._state.where[w][replica]),
+            )
+            for (w, replica), source in sorted(self._sources.items())
+            if source != UNBOUND
+        )
+
+    @cached_property
+    def pending(self) -> tuple[Pending, ...]:
+        """The pods that are not running, grouped by workload and cause."""
+        state = self._state
+        causes: dict[tuple[int, int], tuple[tuple[str, int], ...]] = {}
+        counts: Counter[tuple[int, tuple[tuple[str, int], ...]]] = Counter()
+        for pod in sorted(self._sources):
+            if pod in self._pinned:
+                counts[pod[0], ((self._pinned[pod], len(state.open)),)] += 1
+            elif pod in state.homes:
+                if (key := state.equivalence(pod)) not in causes:
+                    causes[key] = tuple(state.causes(pod).items())
+                counts[pod[0], causes[key]] += 1
+        return self._earlier + tuple(
+            Pending(self._cluster.workloads[w].name, pods, _reason(why, len(state.open)), why)
+            for (w, why), pods in counts.items()
+        )
+
+    @cached_property
+    def unknown(self) -> tuple[str, ...]:
+        """The unknown or assumed inputs that this placement relies on, such as ``memory of worker-1``."""
+        cluster, found = self._cluster, []
+        for r, resource in enumerate(cluster.resources):
+            if cluster.any_unsized[r]:
+                used = self._state.used > cluster.system
+                nodes = np.flatnonzero(cluster.unsized[r] & used[r]).tolist()
+                found += [f"{resource} of {cluster.names[n]}" for n in nodes]
+        return (*found, *dict.fromkeys(cluster.assumptions))
+
+    @cached_property
+    def overcommitted(self) -> tuple[tuple[str, str], ...]:
+        """Each (machine, resource) whose requests exceed the allocatable amount."""
+        return tuple(
+            (self._cluster.names[n], self._cluster.resources[r])
+            for n, r in np.argwhere(self._state.free.T < 0)
+        )
+
+    def requested(self, machine: str) -> dict[str, float]:
+        """Return the requests on a machine in cores and bytes, including the control plane's static pods."""
+        amounts = self._state.used[:, _index(self._cluster.node_index, machine)] / self._cluster.units
+        return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
+
+    def pods_on(self, machine: str) -> dict[str, int]:
+        """Return the number of pods on a machine, by workload."""
+        pods = self._state.pods[_index(self._cluster.node_index, machine)]
+        return dict(Counter(self._cluster.workloads[w].name for w, _ in sorted(pods)))
+
+    def running(self, workload: str) -> int:
+        """Return how many pods of a workload have a node."""
+        nodes = self._state.where[_index(self._cluster.workload_index, workload)]
+        return len(nodes) - nodes.count(UNBOUND)
+
+    def eligible(self, workload: str) -> tuple[str, ...]:
+        """Return the machines that a workload's node selector, node affinity and tolerations allow."""
+        template = self._cluster.templates[_index(self._cluster.workload_index, workload)]
+        return tuple(map(self._name, np.flatnonzero(template.selected & template.tolerated).tolist()))
+
+    def after_loss(self, machines: Iterable[str], drain: bool = False) -> Placement:
+        """Return the placement once the pods of these machines have been deleted and rescheduled.
+
+        The Node objects remain, so they still count for topology spread. A `drain` also evicts the pods that tolerate
+        an unreachable node. Disruption budgets and etcd quorum are not checked, and earlier Pending pods stay Pending.
+        """
+        state, names = self._state.copy(), [machines] if isinstance(machines, str) else machines
+        lost = sorted({_index(self._cluster.node_index, name) for name in names})
+        state.open[lost] = False
+        sources, pinned = {}, {}
+        for node in lost:
+            for pod in state.pods[node]:
+                state.remove(pod)
+                template = self._cluster.templates[pod[0]]
+                if template.workload.controller in ("daemonset", "static"):
+                    continue
+                sources[pod] = node
+                if template.mobility == "none":
+                    pinned[pod] = (
+                        "no-controller" if template.workload.controller == "none" else "local-volume"
+                    )
+                elif not drain and not template.workload.evictable:
+                    pinned[pod] = "not-evicted"
+                elif (
+                    template.mobility == "zone"
+                    and not state.open[self._cluster.zones == self._cluster.zones[node]].any()
+                ):
+                    pinned[pod] = "zonal-volume"
+        sources |= state.run(pod for pod in sources if pod not in pinned)
+        return Placement(state, sources, pinned, self.pending)
+
+
+def _index(known: Mapping[str, int], name: str) -> int:
+    if name not in known:
+        raise UnknownComponent(name, known)
+    return known[name]
+
+
+def _reason(causes: tuple[tuple[str, int], ...], nodes: int) -> str:
+    if causes and causes[0][0] in _PINNED:
+        return _PINNED[causes[0][0]]
+    parts = (
+        f"{count} {CAUSES.get(cause) or 'with ' + cause.replace('-', ' ', 1)}"
+        for cause, count in reversed(causes)
+    )
+    return f"0/{nodes} nodes are available: {', '.join(parts)}"
+
+
+# Keyed by identity, because hashing a large topology is slow.
+_PLACED: dict[int, Placement] = {}
+
+
+def place(topology: Topology, scale: Scale = 1.0, *, reschedule: bool = False) -> Placement:
+    """Place every pod: on its stated machine if it has one, otherwise by the rules of kube-scheduler.
+
+    Parameters
+    ----------
+    topology
+        The cluster. Machines of unknown size accept any request and appear in `Placement.unknown`.
+    scale
+        A factor for all CPU and memory requests, or factors by ``(workload, resource)``.
+    reschedule
+        Reschedule the pods that do not fit on their stated machine, instead of overcommitting it.
+
+    Raises
+    ------
+    MeshlabError
+        A factor is negative or not finite, or names an unknown workload.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> place(reference()).after_loss(["master-1"]).nodes["vault-server"]
+    ('', 'master-2', 'master-3')
+    """
+    if scale != 1.0:
+        return _place(Compiled(topology, scale), reschedule)
+    if id(topology) not in _PLACED:
+        _PLACED[id(topology)] = _place(Compiled(topology), False)
+        weakref.finalize(topology, _PLACED.pop, id(topology), None)
+    stated = _PLACED[id(topology)]
+    return _place(Compiled(topology), True) if reschedule and stated.overcommitted else stated
+
+
+def _place(cluster: Compiled, reschedule: bool) -> Placement:
+    state, templates = Scheduler(cluster), cluster.templates
+    for w in sorted(range(len(templates)), key=lambda w: (templates[w].mobility != "none", state.order(w))):
+        template = templates[w]
+        homes = [cluster.node_index.get(name, UNBOUND) for name in template.workload.bound]
+        for home in homes:
+            pod = state.add(w, home)
+            if home != UNBOUND and (not reschedule or state.has_room(w, home)):
+                state.bind(pod, home)
+        if template.workload.controller == "daemonset":
+            for node in sorted(
+                set(np.flatnonzero(template.selected & template.tolerated).tolist()) - set(homes)
+            ):
+                pod = state.add(w, node)
+                if reschedule and state.feasible(pod)[node]:
+                    state.bind(pod, node)
+    return Placement(state, state.run(list(state.homes)), {})

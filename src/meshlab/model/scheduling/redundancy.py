@@ -1,0 +1,198 @@
+"""The N+1 table: which pods stay Pending after the loss of each node, host or zone."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.model.errors import MeshlabError
+from meshlab.model.scheduling.compiled import Scale
+from meshlab.model.scheduling.placement import Pending, Placement, place
+from meshlab.model.topology import Topology
+
+DOMAINS = ("node", "host", "zone")
+_FIELDS = {"node": "name", "host": "host", "zone": "zone", "site": "site"}
+
+
+@dataclass(frozen=True)
+class Loss:
+    """The steady state after the loss of one failure domain.
+
+    Attributes
+    ----------
+    moved
+        How many pods run again on another node.
+    pending
+        Pods that no remaining node accepts, including those that were Pending before.
+    pinned
+        Pods tied to the lost nodes, for example by a local volume. They do not affect `survives`, because no spare
+        capacity would help them.
+    unavailable
+        Workloads left with too few pods, and those that depend on them.
+    quorum
+        Whether etcd keeps its quorum. If not, the other fields describe the state after etcd is recovered.
+    unknown
+        Unknown or assumed inputs that the result relies on.
+    """
+
+    domain: str
+    name: str
+    machines: tuple[str, ...]
+    moved: int
+    pending: tuple[Pending, ...]
+    pinned: tuple[Pending, ...]
+    unavailable: tuple[str, ...]
+    quorum: bool
+    unknown: tuple[str, ...]
+
+    @property
+    def survives(self) -> bool | None:
+        """Whether etcd keeps its quorum and every pod that can move runs again; None if that is unknown."""
+        return False if self.pending or not self.quorum else None if self.unknown else True
+
+    @property
+    def has_capacity(self) -> bool | None:
+        """Like `survives`, but ignoring quorum and the surplus replicas that placement rules alone keep Pending."""
+        short = any(one.insufficient or one.workload in self.unavailable for one in self.pending)
+        return False if short else None if self.unknown else True
+
+    @property
+    def reason(self) -> str:
+        """A summary of what does not recover; empty if everything does."""
+        parts = [] if self.quorum else ["etcd loses quorum, so no pod is rescheduled"]
+        for label, items in (
+            ("Pending", self.pending),
+            ("cannot move", self.pinned),
+            ("unavailable", self.unavailable),
+            ("unknown", self.unknown),
+        ):
+            if items:
+                parts.append(f"{label}: {first_few(items)}")
+        return "; ".join(parts)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the row as JSON data."""
+        data = {key: list(value) if isinstance(value, tuple) else value for key, value in vars(self).items()}
+        for key in ("pending", "pinned"):
+            data[key] = [vars(one) | {"causes": dict(one.causes)} for one in data[key]]
+        return data | {"survives": self.survives, "has_capacity": self.has_capacity, "reason": self.reason}
+
+
+def first_few(items: Sequence[object], limit: int = 3) -> str:
+    """Join the first items and count the rest."""
+    return ", ".join(map(str, items[:limit])) + (
+        f" and {len(items) - limit} more" if len(items) > limit else ""
+    )
+
+
+def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> Iterator[Loss]:
+    """Yield the rows of `n_plus_one` one at a time."""
+    members: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for domain in [domains] if isinstance(domains, str) else dict.fromkeys(domains):
+        if domain not in _FIELDS:
+            raise MeshlabError(f"unknown failure domain {domain!r}; choose from {', '.join(_FIELDS)}")
+        for machine in topology.machines:
+            if name := getattr(machine, _FIELDS[domain]):
+                members[domain, name].append(machine.name)
+    before = place(topology, scale, reschedule=True)
+    dependents = defaultdict(list)
+    for name, needs in (
+        *((s.name, s.needs) for s in topology.services),
+        *((w.name, w.needs) for w in topology.all_workloads),
+    ):
+        for need in needs:
+            dependents[need].append(name)
+    workloads = {workload.name for workload in topology.all_workloads}
+    already_down = _too_few_pods(topology, before, {one.workload for one in before.pending})
+    for (domain, name), machines in members.items():
+        after = before.after_loss(machines)
+        affected = {w for m in machines for w in before.pods_on(m)} | {move.workload for move in after.moves}
+        broken = [g for g in topology.raft_groups if sum(v not in machines for v in g.voters) < g.quorum]
+        etcd = {group.name for group in broken if group.engine == "etcd"}
+        down = _with_dependents(already_down | _too_few_pods(topology, after, affected) | etcd, dependents)
+        yield Loss(
+            domain,
+            name,
+            tuple(machines),
+            moved=sum(bool(move.target) for move in after.moves),
+            pending=tuple(one for one in after.pending if not one.pinned),
+            pinned=tuple(one for one in after.pending if one.pinned),
+            unavailable=tuple(sorted(down & workloads)),
+            quorum=not etcd,
+            unknown=after.unknown,
+        )
+
+
+def _too_few_pods(topology: Topology, placement: Placement, names: set[str]) -> set[str]:
+    """Return the workloads among `names` that cannot serve, and their Raft groups."""
+    found = set()
+    for workload in map(topology.workload, names):
+        quorum = topology.raft_group(workload.group).quorum if workload.group in topology else 1
+        if placement.running(workload.name) < max(workload.min_ready, min(quorum, workload.replicas)):
+            found |= {workload.name, workload.group} - {""}
+    return found
+
+
+def _with_dependents(names: set[str], dependents: dict[str, list[str]]) -> set[str]:
+    found, queue = set(names), list(names)
+    while queue:
+        new = set(dependents.get(queue.pop(), ())) - found
+        found |= new
+        queue += new
+    return found
+
+
+def n_plus_one(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0) -> tuple[Loss, ...]:
+    """Lose each failure domain in turn and reschedule its pods.
+
+    Parameters
+    ----------
+    topology
+        The cluster. Pods that do not fit on their stated machine are rescheduled first.
+    domains
+        Any of ``node``, ``host``, ``zone`` and ``site``.
+    scale
+        A factor for all CPU and memory requests, or factors by ``(workload, resource)``.
+
+    Raises
+    ------
+    MeshlabError
+        A domain or factor is invalid.
+
+    Notes
+    -----
+    Pods are queued by priority, then the most constrained and largest first. A real cluster queues pods of equal
+    priority as they arrive, so a nearly full one can pack them differently.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> loss = n_plus_one(reference())[3]
+    >>> loss.name, loss.pending, loss.unavailable
+    ('worker-1', (), ('solana',))
+    """
+    return tuple(losses(topology, domains, scale))
+
+
+def survives(
+    topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 1.0, *, capacity_only: bool = False
+) -> bool | None:
+    """Return whether the cluster survives every single loss, or None if that is unknown. Stops at the first failure.
+
+    The parameters are those of `n_plus_one`; `capacity_only` tests `Loss.has_capacity` instead of `Loss.survives`.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> survives(reference()), survives(reference(), scale=2)
+    (True, False)
+    """
+    verdict: bool | None = True
+    for loss in losses(topology, domains, scale):
+        result = loss.has_capacity if capacity_only else loss.survives
+        if result is False:
+            return False
+        verdict = verdict and result
+    return verdict

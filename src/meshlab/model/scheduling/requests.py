@@ -1,0 +1,58 @@
+"""The effective resource requests of a Kubernetes pod spec."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.model.units import quantity
+
+
+def pod_requests(spec: Mapping[str, Any]) -> dict[str, float]:
+    """Return what kube-scheduler reserves for a pod, in cores and bytes, by Kubernetes resource name.
+
+    Containers and sidecars add up. An init container runs beside the sidecars declared before it, and the peak
+    counts. A limit stands in for a missing request, pod-level requests take precedence, and overhead is added.
+
+    Raises
+    ------
+    ValueError
+        A quantity is invalid.
+
+    Examples
+    --------
+    >>> pod_requests({"containers": [{"resources": {"limits": {"cpu": "500m"}}}], "overhead": {"cpu": "250m"}})
+    {'cpu': 0.75}
+    """
+    running: dict[str, float] = {}
+    peaks = []
+    for container in spec.get("initContainers") or ():
+        peaks.append(_add(running, _requests(container)))
+        if container.get("restartPolicy") == "Always":
+            running = peaks[-1]
+    for container in spec.get("containers") or ():
+        running = _add(running, _requests(container))
+    for peak in peaks:
+        running = running | {name: max(amount, running.get(name, 0.0)) for name, amount in peak.items()}
+    pod = spec.get("resources") or {}
+    total = _amounts(pod.get("limits")) | running | _amounts(pod.get("requests"))
+    return _add(total, _amounts(spec.get("overhead")))
+
+
+def _requests(container: Mapping[str, Any]) -> dict[str, float]:
+    resources = container.get("resources") or {}
+    return _amounts(resources.get("limits")) | _amounts(resources.get("requests"))
+
+
+def _amounts(given: Mapping[str, Any] | None) -> dict[str, float]:
+    found = {}
+    for name, text in (given or {}).items():
+        amount = 0.0 if text is None else quantity(text)
+        if amount is None or amount < 0:
+            raise ValueError(f"invalid quantity {str(text)[:80]!r} for {name}")
+        found[name] = amount
+    return found
+
+
+def _add(a: dict[str, float], b: dict[str, float]) -> dict[str, float]:
+    return {name: round(a.get(name, 0.0) + b.get(name, 0.0), 9) for name in a | b}

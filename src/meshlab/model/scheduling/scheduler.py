@@ -1,0 +1,263 @@
+"""The scheduling cycle: filter, score, bind and preempt, on a state that is cheap to copy.
+
+The filters are those of kube-scheduler's default profile. Scoring approximates it and breaks ties by node order.
+"""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterable, Iterator
+from heapq import heapify, heappop, heappush
+
+import numpy as np
+
+from meshlab.model.scheduling.compiled import Array, Compiled, Template
+
+Pod = tuple[int, int]
+"""Workload index and replica number."""
+UNBOUND = -1
+_COMPARE_VICTIMS_UP_TO = 20
+"""In larger clusters, preemption takes the first node with victims of the lowest priority."""
+
+
+class Scheduler:
+    """Where every pod runs. Methods change the state in place; use `copy` to branch.
+
+    `where[w][replica]` is a node index or `UNBOUND`. `homes` holds the last node of each unbound pod, which is where
+    its volumes are. A node that is not `open` accepts no pods but remains a topology domain, as a NotReady node does.
+    """
+
+    def __init__(self, cluster: Compiled) -> None:
+        self.cluster = cluster
+        self.open = np.ones(len(cluster.names), bool)
+        self.used = cluster.system.copy()
+        self.free = cluster.allocatable - self.used
+        self.where: list[list[int]] = [[] for _ in cluster.templates]
+        self.pods: list[tuple[Pod, ...]] = [()] * len(cluster.names)
+        self.homes: dict[Pod, int] = {}
+        self._tiers = np.zeros((max(0, len(cluster.priorities) - 1), *self.used.shape))
+        self._counts = [np.zeros(len(cluster.names))] * len(cluster.lowest_tier)
+        self._private: set[int] = set()
+
+    def copy(self) -> Scheduler:
+        """Return an independent state. Per-workload data is shared until one side changes it."""
+        other = copy.copy(self)
+        for name in ("open", "used", "free", "where", "pods", "homes", "_tiers", "_counts"):
+            setattr(other, name, getattr(self, name).copy())
+        self._private, other._private = set(), set()
+        return other
+
+    def add(self, w: int, home: int = UNBOUND) -> Pod:
+        """Create an unbound pod of a workload."""
+        self._unshare(w)
+        pod = (w, len(self.where[w]))
+        self.where[w].append(UNBOUND)
+        self.homes[pod] = home
+        return pod
+
+    def bind(self, pod: Pod, node: int) -> None:
+        """Put an unbound pod on a node, whether or not it fits."""
+        self._account(pod[0], node, 1)
+        self.where[pod[0]][pod[1]] = node
+        self.pods[node] += (pod,)
+        del self.homes[pod]
+
+    def remove(self, pod: Pod) -> None:
+        """Take a bound pod off its node."""
+        node = self.homes[pod] = self.where[pod[0]][pod[1]]
+        self._account(pod[0], node, -1)
+        self.where[pod[0]][pod[1]] = UNBOUND
+        self.pods[node] = tuple(other for other in self.pods[node] if other != pod)
+
+    def _unshare(self, w: int) -> None:
+        if w not in self._private:
+            self._private.add(w)
+            self.where[w] = self.where[w].copy()
+            for group in self.cluster.templates[w].groups:
+                self._counts[group] = self._counts[group].copy()
+
+    def _account(self, w: int, node: int, sign: int) -> None:
+        self._unshare(w)
+        template = self.cluster.templates[w]
+        for r, amount in template.amounts:
+            self.used[r, node] += sign * amount
+            self.free[r, node] -= sign * amount
+            if template.tier < len(self._tiers):
+                self._tiers[template.tier, r, node] += sign * amount
+        for group in template.groups:
+            self._counts[group][node] += sign
+
+    def has_room(self, w: int, node: int) -> bool:
+        """Return whether a node has the resources for one more pod of a workload."""
+        return all(self.free[r, node] >= amount for r, amount in self.cluster.templates[w].amounts)
+
+    def filters(self, pod: Pod, preempting: bool = False) -> Iterator[tuple[str, Array]]:
+        """Yield each filter's cause id and the nodes that pass it, resources last.
+
+        With `preempting`, omit the filters that evicting pods of lower priority could satisfy.
+        """
+        cluster, template = self.cluster, self.cluster.templates[pod[0]]
+        yield "node-down", self.open
+        yield "taint", template.tolerated
+        yield "node-selector", template.selected
+        home, mobility = self.homes.get(pod, UNBOUND), template.mobility
+        if home == UNBOUND and template.shared:
+            home, mobility = max(self.where[pod[0]]), "none" if "local" in template.shared else "zone"
+        if home != UNBOUND and mobility == "none":
+            yield "pinned", np.arange(len(cluster.names)) == home
+        elif home != UNBOUND and mobility == "zone":
+            yield "volume-zone", cluster.zones == cluster.zones[home]
+        tier = template.tier if preempting else 0
+        for (cause, group, _), domains in template.exclusions.items():
+            if cluster.lowest_tier[group] >= tier:
+                yield cause, domains.totals(self._counts[group]) == 0
+        for spread in template.spread:
+            if cluster.lowest_tier[spread.group] >= tier:
+                counted = spread.counted & self.open if spread.honor_taints else spread.counted
+                totals = spread.domains.totals(self._counts[spread.group] * counted)
+                present = totals[counted]
+                enough = len(present) and (
+                    spread.min_domains == 1
+                    or len(np.unique(spread.domains.ids[counted])) >= spread.min_domains
+                )
+                yield (
+                    "topology-spread",
+                    spread.domains.labelled & (totals <= (present.min() if enough else 0) + spread.slack),
+                )
+        if template.affinity:
+            near = [domains.totals(self._counts[group]) > 0 for group, domains in template.affinity]
+            # The first pod of a group with affinity to itself may start anywhere.
+            if not np.any(near) and template.affinity[0][0] in template.groups:
+                near = [domains.labelled for _, domains in template.affinity]
+            yield "affinity", np.all(near, axis=0)
+        for r, amount in () if preempting else template.amounts:
+            yield f"insufficient-{cluster.resources[r]}", self.free[r] >= amount
+
+    def feasible(self, pod: Pod, preempting: bool = False) -> Array:
+        """Return the mask of nodes that an unbound pod can be scheduled on."""
+        mask = self.open.copy()
+        for _, passed in self.filters(pod, preempting):
+            mask &= passed
+        return mask
+
+    def causes(self, pod: Pod) -> dict[str, int]:
+        """Count the nodes that each filter is the first to reject. A node can lack several resources."""
+        left, found = np.ones_like(self.open), dict[str, int]()
+        for cause, passed in self.filters(pod):
+            if rejected := int(np.count_nonzero(left & ~passed)):
+                found[cause] = found.get(cause, 0) + rejected
+            if not cause.startswith("insufficient-"):
+                left &= passed
+        return found
+
+    def schedule(self, pod: Pod) -> int:
+        """Bind a pod to its best feasible node and return that node, or `UNBOUND`."""
+        mask = self.feasible(pod)
+        if not np.count_nonzero(mask):
+            return UNBOUND
+        cost = self._cost(self.cluster.templates[pod[0]])
+        cost[~mask] = np.inf
+        node = int(cost.argmin())
+        self.bind(pod, node)
+        return node
+
+    def _cost(self, template: Template) -> Array:
+        cluster = self.cluster
+        # LeastAllocated and BalancedAllocation add up to the larger of the CPU and memory shares.
+        cost: Array = np.maximum(
+            (self.used[0] + template.request[0]) * cluster.inverse[0],
+            (self.used[1] + template.request[1]) * cluster.inverse[1],
+        )
+        if not (template.request[0] and template.request[1]) or any(cluster.any_unsized[:2]):
+            cost += 0.02 * self.used[3]
+        if template.avoided is not None:
+            cost += 3.0 * template.avoided
+        for group, domains, weight in template.preferences:
+            cost += weight * domains.totals(self._counts[group])
+        # A pod on a node of unknown size makes the verdict unknown, so use such nodes last.
+        for r, _ in template.amounts:
+            if cluster.any_unsized[r]:
+                cost += 1e6 * cluster.unsized[r]
+        return cost
+
+    def preempt(self, pod: Pod) -> list[Pod]:
+        """Bind a pod that fits nowhere by evicting pods of lower priority. Return them; none if that cannot help."""
+        templates, template = self.cluster.templates, self.cluster.templates[pod[0]]
+        if not template.tier or not template.workload.preempts:
+            return []
+        mask, freed = self.feasible(pod, preempting=True), self._tiers[: template.tier].cumsum(axis=0)
+        enough = freed[:, 3] > 0
+        for r, amount in template.amounts:
+            enough &= self.free[r] + freed[:, r] >= amount
+        nodes = np.flatnonzero(mask & enough[-1])
+        options = []
+        for node in nodes[enough[:, nodes].argmax(axis=0).argsort(kind="stable")].tolist():
+            if victims := self._victims(pod, node):
+                options.append((templates[victims[0][0]].tier, len(victims), node, victims))
+                if len(self.open) > _COMPARE_VICTIMS_UP_TO:
+                    break
+        if not options:
+            return []
+        *_, node, victims = min(options)
+        for victim in victims:
+            self.remove(victim)
+        self.bind(pod, node)
+        return victims
+
+    def _victims(self, pod: Pod, node: int) -> list[Pod]:
+        """Remove all pods of lower priority, then reprieve as many as possible, highest priority first."""
+        templates = self.cluster.templates
+        lower = [
+            p
+            for p in self.pods[node]
+            if templates[p[0]].tier < templates[pod[0]].tier
+            and templates[p[0]].workload.controller != "static"
+        ]
+        lower.sort(key=lambda p: -templates[p[0]].tier)
+        for w, _ in lower:
+            self._account(w, node, -1)
+        possible, victims = self.feasible(pod)[node], []
+        for other in lower:
+            self._account(other[0], node, 1)
+            if possible and not (self.has_room(pod[0], node) and self.feasible(pod)[node]):
+                self._account(other[0], node, -1)
+                victims.append(other)
+        for w, _ in victims:
+            self._account(w, node, 1)
+        return victims
+
+    def run(self, pods: Iterable[Pod]) -> dict[Pod, int]:
+        """Schedule unbound pods until no more fit. Return the previous node of each, and of each preempted pod."""
+        sources = {pod: self.homes[pod] for pod in pods}
+        waiting, progress = list(sources), True
+        while waiting and progress:
+            queue = [(self.order(pod[0]), pod) for pod in waiting]
+            heapify(queue)
+            waiting, progress, failed = [], False, None
+            while queue:
+                pod = heappop(queue)[1]
+                if self.equivalence(pod) != failed and self.schedule(pod) == UNBOUND:
+                    for victim in self.preempt(pod):
+                        sources.setdefault(victim, self.homes[victim])
+                        heappush(queue, (self.order(victim[0]), victim))
+                if pod in self.homes:
+                    waiting.append(pod)
+                    failed = self.equivalence(pod)
+                else:
+                    progress, failed = bool(waiting), None
+        return sources
+
+    def order(self, w: int) -> tuple[float, ...]:
+        """Return the queue position of a workload: DaemonSets, then by priority, constraints and size."""
+        template = self.cluster.templates[w]
+        return (
+            template.workload.controller != "daemonset",
+            -template.tier,
+            template.choices,
+            -template.request[1],
+            -template.request[0],
+        )
+
+    def equivalence(self, pod: Pod) -> tuple[int, int]:
+        """Return a key shared by unbound pods that pass the same filters."""
+        return pod[0], UNBOUND if self.cluster.templates[pod[0]].mobility == "any" else self.homes[pod]
