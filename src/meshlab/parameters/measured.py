@@ -4,21 +4,25 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from meshlab.model.reading import JSON, read_text
+from meshlab.model.reading import JSON, read_bytes, text_of
+from meshlab.model.reading.table import decode_table
+from meshlab.model.topology import Topology
 from meshlab.parameters.calibration.outcome import Calibration
 from meshlab.parameters.table import Parameters, read_csv
 
 
-def with_file(parameters: Parameters, path: str | Path) -> Parameters:
-    """Gives the table with a file's rows on top: what `meshlab calibrate` wrote, or a CSV table like ours.
+def with_file(parameters: Parameters, path: str | Path, topology: Topology | None = None) -> Parameters:
+    """Return the parameters overridden by a calibration file or a CSV table.
+
+    With a `topology`, rows for single machines, links and Raft groups must name its components.
 
     Raises
     ------
     InputError
-        The file cannot be read or is neither; names file and line.
+        The file cannot be read, or has invalid rows or unknown names.
     """
-    file = Path(path)
-    text = read_text(path, JSON)
-    if file.suffix == ".csv":
-        return parameters.with_rows(read_csv(text, str(file)).values())
-    return parameters.with_rows(Calibration.parse(text, str(file)).rows())
+    file, data = str(path), read_bytes(path, JSON)
+    if Path(path).suffix.lower() not in (".csv", ".tsv", ".txt") or data.lstrip().startswith(b"{"):
+        return parameters.with_rows(Calibration.parse(text_of(data, file), file).rows())
+    known = (Parameters.for_topology(topology) if topology else Parameters.defaults()).with_rows(parameters)
+    return parameters.with_rows(read_csv(decode_table(data, file), file, known.rows).values())

@@ -12,7 +12,10 @@ from typing import TYPE_CHECKING
 
 from meshlab.aliases import replacement
 from meshlab.model.distribution import Distribution
-from meshlab.model.errors import InputError, MeshlabError, Problem
+from meshlab.model.errors import MeshlabError, Problem
+from meshlab.model.reading import cells
+from meshlab.model.reading.table import TableRow, parse_table, raise_problems
+from meshlab.model.units import UNITS
 
 if TYPE_CHECKING:
     from meshlab.model.topology import Topology
@@ -200,41 +203,82 @@ def write_distribution(value: Distribution) -> str:
     return " ".join([value.kind, *(repr(float(number)) for number in numbers)])
 
 
-def read_csv(text: str, file: str) -> dict[str, Parameter]:
-    """Gives the rows of a table of parameters.
+def read_csv(text: str, file: str, known: Mapping[str, Parameter] | None = None) -> dict[str, Parameter]:
+    """Parse a table of parameters.
+
+    With `known`, the table is the user's: every name must be known, units are converted to those of the known
+    rows, and only ``name`` and ``value`` are required.
 
     Raises
     ------
     InputError
-        A row lacks a source or its numbers make no sense; the error names file and line.
+        Rows are invalid; each problem has its line.
     """
-    import csv
-
+    columns = {"name": ("parameter",), **dict.fromkeys(("unit", "low", "high", "source", "meaning"), ())}
+    table = parse_table(text, file, columns, ("name", "value"))
     rows: dict[str, Parameter] = {}
     problems: list[Problem] = []
-    reader = csv.DictReader(text.splitlines())
-    for row in reader:
-        line = reader.line_num
+    for row in table.rows:
         try:
-            if not row["source"].startswith("["):
-                raise ValueError("missing source tag: start `source` with [S], [D], [R], [M], [E] or [T]")
-            if row["name"] in rows:
-                raise ValueError(f"{row['name']!r} appears twice")
-            value = parse_distribution(row["value"], row["source"])
-            rows[row["name"]] = Parameter(
-                row["name"],
-                value,
-                row["unit"],
-                float(row["low"]),
-                float(row["high"]),
-                row["source"],
-                row["meaning"] or "",
-            )
-        except (ValueError, KeyError, AttributeError) as error:
-            problems.append(Problem(file, line, 0, f"invalid parameter row: {error}"))
-    if problems:
-        raise InputError(problems)
+            source = row["source"]
+            if not source.startswith("["):
+                if known is None:
+                    raise ValueError("missing source tag: start `source` with [S], [D], [R], [M], [E] or [T]")
+                source = f"[T] {source or f'{file}:{row.line}'}"
+            found = _parameter(row, source, table.decimal, table.units.get("value", ""), known)
+            if rows.setdefault(found.name, found) is not found:
+                raise ValueError(f"{found.name!r} appears twice")
+        except (ValueError, UnknownParameter) as error:
+            problems.append(table.problem(row, f"invalid parameter row: {error}"))
+    raise_problems(problems)
     return rows
+
+
+def _parameter(
+    row: TableRow, source: str, decimal: str, unit: str, known: Mapping[str, Parameter] | None
+) -> Parameter:
+    name, unit = row["name"].lower(), row["unit"] or unit
+    if row["value"][:1].isalpha():
+        kind, *words = row["value"].lower().split()
+        numbers = [cells.number(word, decimal) for word in words]
+    else:
+        number, own = cells.amount(row["value"], decimal)
+        kind, numbers, unit = "constant", [number], own or unit
+    value = parse_distribution(" ".join([kind, *map(repr, numbers)]), source)
+    low, high = (
+        cells.number(row[column], decimal) if row[column] else value.quantile(share)
+        for column, share in (("low", 0.05), ("high", 0.95))
+    )
+    if known is None:
+        return Parameter(name, value, unit, low, high, source, row["meaning"])
+    expected = _expected_unit(name, known)
+    scales = {
+        "s": {**UNITS["duration"], "seconds": 1.0, "minutes": 60.0, "hours": 3600.0},
+        "share": {"%": 0.01},
+    }
+    scale = 1.0 if unit.lower() in ("", expected) else scales.get(expected, {}).get(unit.lower())
+    if scale is None:
+        raise ValueError(f"the unit of {name} is {expected}, got {unit!r}")
+    if min(numbers) < 0 or low > high:
+        raise ValueError("values must not be negative, and `low` must not exceed `high`")
+    value = value if scale == 1 else value.scaled(scale)
+    return Parameter(name, value, expected, low * scale, high * scale, source, row["meaning"])
+
+
+def _expected_unit(name: str, known: Mapping[str, Parameter]) -> str:
+    """Return a parameter's unit. Component names are checked only if `known` has rows for a topology."""
+    if name in known:
+        return known[name].unit
+    kind, quantity = name.partition(".")[0], name.rpartition(".")[2]
+    quantities = {
+        "machine": ("boot", "fsync"),
+        "link": ("latency",),
+        "raft": ("heartbeat", "election", "lease"),
+    }
+    joined = any(other.startswith("machine.") and other.count(".") > 1 for other in known)
+    if quantity in quantities.get(kind, ()) and (name.count(".") == 1 or not joined):
+        return "s"
+    raise UnknownParameter(name, known)
 
 
 @lru_cache

@@ -5,13 +5,13 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from meshlab.model import Topology, Workload
-from meshlab.planning.tables import Client, Key, clients
+from meshlab.planning.tables import Client, Key, Row, clients
 
 _TAG = re.compile(r"v?(\d+(?:\.\d+)*)")
-Given = TypeVar("Given")
+EVERY_WORKLOAD = "*"
+_SCALING = ("cores-growth", "memory-growth", "replicas-growth")
 
 
 @dataclass(frozen=True)
@@ -43,16 +43,21 @@ class Kind:
     name: str
     role: str = ""
     programs: tuple[Program, ...] = ()
+    user_rows_only: bool = False
+    excluded_parts: tuple[str, ...] = ()
 
-    def rows(self, table: Mapping[Key, Given], quantity: str) -> tuple[tuple[Key, Given], ...]:
+    def rows(self, table: Mapping[Key, Row], quantity: str) -> tuple[tuple[Key, Row], ...]:
         """Gives the rows that add up to a quantity, one for each part; none where the table knows none.
 
         A part has the row that says most of its client, its mode and its version. A row of the whole role is given
         beside those of its parts.
         """
         by_part: dict[str, list[Key]] = {}
-        for key in table:
-            if key.quantity == quantity:
+        names = (self.name, self.role or self.name)
+        for key, row in table.items():
+            if key.quantity != quantity or not key.workload.startswith(names):
+                continue
+            if (row.origin or not self.user_rows_only) and key.workload not in self.excluded_parts:
                 by_part.setdefault(key.workload, []).append(key)
         own = self.programs if self.name == self.role else ()
         for name, programs in ((self.name, own), (self.role, self.programs)):
@@ -62,7 +67,8 @@ class Kind:
             found = [_best(part, keys, programs) for part, keys in mine.items()]
             if any(found):
                 return tuple((key, table[key]) for key in found if key)
-        return ()
+        default = Key(EVERY_WORKLOAD, quantity)
+        return ((default, table[default]),) if quantity in _SCALING and default in table else ()
 
 
 def _best(part: str, keys: Iterable[Key], programs: Sequence[Program]) -> Key | None:
@@ -92,6 +98,10 @@ def kind_of(workload: Workload, topology: Topology) -> Kind:
 
     A node of Ethereum is two programs. Where another workload of the design runs one of them, this one does not.
     """
+    if not workload.role:
+        # An application that shares its name with bundled rows does not necessarily run that software.
+        bundled = {"etcd", "talos", *(client.part.split("/")[0] for client in clients())}
+        return Kind(workload.name, user_rows_only=workload.name in bundled)
     known = [client for client in clients() if client.part.split("/")[0] == workload.role]
     mine = _client(workload.image, known)
     others = [w for w in topology.workloads if w.role == workload.role and w.name != workload.name]
@@ -111,7 +121,8 @@ def kind_of(workload: Workload, topology: Topology) -> Kind:
                 bool(usual and not workload.mode),
             )
         )
-    return Kind(workload.name, workload.role, tuple(programs))
+    rotated = (f"{workload.role}/audit",) if workload.audit_storage else ()
+    return Kind(workload.name, workload.role, tuple(programs), excluded_parts=rotated)
 
 
 def _client(image: str, known: Iterable[Client]) -> Client | None:

@@ -1,35 +1,30 @@
-"""Reading the tables of prices and sizes that come with meshlab: low, mid and high with unit and source."""
+"""The planning tables: those bundled with meshlab, overridden by the user's prices, growth and requirements."""
 
 from __future__ import annotations
 
-import csv
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
-from datetime import date
 from functools import lru_cache
 from pathlib import Path
 from types import MappingProxyType
 from typing import NamedTuple
 
+from meshlab.model import Topology
 from meshlab.model.errors import InputError
+from meshlab.model.reading import YAML, cells, parse_yaml, read_text
+from meshlab.model.reading.table import CsvTable, read_table, table_of_rows
 from meshlab.model.spec import data_file
+from meshlab.planning.figures import COLUMNS, REQUIRED, day_of, figures, source_of
+from meshlab.planning.figures import SCALE as SCALE
+from meshlab.planning.figures import Row as Row
 
+FILES = {"prices": "prices.csv", "growth": "growth.csv", "requirements": "needs.csv"}
+"""The bundled file of each kind of table that a user can override."""
 TRIANGULAR = "triangular between low, mid and high of the table"
 PRICED_REGION = "us-east-1"
 """The region of the prices that name none."""
-
-
-@dataclass(frozen=True)
-class Row:
-    """One number of a table: its three points, unit and source, and the day of the figure where it has one."""
-
-    low: float
-    mid: float
-    high: float
-    unit: str
-    source: str
-    day: date | None = None
 
 
 class Key(NamedTuple):
@@ -51,21 +46,6 @@ class Key(NamedTuple):
         return f"{' '.join(filter(None, words))}, {self.quantity}"
 
 
-SCALE = {
-    "TB": 1e12,
-    "GB": 1e9,
-    "GiB": 2.0**30,
-    "GB/day": 1e9,
-    "MB/s": 1e6,
-    "MiB/s": 2.0**20,
-    "Mbps": 1e6,
-    "IOPS": 1.0,
-    "cores": 1.0,
-    "/y": 1 / 365.25,
-}
-"""Units of the tables on workloads and disks: bytes, bits a second, counts; what grows, a day."""
-
-
 SOURCED = frozenset("SMDT")
 """Marks of a provenance that somebody can look up: read [S], measured [M], derived [D], the user's own [T]."""
 
@@ -85,9 +65,18 @@ def rests_on(provenances: Iterable[str]) -> str:
     return "partly estimated" if marks & SOURCED else "estimate"
 
 
-def prices() -> dict[str, Row]:
-    """Gives the price table by item; that of another region than us-east-1 is ``m6i.xlarge eu-west-1``."""
-    return {priced_in(keys["item"], keys.get("region") or ""): row for keys, row in _rows("prices.csv")}
+def prices(topology: Topology | None = None, live: Mapping[str, Row] | None = None) -> dict[str, Row]:
+    """Return prices by `priced_in` name. The user's rows override `live` rows, which override bundled ones.
+
+    A user's row without a region applies in every region.
+    """
+    found = {priced_in(*key): row for key, row in rows_of(_bundled("prices"), "prices", False).items()}
+    found |= live or {}
+    for table in user_tables(topology, "prices"):
+        rows = rows_of(table, "prices")
+        found = {name: row for name, row in found.items() if (name.split()[0], "") not in rows}
+        found |= {priced_in(*key): row for key, row in sorted(rows.items())}
+    return found
 
 
 def priced_in(item: str, region: str) -> str:
@@ -110,14 +99,14 @@ def explored() -> dict[str, Row]:
     return {keys["quantity"]: row for keys, row in _rows("explore.csv")}
 
 
-def growth() -> Mapping[Key, Row]:
-    """Gives sizes, growth, writes and traffic of workloads; one is named, or meant by its role."""
-    return _keyed(*_stamped("growth.csv"))
+def growth(topology: Topology | None = None) -> Mapping[Key, Row]:
+    """Return sizes, growth, writes and traffic by workload name or role, including the topology's own rows."""
+    return _merged("growth", _bundled("growth"), user_tables(topology, "growth"))
 
 
-def needs() -> Mapping[Key, Row]:
-    """Gives what workloads need at the least (``low``) and are advised to have (``high``; 0 where nothing is said)."""
-    return _keyed(*_stamped("needs.csv"))
+def needs(topology: Topology | None = None) -> Mapping[Key, Row]:
+    """Return minimum (``low``) and recommended (``high``, or 0) resources, including the topology's own rows."""
+    return _merged("requirements", _bundled("requirements"), user_tables(topology, "requirements"))
 
 
 def disks() -> dict[tuple[str, str], Row]:
@@ -125,11 +114,58 @@ def disks() -> dict[tuple[str, str], Row]:
     return {(keys["medium"], keys["quantity"]): row for keys, row in _rows("disks.csv")}
 
 
+def user_tables(topology: Topology | None, kind: str) -> tuple[CsvTable, ...]:
+    """Return the user's tables of one kind, in rising precedence: beside the spec, in the spec, by option."""
+    if topology is None:
+        return ()
+    stated, spec = getattr(topology.tables, kind), Path(topology.origin)
+    found = []
+    if stated and isinstance(stated, str):
+        found.append(_table(spec.parent / stated, kind))
+    else:
+        if spec.is_file() and not spec.parent.samefile(data_file(FILES[kind]).parent):
+            beside = (spec.parent / name for name in dict.fromkeys((FILES[kind], f"{kind}.csv")))
+            found += [_table(path, kind) for path in beside if path.is_file()]
+        if stated:
+            found.append(_inline(stated, kind, topology.origin))
+    return (
+        *found,
+        *(table for name, table in topology.inputs.tables if name == kind),
+    )
+
+
 @lru_cache
-def _keyed(path: Path, changed: int) -> Mapping[Key, Row]:
-    """The rows of a table by what they are about."""
-    rows = _read(path, changed)
-    return MappingProxyType({Key(*(keys.get(name) or "" for name in Key._fields)): row for keys, row in rows})
+def rows_of(table: CsvTable, kind: str, user: bool = True) -> Mapping[tuple[str, ...], Row]:
+    """Return the validated rows of a table."""
+    return MappingProxyType(figures(table, kind, user=user))
+
+
+@lru_cache
+def _inline(rows: tuple[tuple[tuple[str, str], ...], ...], kind: str, origin: str) -> CsvTable:
+    """Return rows written in a spec, located by their lines in its file or else by their row numbers."""
+    from meshlab.model.spec.places import Places
+
+    file, lines = f"`{kind}` row", list(range(1, len(rows) + 1))
+    with suppress(InputError):
+        root = parse_yaml(read_text(origin, YAML), origin) if Path(origin).is_file() else None
+        if isinstance(root, dict) and isinstance(root.get(kind), list) and len(root[kind]) == len(rows):
+            file, lines = origin, [Places(origin, root).of((kind, index))[0] for index in range(len(rows))]
+    return table_of_rows(file, zip(lines, map(dict, rows), strict=True), COLUMNS[kind], REQUIRED[kind])
+
+
+@lru_cache
+def _merged(kind: str, bundled: CsvTable, tables: tuple[CsvTable, ...]) -> Mapping[Key, Row]:
+    """Overlay tables. A row replaces earlier rows for its workload's parts, clients and modes too."""
+    found = {Key(*key): row for key, row in rows_of(bundled, kind, False).items()}
+    for table in tables:
+        rows = {Key(*key): row for key, row in rows_of(table, kind).items()}
+        found = {old: row for old, row in found.items() if not any(_covers(new, old) for new in rows)} | rows
+    return MappingProxyType(found)
+
+
+def _covers(new: Key, old: Key) -> bool:
+    within = f"{old.workload}/".startswith(f"{new.workload}/")
+    return within and all(a in ("", b) for a, b in zip(new[1:], old[1:], strict=True))
 
 
 @dataclass(frozen=True)
@@ -144,16 +180,12 @@ class Client:
 
 def clients() -> tuple[Client, ...]:
     """Gives the clients of ``data/clients.csv``."""
-    return _clients(*_stamped("clients.csv"))
+    return _clients(_table(data_file("clients.csv")))
 
 
 @lru_cache
-def _clients(path: Path, changed: int) -> tuple[Client, ...]:
-    with path.open(newline="", encoding="utf-8") as file:
-        return tuple(
-            Client(row["part"], row["client"], tuple(row["images"].split()), row["mode"])
-            for row in csv.DictReader(file)
-        )
+def _clients(table: CsvTable) -> tuple[Client, ...]:
+    return tuple(Client(r["part"], r["client"], tuple(r["images"].split()), r["mode"]) for r in table.rows)
 
 
 @dataclass(frozen=True)
@@ -167,61 +199,43 @@ class Document:
 
 def documents() -> dict[str, Document]:
     """Gives the documents of ``data/sources.csv`` by their codes."""
-    return _documents(*_stamped("sources.csv"))
+    return _documents(_table(data_file("sources.csv")))
 
 
 @lru_cache
-def _documents(path: Path, changed: int) -> dict[str, Document]:
-    with path.open(newline="", encoding="utf-8") as file:
-        return {
-            row["code"]: Document(row["document"], row["url"], row["date"]) for row in csv.DictReader(file)
-        }
+def _documents(table: CsvTable) -> dict[str, Document]:
+    return {row["code"]: Document(row["document"], row["url"], row["date"]) for row in table.rows}
 
 
-def _rows(name: str) -> tuple[tuple[dict[str, str], Row], ...]:
-    return _read(*_stamped(name))
-
-
-def _stamped(name: str) -> tuple[Path, int]:
-    """A table's file, and when it was last changed."""
-    path = data_file(name)
-    return path, path.stat().st_mtime_ns
+def _rows(name: str) -> tuple[tuple[Mapping[str, str], Row], ...]:
+    return _ranges(_table(data_file(name)))
 
 
 @lru_cache
-def _read(path: Path, changed: int) -> tuple[tuple[dict[str, str], Row], ...]:
-    """Reads a table once, and again when the file has `changed`.
-
-    Raises
-    ------
-    InputError
-        A row has a number or a unit that is none; it is named by its line.
-    """
-    with path.open(newline="", encoding="utf-8") as file:
-        reader = csv.DictReader(file)
-        found = []
-        for row in reader:
-            try:
-                found.append((row, _row(row)))
-            except (KeyError, TypeError, ValueError) as error:
-                told = f"invalid row {next(iter(row.values()), '')!r}: {error}"
-                raise InputError.single(
-                    path.name, told, "use the same format as the other rows", reader.line_num
-                ) from None
-        return tuple(found)
+def _ranges(table: CsvTable) -> tuple[tuple[Mapping[str, str], Row], ...]:
+    found = []
+    for row in table.rows:
+        try:
+            low, mid, high = (cells.number(row[column], table.decimal) for column in ("low", "mid", "high"))
+            found.append((row.cells, Row(low, mid, high, row["unit"], source_of(row), day_of(row["date"]))))
+        except ValueError as error:
+            raise InputError([table.problem(row, str(error))]) from None
+    return tuple(found)
 
 
-def _row(row: dict[str, str]) -> Row:
-    dated = f"{row['source']}, {row['date']}" if row.get("date") else row["source"]
-    if "least" in row:
-        least, advised = float(row["least"] or 0), float(row["advised"] or 0)
-        return Row(least, least, advised, row["unit"], dated)
-    return Row(
-        float(row["low"]), float(row["mid"]), float(row["high"]), row["unit"], dated, _day(row.get("date"))
-    )
+def _bundled(kind: str) -> CsvTable:
+    return _table(data_file(FILES[kind]), kind)
 
 
-def _day(text: str | None) -> date | None:
-    """The middle of a month where that is all that is said; none of a year or a version."""
-    found = re.fullmatch(r"(\d{4})-(\d{2})(?:-(\d{2}))?", text or "")
-    return date(int(found[1]), int(found[2]), int(found[3] or 15)) if found else None
+def _table(path: Path, kind: str = "") -> CsvTable:
+    """Read a table, from the cache while its file is unchanged."""
+    try:
+        status = path.stat()
+    except (OSError, ValueError):
+        return read_table(path)  # raises an error that explains why
+    return _read(path, kind, (status.st_ino, status.st_mtime_ns, status.st_size))
+
+
+@lru_cache
+def _read(path: Path, kind: str, version: tuple[int, ...]) -> CsvTable:
+    return read_table(path, COLUMNS.get(kind), REQUIRED.get(kind, ()))

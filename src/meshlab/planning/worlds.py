@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.planning.clients import Kind
 from meshlab.planning.day import today
+from meshlab.planning.figures import RELATIVE
 from meshlab.planning.tables import SCALE, Key, Row
 
 if TYPE_CHECKING:
@@ -62,7 +63,10 @@ class Worlds:
     def __call__(self, kind: Kind, quantity: str) -> NDArray[np.float64]:
         """Gives one value per world, in bytes, bytes a day, bits a second, or the share by which it grows a day."""
         rows = self.rows(kind, quantity)
-        asked = (tuple(key for key, _ in rows), quantity)
+        related = (
+            (*self.rows(kind, "size"), *self.rows(kind, "growth")) if quantity in ("size", "growth") else rows
+        )
+        asked = (tuple(key for key, _ in related), quantity)
         if asked not in self._summed:
             first, *more = (self._today(kind, key, row) for key, row in rows)
             self._summed[asked] = sum(more, start=first)
@@ -72,11 +76,14 @@ class Worlds:
         """A size with what its part has grown since; any other quantity as it is."""
         days = (self.day - row.day).days if row.day else 0
         drawn = self._draw(key)
+        if key.quantity == "growth" and row.unit == RELATIVE:
+            sizes = (other for other, _ in self.rows(kind, "size") if _part(key) in ("", _part(other)))
+            return drawn * sum(self._draw(other) for other in sizes)
         if key.quantity != "size" or not days:
             return drawn
-        for other, _ in self.rows(kind, "growth"):
-            if other.workload == key.workload:
-                drawn = drawn + days * self._draw(other)
+        for other, rate in self.rows(kind, "growth"):
+            if _part(key) in ("", _part(other)):
+                drawn = drawn + days * self._today(kind, other, rate)
         return drawn.clip(min=0.0)
 
     def _draw(self, key: Key) -> NDArray[np.float64]:
@@ -88,6 +95,10 @@ class Worlds:
             drawn = triangle(rng.random(self.count), row.low, row.mid, row.high)
             self._drawn[key] = drawn * SCALE[row.unit]
         return self._drawn[key]
+
+
+def _part(key: Key) -> str:
+    return key.workload.partition("/")[2]
 
 
 def triangle(p: NDArray[np.float64], low: float, mode: float, high: float) -> NDArray[np.float64]:

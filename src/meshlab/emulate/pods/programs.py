@@ -5,13 +5,13 @@ Both are in `data/images.csv` and `data/programs.csv`. An image or a program tha
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import PurePosixPath
 from typing import Any
 
+from meshlab.model.reading.table import TableRow, read_table
 from meshlab.model.spec import data_file
 
 
@@ -178,6 +178,5 @@ def _options() -> dict[str, list[Option]]:
     return found
 
 
-def _rows(name: str) -> Iterable[dict[str, str]]:
-    with data_file(name).open(newline="", encoding="utf-8") as file:
-        return list(csv.DictReader(file))
+def _rows(name: str) -> Iterable[TableRow]:
+    return read_table(data_file(name)).rows

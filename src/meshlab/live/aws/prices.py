@@ -9,10 +9,34 @@ from typing import Any
 
 from meshlab.live.aws.session import AwsSession
 from meshlab.model.errors import LiveError
-from meshlab.planning.tables import Row
+from meshlab.model.topology import Topology
+from meshlab.planning.cost.line import EBS, paid_at, region_of
+from meshlab.planning.tables import Row, priced_in
 
 PRICING_REGION = "us-east-1"
 """The Pricing API answers in a few regions only; it knows the prices of all [AWS Price List Query API]."""
+
+
+class NoPrice(LiveError):
+    """The Pricing API has no single price for an item."""
+
+
+def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Row], tuple[str, ...]]:
+    """Return the prices of a design's instance and volume types by region, and notes on those that AWS lacks."""
+    machines = [m for m in topology.machines if paid_at(m, topology) == "aws"]
+    items = {
+        (region_of(m, topology), item)
+        for m in machines
+        for item in (m.instance_type, *(disk.medium for disk in m.disks if disk.medium in EBS))
+    }
+    found, notes = {}, []
+    for region, item in sorted(pair for pair in items if all(pair)):
+        kinds, volumes = ([], [item]) if item in EBS else ([item], [])
+        try:
+            found[priced_in(item, region)] = live_prices(session, region, kinds, volumes)[item]
+        except NoPrice:
+            notes.append(f"the AWS Pricing API has no single price for {item} in {region}")
+    return found, tuple(notes)
 
 
 def live_prices(
@@ -62,9 +86,7 @@ def _one(session: AwsSession, service: str, filters: dict[str, str], unit: str, 
     if len(prices) != 1:
         asked = ", ".join(f"{name} {value}" for name, value in filters.items())
         known = "no price" if not prices else f"{len(prices)} different prices"
-        raise LiveError(
-            f"the AWS Pricing API returned {known} for {asked}; omit --live-prices to use bundled prices"
-        )
+        raise NoPrice(f"the AWS Pricing API returned {known} for {asked}")
     price = prices.pop()
     return Row(price, price, price, unit, source)
 

@@ -38,7 +38,7 @@ class TableRow:
         return self.cells.get(column, "")
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False)
 class CsvTable:
     """A parsed table.
 
@@ -114,19 +114,36 @@ def parse_table(
     aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
     separator, line = _find_header(text, file, separators, aliases)
     records = (record for record in _records(text, file, separator) if record[0] >= line)
-    return table_of(file, next(records)[1], records, columns, required, line, separator)
+    return _table(file, next(records)[1], records, columns, required, line, separator)
 
 
-def table_of(
+def table_of_rows(
+    file: str,
+    rows: Iterable[tuple[int, Mapping[str, str]]],
+    columns: Columns | None = None,
+    required: Sequence[str] = (),
+) -> CsvTable:
+    """Build a table from (line, cells by column) pairs, such as the rows of a DataFrame or a spec."""
+    aliases = _aliases(columns or {})
+    named = [
+        (line, {aliases.get(_letters(k), k): v.strip(_BLANKS) for k, v in row.items()}) for line, row in rows
+    ]
+    headers = list(dict.fromkeys(header for _, row in named for header in row))
+    records = (
+        (line, [row.get(header, "") for header in headers]) for line, row in named if any(row.values())
+    )
+    return _table(file, headers, records, columns, required, named[0][0] if named else 0, ",")
+
+
+def _table(
     file: str,
     headers: Sequence[str],
     records: Iterable[tuple[int, Sequence[str]]],
-    columns: Columns | None = None,
-    required: Sequence[str] = (),
-    header_line: int = 0,
-    separator: str = ",",
+    columns: Columns | None,
+    required: Sequence[str],
+    header_line: int,
+    separator: str,
 ) -> CsvTable:
-    """Build a table from headers and (line, cells) records, such as those of a DataFrame or a spec."""
     aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
     named = [_column(header, aliases) for header in headers]
     names = [name for name, _ in named]

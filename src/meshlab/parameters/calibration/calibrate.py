@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from meshlab.model.components import Component, Link, Machine
+from meshlab.model.components import Component, Link, Machine, RaftGroup
 from meshlab.model.errors import InputError
 from meshlab.parameters.calibration.etcd import learn_etcd
 from meshlab.parameters.calibration.histories import History, learn_histories
@@ -82,6 +82,11 @@ def _calibrated(component: Component, calibration: Calibration) -> Component:
         component = replace(component, disks=tuple(timed if d is system else d for d in component.disks))
     if isinstance(component, Link) and f"{name}.latency" in fits:
         component = replace(component, latency=fits[f"{name}.latency"].row().value)
+    if isinstance(component, RaftGroup):
+        if size := fits.get(f"raft.{component.name}.database-size"):
+            component = replace(component, database_size=size.value.a)
+        if quota := fits.get(f"raft.{component.name}.quota"):
+            component = replace(component, quota=quota.value.a)
     reliability = component.reliability
     if reliability is not None and f"{name}.fails" in fits:
         rate = fits[f"{name}.fails"]

@@ -21,6 +21,8 @@ WAL_FSYNC = "etcd_disk_wal_fsync_duration_seconds"
 BACKEND_COMMIT = "etcd_disk_backend_commit_duration_seconds"
 PEER_RTT = "etcd_network_peer_round_trip_time_seconds"
 LEADER_CHANGES = "etcd_server_leader_changes_seen_total"
+DATABASE_SIZE = "etcd_mvcc_db_total_size_in_bytes"
+QUOTA = "etcd_server_quota_backend_bytes"
 LONG_ENOUGH = 3600.0
 """Leader changes are counted as a rate from this exposure on (seconds): shorter scrapes surround some test."""
 
@@ -43,6 +45,27 @@ def learn_etcd(scrapes: Sequence[Scrape], topology: Topology, table: Parameters)
     for name, found in sorted(ways.items()):
         yield from _round_trips(name, found, topology, table)
     yield from _leader_changes(scrapes, topology)
+    yield from _database(scrapes, topology)
+
+
+def _database(scrapes: Sequence[Scrape], topology: Topology) -> Iterator[Fit]:
+    """Yield the largest database and the smallest quota: one full member raises NOSPACE for the whole cluster."""
+    group = next((g for g in topology.raft_groups if g.engine == "etcd"), None)
+    for quantity, metric, worst in (("database-size", DATABASE_SIZE, max), ("quota", QUOTA, min)):
+        found = {scrape.value(metric): scrape for scrape in scrapes if 0 < scrape.value(metric) < math.inf}
+        if group and found:
+            value = worst(found)
+            scrape, exact = found[value], Estimate(value, value, value)
+            evidence = (Evidence(scrape.file, metric, 1, scrape.date, scrape.line(metric)),)
+            yield Fit(
+                f"raft.{group.name}.{quantity}",
+                Distribution.constant(value),
+                "B",
+                "value",
+                exact,
+                "gauge",
+                evidence,
+            )
 
 
 def _disk(

@@ -7,7 +7,19 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Disk, Machine, Topology
-from meshlab.planning.cost.line import GB, GIB, TABLE, Line, hourly, paid_at, region_of, unpriced
+from meshlab.model.components import LoadBalancer
+from meshlab.planning.cost.line import (
+    EBS,
+    GB,
+    GIB,
+    TABLE,
+    Line,
+    hourly,
+    list_priced,
+    paid_at,
+    region_of,
+    unpriced,
+)
 from meshlab.planning.cost.traffic import Flow, flows
 from meshlab.planning.tables import SCALE, disks
 
@@ -18,17 +30,22 @@ if TYPE_CHECKING:
 def aws_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
     """Gives the lines of the machines on AWS, and of what they send."""
     machines = [m for m in topology.machines if paid_at(m, topology) == "aws"]
-    yield from _instances(machines, topology, draws)
-    yield from _volumes(machines, topology, draws)
+    listed = list_priced(topology, "aws", draws)
+    yield from _instances(listed, topology, draws)
+    yield from _volumes(listed, topology, draws)
+    yield from _unknown_volumes(listed, draws)
     public = sum(m.public_address for m in machines)
     if public:
         yield hourly("public IPv4 addresses", "public-ipv4", public, draws)
     hidden = {(m.zone, region_of(m, topology)) for m in machines if not m.public_address}
     for region, count in sorted(Counter(region for _, region in hidden).items()):
         yield hourly("NAT gateways, one for each zone", "nat-gateway", count, draws, region)
-    if ".elb." in topology.networks.endpoint:
-        yield hourly("network load balancer", "nlb", 1, draws)
-        yield hourly("network load balancer, capacity units", "nlb-capacity", 1, draws)
+    balancers = sum(one.technology == "aws-nlb" for one in topology.of(LoadBalancer))
+    if count := balancers or int(".elb." in topology.networks.endpoint):
+        yield hourly("network load balancer", "nlb", count, draws, topology.aws_region)
+        yield hourly(
+            "network load balancer, capacity units", "nlb-capacity", count, draws, topology.aws_region
+        )
     moved = flows(topology, draws)
     for flow in moved:
         yield _moved(flow, draws)
@@ -52,8 +69,10 @@ def _instances(machines: Sequence[Machine], topology: Topology, draws: Draws) ->
 
 def _volumes(machines: Sequence[Machine], topology: Topology, draws: Draws) -> Iterator[Line]:
     """EBS volumes, and what they may do beyond what they come with: gp3 3,000 IOPS and 125 MiB/s, io2 nothing."""
-    for medium in ("gp3", "io2"):
-        mine = [(d, region_of(m, topology)) for m in machines for d in m.disks if d.medium == medium]
+    for medium in EBS:
+        mine = [
+            (d, region_of(m, topology)) for m in machines for d in m.disks if d.medium == medium and d.size
+        ]
         several = len({region for _, region in mine}) > 1
         for region in sorted({region for _, region in mine}):
             volumes = [disk for disk, there in mine if there == region]
@@ -64,7 +83,35 @@ def _volumes(machines: Sequence[Machine], topology: Topology, draws: Draws) -> I
                 yield Line(name, amount, "GiB", monthly, draws.price_source(medium, region))
             else:
                 yield unpriced(name, amount, "GiB", f"add {medium} to {TABLE}", draws)
-            yield from _io2_iops(volumes, draws) if medium == "io2" else _beyond_gp3(volumes, draws)
+            extras = {"gp3": _beyond_gp3, "io1": _io1_iops, "io2": _io2_iops}
+            if medium in extras:
+                yield from extras[medium](volumes, draws)
+
+
+def _unknown_volumes(machines: Sequence[Machine], draws: Draws) -> Iterator[Line]:
+    """Yield disks without an EBS type or a size. NVMe data disks are instance store, which is included."""
+    other = [d for m in machines for d in m.disks if d.medium not in EBS and (d.system or d.medium != "nvme")]
+    if amount := sum(disk.size for disk in other) / GIB:
+        yield unpriced(
+            "EBS volumes of unknown type", amount, "GiB", "set the disks' `medium` in the spec", draws
+        )
+    if count := sum(not (m.disks and all(d.size for d in m.disks)) for m in machines):
+        yield unpriced(
+            "EBS volumes of unknown size", count, "piece", "set the machines' `disks` in the spec", draws
+        )
+
+
+def _io1_iops(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:
+    if iops := sum(disk.iops for disk in volumes):
+        yield Line(
+            "EBS io1, provisioned IOPS",
+            iops,
+            "IOPS",
+            iops * draws.price("io1-iops"),
+            draws.price_source("io1-iops"),
+        )
+    if count := sum(not disk.iops for disk in volumes):
+        yield unpriced("EBS io1, unknown IOPS", count, "piece", "set the disks' `iops` in the spec", draws)
 
 
 def _io2_iops(volumes: Sequence[Disk], draws: Draws) -> Iterator[Line]:

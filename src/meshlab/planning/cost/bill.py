@@ -6,11 +6,13 @@ from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from typing import TYPE_CHECKING, Any
 
-from meshlab.model import Estimate, Topology
+from meshlab.model import Estimate, Machine, Topology
+from meshlab.model.components import Host
+from meshlab.model.review.interface import names
 from meshlab.planning.cost.aws import aws_lines
 from meshlab.planning.cost.clouds import cloud_lines
 from meshlab.planning.cost.draws import Draws
-from meshlab.planning.cost.line import Line, unpriced
+from meshlab.planning.cost.line import GIB, TABLE, Line, has_own_price, hourly, unpriced
 from meshlab.planning.cost.rack import rack_lines
 from meshlab.planning.worlds import WORLDS
 
@@ -50,7 +52,7 @@ def monthly_cost(
 ) -> tuple[CostItem, ...]:
     """Return the monthly cost items in USD, followed by their total.
 
-    Prices come from ``data/prices.csv`` and traffic volumes from ``data/traffic.csv``. Items without a price are
+    Prices come from the spec, the user's tables and ``data/prices.csv``, in that order. Items without a price are
     listed too, and make the total a lower bound.
 
     Parameters
@@ -58,7 +60,7 @@ def monthly_cost(
     live_prices
         Overrides for rows of the price table, with the same keys (see `meshlab.live.aws.prices`).
     """
-    draws = Draws(samples, seed, live_prices)
+    draws = Draws(samples, seed, live_prices, topology=topology)
     method = f"{samples} samples, seed {seed}"
     lines = list(_lines(topology, draws))
     items = [
@@ -99,7 +101,44 @@ def _sum(lines: list[Line], draws: Draws) -> NDArray[np.float64]:
     return sum((line.monthly for line in lines), start=draws.zeros())
 
 
+def _own_prices(topology: Topology, draws: Draws) -> Iterator[Line]:
+    """Yield hosts, and machines with their own price. That price includes disks; a host's includes its machines."""
+    alike: dict[tuple[str, float], list[str]] = {}
+    parts: tuple[Host | Machine, ...] = (*topology.hosts, *topology.machines)
+    for part in parts:
+        if draws.stated(part.name):
+            yield hourly(f"{part.kind} {part.name}", part.name, 1, draws)
+        elif part.monthly_cost is not None:
+            alike.setdefault((part.kind, part.monthly_cost), []).append(part.name)
+        elif isinstance(part, Host):
+            guests = topology.machines_in(part.name)
+            if not guests or not all(has_own_price(machine, draws) for machine in guests):
+                yield unpriced(f"host {part.name}", 1, "piece", "set its `monthly-cost` in the spec", draws)
+    for (kind, price), named in alike.items():
+        listed = names(named if len(named) < 5 else [*named[:3], f"{len(named) - 3} more"])
+        label = f"{kind}{'s' if len(named) > 1 else ''} {listed}"
+        yield Line(label, len(named), "piece", draws.zeros() + price * len(named), "the spec")
+
+
+def _claims(topology: Topology, draws: Draws) -> Iterator[Line]:
+    """Yield the persistent volumes that are not on the machines' disks."""
+    for kind in ("zonal", "network"):
+        sizes = (
+            v.size * (1 if v.shared else len(w.bound))
+            for w in topology.all_workloads
+            for v in w.claims
+            if v.type == kind
+        )
+        name, item, amount = f"{kind} persistent volumes", f"{kind}-volume", sum(sizes) / GIB
+        if amount and draws.priced(item):
+            yield Line(name, amount, "GiB", draws.price(item) * amount, draws.price_source(item))
+        elif amount:
+            yield unpriced(name, amount, "GiB", f"add {item} to {TABLE}, in USD/GB-month", draws)
+
+
 def _lines(topology: Topology, draws: Draws) -> Iterator[Line]:
+    yield from _own_prices(topology, draws)
+    yield from _claims(topology, draws)
     yield from aws_lines(topology, draws)
     yield from cloud_lines(topology, draws)
     yield from rack_lines(topology, draws)
@@ -107,6 +146,8 @@ def _lines(topology: Topology, draws: Draws) -> Iterator[Line]:
         price = topology.orchestrator.monthly_cost
         if price:
             yield Line("Omni subscription", 1, "month", draws.zeros() + price, "the spec")
+        elif draws.stated("omni"):
+            yield Line("Omni subscription", 1, "month", draws.price("omni"), draws.price_source("omni"))
         else:
             how = "set `orchestrator.monthly-cost` in the spec"
             yield unpriced("Omni subscription", 1, "month", how, draws)

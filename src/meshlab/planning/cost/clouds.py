@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
-from meshlab.planning.cost.line import TABLE, Line, hourly, paid_at, unpriced
+from meshlab.planning.cost.line import TABLE, Line, hourly, list_priced, region_of, unpriced
 
 if TYPE_CHECKING:
     from meshlab.planning.cost.draws import Draws
@@ -16,25 +16,25 @@ if TYPE_CHECKING:
 def cloud_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
     """Gives the lines of machines at other clouds, by provider and type, and what they pay for beside them.
 
-    A type's row of the table is in USD/h; ``<provider>-other`` is what volumes, addresses and traffic take, in
-    USD/month.
+    The price item ``<provider>-other`` covers volumes, addresses and traffic.
     """
     providers = {site.name: site.provider or site.name for site in topology.sites if site.place == "cloud"}
-    counts = Counter(
-        (providers[m.site], m.instance_type) for m in topology.machines if paid_at(m, topology) == "cloud"
-    )
-    for (provider, kind), count in sorted(counts.items()):
+    machines = list_priced(topology, "cloud", draws)
+    counts = Counter((providers[m.site], m.instance_type, region_of(m, topology)) for m in machines)
+    several = len({region for _, _, region in counts}) > 1
+    for (provider, kind, region), count in sorted(counts.items()):
+        where = f", {region}" if several and region else ""
         if not kind:
-            how = f"set the machines' `instance-type` in the spec and add its price to {TABLE}"
-            yield unpriced(f"{provider}, machines without a type", count, "piece", how, draws)
-        elif draws.priced(kind):
-            yield hourly(f"{provider} {kind}", kind, count, draws)
+            how = "set the machines' `monthly-cost` in the spec"
+            yield unpriced(f"{provider}, machines without a type{where}", count, "piece", how, draws)
+        elif draws.priced(kind, region):
+            yield hourly(f"{provider} {kind}{where}", kind, count, draws, region)
         else:
-            yield unpriced(f"{provider} {kind}", count, "piece", f"add {kind} to {TABLE}, in USD/h", draws)
-    for provider in sorted({provider for provider, _ in counts}):
+            yield unpriced(f"{provider} {kind}{where}", count, "piece", f"add {kind} to {TABLE}", draws)
+    for provider in sorted({provider for provider, _, _ in counts}):
         item = f"{provider.lower().replace(' ', '-')}-other"
         name = f"{provider}, volumes, addresses and traffic"
         if draws.priced(item):
             yield Line(name, 1, "month", draws.price(item), draws.price_source(item))
         else:
-            yield unpriced(name, 1, "month", f"add {item} to {TABLE}, in USD/month", draws)
+            yield unpriced(name, 1, "month", f"add {item} to {TABLE}", draws)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from meshlab.model import Topology
+from meshlab.model.reading.table import normalised
 from meshlab.planning.tables import PRICED_REGION, Row, priced_in, prices, traffic
 from meshlab.planning.worlds import triangle
 
@@ -19,10 +21,19 @@ class Draws:
     ----------
     overrides
         Price rows that replace those of the table (live prices).
+    topology
+        The design whose own prices apply; they take precedence over `overrides`.
     """
 
-    def __init__(self, count: int, seed: int, overrides: dict[str, Row] | None = None) -> None:
-        self._tables = {"price": {**prices(), **(overrides or {})}, "traffic": traffic()}
+    def __init__(
+        self,
+        count: int,
+        seed: int,
+        overrides: dict[str, Row] | None = None,
+        *,
+        topology: Topology | None = None,
+    ) -> None:
+        self._tables = {"price": prices(topology, overrides), "traffic": traffic()}
         self.count, self.seed = count, seed
         self._drawn: dict[tuple[str, str], NDArray[np.float64]] = {}
 
@@ -30,17 +41,26 @@ class Draws:
         """Whether the table has a price: the region's own, or that of `PRICED_REGION` to stand for it."""
         return self._of(item, region) in self._tables["price"]
 
+    def stated(self, item: str, region: str = "") -> bool:
+        """Whether the user supplied the price."""
+        return self.priced(item, region) and bool(self._tables["price"][self._of(item, region)].origin)
+
+    def used_origins(self) -> set[str]:
+        """Return ``file:line`` of the user's price rows that have been drawn so far."""
+        return {self._tables[table][name].origin for table, name in self._drawn if table == "price"}
+
     def price(self, item: str, region: str = "") -> NDArray[np.float64]:
         return self._draw("price", self._of(item, region))
 
     def price_source(self, item: str, region: str = "") -> str:
         """Gives where a price comes from, and for which region it stands where it is another's."""
         found = self._of(item, region)
-        stands = found != priced_in(item, region)
+        stands = found != priced_in(item, region) and not self.stated(item, region)
         return self.sources("price", found) + (f"; {PRICED_REGION} price used for {region}" if stands else "")
 
     def _of(self, item: str, region: str) -> str:
-        own = priced_in(item, region)
+        item = normalised(item)
+        own = priced_in(item, normalised(region))
         return own if own in self._tables["price"] else item
 
     def traffic(self, quantity: str) -> NDArray[np.float64]:

@@ -6,6 +6,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Literal
 
 from meshlab.model import Machine, Topology
+from meshlab.model.components import Host
+from meshlab.model.instances import instance_type
 
 if TYPE_CHECKING:
     import numpy as np
@@ -16,7 +18,8 @@ if TYPE_CHECKING:
 HOURS_PER_MONTH = 730.5
 GB = 1e9
 GIB = 2**30
-TABLE = "data/prices.csv"
+TABLE = "your prices"
+EBS = ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")
 
 
 @dataclass(frozen=True)
@@ -51,7 +54,22 @@ def paid_at(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "ra
     place = next((site.place for site in topology.sites if site.name == machine.site), "datacentre")
     if place == "cloud":
         return "cloud"
-    return "aws" if machine.instance_type or place == "aws-region" else "rack"
+    known = instance_type(machine.instance_type) if machine.instance_type and place != "aws-region" else None
+    return "aws" if place == "aws-region" or (known and known.provider.lower() == "aws") else "rack"
+
+
+def has_own_price(part: Machine | Host, draws: Draws) -> bool:
+    """Return whether the spec or the user's prices give the cost of this machine or host."""
+    return part.monthly_cost is not None or draws.stated(part.name)
+
+
+def list_priced(topology: Topology, payee: str, draws: Draws) -> list[Machine]:
+    """Return the machines of one payee (see `paid_at`) that have neither a price of their own nor a host."""
+    return [
+        m
+        for m in topology.machines
+        if not m.host and not has_own_price(m, draws) and paid_at(m, topology) == payee
+    ]
 
 
 def region_of(machine: Machine, topology: Topology) -> str:

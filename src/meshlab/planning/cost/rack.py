@@ -7,7 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, MachineGroup, Topology
-from meshlab.planning.cost.line import GIB, TABLE, Line, paid_at, unpriced
+from meshlab.model.review.interface import stated
+from meshlab.planning.cost.line import GIB, TABLE, Line, hourly, list_priced, paid_at, unpriced
 from meshlab.planning.cost.traffic import sent_by
 
 if TYPE_CHECKING:
@@ -17,21 +18,62 @@ INCLUDED_MEMORY = {"16-cores": 128 * GIB, "32-cores": 512 * GIB}
 """What a server of the price table comes with, bytes (prices.csv, server-16-cores and server-32-cores)."""
 
 
+def colocated(topology: Topology, draws: Draws) -> list[Machine]:
+    """Return the machines whose cost is estimated as that of a colocated server.
+
+    They have no price, at least 16 cores and 64 GiB, and a site with a stated uplink. The estimate would be far off
+    for anything smaller.
+    """
+    uplinks = [x for x in topology.links if x.a != x.b and x.bandwidth and stated(x, "bandwidth")]
+    sites = {end for link in uplinks for end in (link.a, link.b)}
+    return [
+        m
+        for m in list_priced(topology, "rack", draws)
+        if m.cores >= 16
+        and m.memory >= 64e9
+        and stated(m, "cores")
+        and m.site in sites
+        and not m.instance_type
+    ]
+
+
 def rack_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
-    """Gives the lines of servers, racks, switches and the way out."""
-    racked = [m for m in topology.machines if paid_at(m, topology) == "rack"]
+    """Yield the lines for on-premises machines without a price of their own, switches, uplinks and transit."""
+    racked = colocated(topology, draws)
+    estimated = {machine.name for machine in racked}
+    others = Counter(m.instance_type for m in list_priced(topology, "rack", draws) if m.name not in estimated)
+    for kind, count in sorted(others.items()):
+        name = f"on-premises {kind or 'machines'}"
+        if draws.priced(kind):
+            yield hourly(name, kind, count, draws)
+        else:
+            yield unpriced(name, count, "piece", "set the machines' `monthly-cost` in the spec", draws)
     for size, machines in _by_size(racked).items():
         yield from _servers(size, machines, draws)
     if racked:
         monthly = len(racked) * draws.price("remote-hands")
         yield Line("remote hands", len(racked), "server", monthly, draws.sources("price", "remote-hands"))
-        yield from _uplinks(topology, draws)
-        yield from _transit(topology, draws)
+    if any(paid_at(m, topology) == "rack" for m in topology.machines):
+        for item, line in (
+            *_uplinks(topology, draws),
+            *_transit(topology, draws),
+            *_switches(topology, draws),
+        ):
+            known = racked or draws.stated(item)
+            yield (
+                line if known else unpriced(line.item, line.count, line.unit, f"add {item} to {TABLE}", draws)
+            )
+
+
+def _switches(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
     switches = [group for group in topology.of(MachineGroup) if group.technology == "switch"]
     if switches:
         monthly = len(switches) * draws.price("tor-switch") / draws.price("server-life")
         sources = draws.sources("price", "tor-switch", "server-life")
-        yield Line("top-of-rack switches, depreciation", len(switches), "piece", monthly, sources)
+        yield (
+            "tor-switch",
+            Line("top-of-rack switches, depreciation", len(switches), "piece", monthly, sources),
+        )
 
 
 def _by_size(racked: Sequence[Machine]) -> dict[str, list[Machine]]:
@@ -47,7 +89,7 @@ def _servers(size: str, machines: Sequence[Machine], draws: Draws) -> Iterator[L
     name, count = f"servers of {size.replace('-', ' ')}", len(machines)
     bought, power = f"server-{size}", f"server-power-{size}"
     if not (draws.priced(bought) and draws.priced(power)):
-        how = f"add {bought} in USD and {power} in kW to {TABLE}"
+        how = "set the machines' `monthly-cost` in the spec"
         yield unpriced(name, count, "piece", how, draws)
         return
     monthly = count * draws.price(bought) / draws.price("server-life")
@@ -64,7 +106,7 @@ def _servers(size: str, machines: Sequence[Machine], draws: Draws) -> Iterator[L
         yield Line(f"more memory in {name}", more, "GiB", monthly, sources)
 
 
-def _uplinks(topology: Topology, draws: Draws) -> Iterator[Line]:
+def _uplinks(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
     """The port of each data centre's widest uplink."""
     ports: Counter[str] = Counter()
     for site in topology.sites:
@@ -74,16 +116,19 @@ def _uplinks(topology: Topology, draws: Draws) -> Iterator[Line]:
                 ports["uplink-10g" if max(ways) > 1e9 else "uplink-1g"] += 1
     for item, count in sorted(ports.items()):
         what = "more than" if item == "uplink-10g" else "up to"
-        yield Line(
-            f"uplink of the data centre, port of {what} 1 Gbps",
-            count,
-            "piece",
-            count * draws.price(item),
-            draws.sources("price", item),
+        yield (
+            item,
+            Line(
+                f"uplink of the data centre, port of {what} 1 Gbps",
+                count,
+                "piece",
+                count * draws.price(item),
+                draws.sources("price", item),
+            ),
         )
 
 
-def _transit(topology: Topology, draws: Draws) -> Iterator[Line]:
+def _transit(topology: Topology, draws: Draws) -> Iterator[tuple[str, Line]]:
     """The data centre's way to the internet, by what the chains on its machines move at the median."""
     racked = {m.name for m in topology.machines if paid_at(m, topology) == "rack"}
     loads = [
@@ -94,6 +139,9 @@ def _transit(topology: Topology, draws: Draws) -> Iterator[Line]:
         rate = sum((rate for rate, _ in sent), start=draws.zeros()) * 8 / 1e6
         moved = dict.fromkeys(text for _, sources in sent for text in sources)
         source = "; ".join([draws.sources("price", "transit"), *moved])
-        yield Line(
-            "IP transit of the chains", float(rate.mean()), "Mbps", rate * draws.price("transit"), source
+        yield (
+            "transit",
+            Line(
+                "IP transit of the chains", float(rate.mean()), "Mbps", rate * draws.price("transit"), source
+            ),
         )

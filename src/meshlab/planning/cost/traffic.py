@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from meshlab.model import Machine, RaftGroup, Topology, Workload
 from meshlab.planning.clients import Kind, kind_of
 from meshlab.planning.cost.line import paid_at
-from meshlab.planning.tables import growth
+from meshlab.planning.tables import SCALE, growth
 
 if TYPE_CHECKING:
     import numpy as np
@@ -69,7 +69,7 @@ def _consensus(topology: Topology, group: RaftGroup, draws: Draws) -> Iterator[F
 
 def _member_sync(topology: Topology, group: RaftGroup, draws: Draws) -> Iterator[Flow]:
     """The whole database, sent by the leader to a voter that was made anew."""
-    table = growth()
+    table = growth(topology)
     kinds = (
         [Kind("etcd")]
         if group.engine == "etcd"
@@ -78,7 +78,7 @@ def _member_sync(topology: Topology, group: RaftGroup, draws: Draws) -> Iterator
     rows = [row for kind in kinds for _, row in kind.rows(table, "size")]
     if not rows:
         return
-    size = sum(draws.triangle(f"{group.name}/size", row) * 1e9 for row in rows)
+    size = sum(draws.triangle(f"{group.name}/size", row) * SCALE[row.unit] for row in rows)
     for border in ("zones", "regions", "internet"):
         share = _apart(topology, group, border)
         if share:
@@ -118,7 +118,7 @@ def sent_by(
     workload: Workload, topology: Topology, draws: Draws
 ) -> tuple[NDArray[np.float64], tuple[str, ...]]:
     """Gives the bytes a second that one node of a chain sends, and where that is known from; none is unknown."""
-    rows = kind_of(workload, topology).rows(growth(), "traffic")
+    rows = kind_of(workload, topology).rows(growth(topology), "traffic")
     each = (draws.triangle(f"{key.workload}/traffic", row) * 1e6 / 8 for key, row in rows)
     return sum(each, start=draws.zeros()), tuple(row.source for _, row in rows)
 

@@ -1,0 +1,68 @@
+"""Measurements and tables that a topology carries into the analyses without being part of its spec."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from meshlab.model.reading.table import CsvTable
+
+
+@dataclass(frozen=True)
+class Trend:
+    """The peaks of a series: their `level` at the Unix time `end`, and their `slope` per day.
+
+    The margins are half-widths of 90 % intervals. `pattern` is ``steady``, ``weekly``, ``sawtooth`` or ``too-short``
+    (no slope was fitted). There is one peak per `window_days`, and `steps` one-off jumps were not counted as growth.
+    """
+
+    end: float
+    history_days: float
+    level: float
+    slope: float = 0.0
+    level_margin: float = 0.0
+    slope_margin: float = 0.0
+    pattern: str = "steady"
+    window_days: float = 1.0
+    steps: int = 0
+
+    @property
+    def fitted(self) -> bool:
+        """Whether the history was long enough to estimate growth."""
+        return self.pattern != "too-short"
+
+    def interval(self, days: float) -> tuple[float, float, float]:
+        """Return the 5th, 50th and 95th percentile of the peak, `days` after `end`."""
+        mid, margin = self.level + self.slope * days, self.level_margin + self.slope_margin * days
+        return max(mid - margin, 0.0), max(mid, 0.0), max(mid + margin, 0.0)
+
+
+@dataclass(frozen=True)
+class Measurement:
+    """The use of ``cores``, ``memory`` or ``storage`` by one component, in cores or bytes.
+
+    `part` names a volume or mount point, and `claim` a PersistentVolumeClaim. A workload's CPU and memory are totals
+    over its pods, except for `peak`: the highest value of one pod in the last week. `limit` is the last measured
+    capacity (0: not measured). `times` and `values` are the history, thinned for plotting.
+    """
+
+    subject: str
+    resource: str
+    part: str
+    claim: str
+    trend: Trend
+    peak: float
+    limit: float
+    source: str
+    times: tuple[float, ...] = field(default=(), repr=False, compare=False)
+    values: tuple[float, ...] = field(default=(), repr=False, compare=False)
+
+
+@dataclass(frozen=True)
+class Inputs:
+    """The user's tables by kind, measured usage, and notes on the series that were not used."""
+
+    tables: tuple[tuple[str, CsvTable], ...] = ()
+    measurements: tuple[Measurement, ...] = ()
+    notes: tuple[str, ...] = ()

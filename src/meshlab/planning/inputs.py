@@ -1,0 +1,141 @@
+"""Attach the user's tables and measurements to a topology, and report what was not used."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from datetime import UTC, date, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+
+from meshlab.model import Topology
+from meshlab.model.errors import InputError
+from meshlab.model.near import near_names
+from meshlab.model.reading.table import CsvTable, parse_table, read_table, table_of_rows
+from meshlab.planning import tables
+from meshlab.planning.clients import Kind, kind_of
+from meshlab.planning.figures import COLUMNS, REQUIRED, is_exchange_rate
+from meshlab.planning.progress import Progress
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+    from meshlab.planning.usage.series import Series
+
+TableSource: TypeAlias = "str | os.PathLike[str] | pd.DataFrame | Sequence[dict[str, Any]]"
+UsageSource: TypeAlias = (
+    "str | os.PathLike[str] | pd.DataFrame | Sequence[str | os.PathLike[str] | pd.DataFrame]"
+)
+T = TypeVar("T", bound=Topology)
+HISTORY = 30 * 86_400.0
+
+
+def with_inputs(
+    topology: T,
+    *,
+    prices: TableSource | None = None,
+    growth: TableSource | None = None,
+    requirements: TableSource | None = None,
+    usage: UsageSource | None = None,
+    prometheus: str | None = None,
+    history: float = HISTORY,
+    day: date | None = None,
+    progress: Progress | None = None,
+) -> T:
+    """Return the topology with tables and measurements that every analysis then uses.
+
+    Prometheus is queried for the `history` seconds up to the end of `day` (default: now).
+
+    Raises
+    ------
+    InputError
+        A table or series is invalid, or no series matches the spec.
+    LiveError
+        Prometheus cannot be queried.
+    """
+    inputs = topology.inputs
+    for kind, source in (("prices", prices), ("growth", growth), ("requirements", requirements)):
+        if _given(source):
+            table = _table(source, kind)
+            tables.rows_of(table, kind)
+            inputs = replace(inputs, tables=(*inputs.tables, (kind, table)))
+    if _given(usage) or prometheus:
+        from meshlab.planning.usage.measure import measure
+        from meshlab.planning.usage.prometheus import query_usage
+
+        series = list(_series(usage)) if _given(usage) else []
+        if prometheus:
+            end = datetime.combine(day or date.max, datetime.max.time(), UTC).timestamp()
+            series += query_usage(prometheus, min(end, time.time()), history, progress)
+        found, notes = measure(topology, series, progress)
+        if not found:
+            raise InputError.single("usage", "\n".join(["no series could be used", *notes[:10]]))
+        merged = {(m.subject, m.resource, m.part, m.claim): m for m in (*inputs.measurements, *found)}
+        inputs = replace(inputs, measurements=tuple(merged.values()), notes=(*inputs.notes, *notes))
+    return topology if inputs is topology.inputs else replace(topology, inputs=inputs)
+
+
+def _given(source: object) -> bool:
+    return bool(source) if isinstance(source, (str, list, tuple)) else source is not None
+
+
+def _table(source: Any, kind: str) -> CsvTable:
+    layout = (COLUMNS[kind], REQUIRED[kind])
+    if isinstance(source, (str, os.PathLike)):
+        return read_table(Path(source).expanduser(), *layout)
+    if hasattr(source, "to_csv"):
+        return parse_table(source.to_csv(index=any(source.index.names)), kind, *layout)
+    if isinstance(source, (list, tuple)) and all(isinstance(row, dict) for row in source):
+        rows = ({str(key): str(cell) for key, cell in row.items() if cell is not None} for row in source)
+        return table_of_rows(f"`{kind}` row", enumerate(rows, 1), *layout)
+    raise InputError.single(
+        kind, f"must be a CSV file, a DataFrame or a list of dicts, got {type(source).__name__}"
+    )
+
+
+def _series(source: Any) -> Iterator[Series]:
+    from meshlab.planning.usage.series import from_frame, read_series
+
+    for one in source if isinstance(source, (list, tuple)) else [source]:
+        if isinstance(one, (str, os.PathLike)):
+            yield from read_series(Path(one).expanduser())
+        elif hasattr(one, "to_csv"):
+            yield from from_frame(one)
+        else:
+            raise InputError.single("usage", f"must be files or DataFrames, got {type(one).__name__}")
+
+
+def table_notes(topology: Topology, kind: str, used: set[str]) -> Iterator[str]:
+    """Yield a note for each unknown column of the user's tables, and each row whose origin is not in `used`."""
+    names = [*(part.name for part in topology), *(m.instance_type for m in topology.machines)]
+    for table in tables.user_tables(topology, kind):
+        for column in table.columns:
+            if column not in COLUMNS[kind]:
+                yield f"{table.file}:{table.header_line}: unused column {column!r}"
+        for (name, *_), row in tables.rows_of(table, kind).items():
+            if row.origin not in used and not is_exchange_rate(name):
+                near = near_names(name, names) if name not in names else []
+                why = (
+                    f"did you mean {near[0]!r}?"
+                    if near
+                    else "it is overridden or applies to nothing in the spec"
+                )
+                yield f"{row.origin}: unused row {name!r}; {why}"
+
+
+def input_notes(topology: Topology) -> tuple[str, ...]:
+    """Return notes on unused growth rows, requirement rows and series."""
+    notes: list[str] = []
+    for name, table in (("growth", tables.growth(topology)), ("requirements", tables.needs(topology))):
+        quantities = {key.quantity for key, row in table.items() if row.origin}
+        asked = [(kind_of(w, topology), quantities) for w in topology.all_workloads if quantities]
+        asked.append((Kind("etcd"), quantities & {"size", "growth", "iops", "throughput"}))
+        if name == "growth":
+            asked += [(Kind(m.name), quantities & {"size", "growth"}) for m in topology.machines]
+        else:
+            asked += [(Kind(f"talos/{role}"), quantities) for role in {m.role for m in topology.machines}]
+        used = {row.origin for kind, which in asked for one in which for _, row in kind.rows(table, one)}
+        notes += table_notes(topology, name, used)
+    return (*notes, *topology.inputs.notes)

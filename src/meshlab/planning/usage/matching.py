@@ -1,0 +1,227 @@
+"""Decide what a series measures, and of which component, from its metric name, labels or legend."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from pathlib import Path
+from typing import NamedTuple
+
+from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
+from meshlab.model.near import near_names
+from meshlab.planning.usage.series import Series
+
+METRICS = {
+    "kubelet_volume_stats_used_bytes": ("storage", "used"),
+    "kubelet_volume_stats_available_bytes": ("storage", "free"),
+    "kubelet_volume_stats_capacity_bytes": ("storage", "limit"),
+    "node_filesystem_avail_bytes": ("storage", "free"),
+    "node_filesystem_free_bytes": ("storage", "free"),
+    "node_filesystem_size_bytes": ("storage", "limit"),
+    "node_memory_memavailable_bytes": ("memory", "free"),
+    "node_memory_memtotal_bytes": ("memory", "limit"),
+    "node_memory_working_set_bytes": ("memory", "used"),
+    "node_cpu_seconds_total": ("cores", "counter"),
+    "container_memory_working_set_bytes": ("memory", "used"),
+    "container_memory_usage_bytes": ("memory", "used"),
+    "container_cpu_usage_seconds_total": ("cores", "counter"),
+    "etcd_mvcc_db_total_size_in_bytes": ("storage", "used"),
+    "etcd_db_total_size_in_bytes": ("storage", "used"),
+    "etcd_server_quota_backend_bytes": ("storage", "limit"),
+    "apiserver_storage_size_bytes": ("storage", "used"),
+}
+"""The resource and role of each exporter metric. Other series are recognised by the words in their names."""
+_EXPORTED = re.compile(
+    r"(node|kubelet|kube|container|go|process|etcd_(mvcc|server|disk|network|debugging))_\w+"
+)
+_RESOURCES = {
+    "memory": {"memory", "mem", "ram", "rss"},
+    "cores": {"cpu", "cpus", "cores", "millicores"},
+    "storage": {"disk", "disks", "storage", "volume", "volumes", "pvc", "filesystem", "fs", "space"},
+}
+_ROLES = {
+    "used": {"used", "usage"},
+    "free": {"free", "avail", "available"},
+    "limit": {"limit", "limits", "capacity", "quota", "total"},
+}
+_NOT_USAGE = {
+    "request",
+    "requests",
+    "requested",
+    "inodes",
+    "iops",
+    "io",
+    "read",
+    "written",
+    "network",
+    "latency",
+    "idle",
+}
+_NODE_LABELS = ("node", "nodename", "machine", "host", "hostname", "instance")
+_CONTEXT = {
+    "job",
+    "namespace",
+    "service",
+    "endpoint",
+    "cluster",
+    "device",
+    "fstype",
+    "mountpoint",
+    "image",
+    "id",
+}
+_POD_SUFFIXES = (r"$", r"-(\d+|[a-z0-9]{5})$", r"-((?=[a-z]*\d)[a-z0-9]{1,10}|[^aeiou-]{5,10})-[a-z0-9]{5}$")
+
+
+class Unmatched(ValueError):
+    """A series that cannot be used; the message is the reason."""
+
+
+class Target(NamedTuple):
+    """What is measured. `part` is a volume of the spec or a mount point, and `claim` a PersistentVolumeClaim."""
+
+    subject: str
+    resource: str
+    part: str = ""
+    claim: str = ""
+
+
+class Match(NamedTuple):
+    """A series' target, its role (used, free, limit or counter), and its pod if it measures a single one."""
+
+    target: Target
+    role: str
+    pod: str = ""
+
+
+class Matcher:
+    """Matches series to the machines, workloads and etcd of one topology."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._etcd = next((group for group in topology.raft_groups if group.engine == "etcd"), None)
+        self._workloads = {_slug(w.name): w for w in topology.all_workloads}
+        self._machines = {
+            _slug(name): m
+            for m in topology.machines
+            for name in (*m.other_addresses, m.address, m.name)
+            if name
+        }
+        self._all: dict[str, Component] = {**self._machines, **self._workloads}
+        if self._etcd:
+            self._all |= dict.fromkeys(("etcd", self._etcd.name), self._etcd)
+
+    def match(self, series: Series) -> Match:
+        """Return what a series measures, or raise `Unmatched`."""
+        metric, labels = series.name.lower(), series.labels
+        if metric not in METRICS and _EXPORTED.fullmatch(metric) and "used" not in metric.split("_"):
+            raise Unmatched("this metric is not a measure of CPU, memory or storage use")
+        legend = _slug(" ".join([metric, *(value for name, value in labels.items() if name not in _CONTEXT)]))
+        stem, claim = _slug(Path(series.file).stem), labels.get("persistentvolumeclaim", "")
+        component = self._component(series, legend, stem)
+        name = component.name if component else "/".join(filter(None, (labels.get("namespace"), claim)))
+        words = f"-{legend}-"
+        for own in (claim, labels.get("pod", ""), *(labels.get(key, "") for key in _NODE_LABELS), name):
+            words = words.replace(f"-{_slug(own)}-", "-")
+        resource, role = METRICS.get(metric) or _meaning(
+            series, component, set(words.split("-")), set(stem.split("-"))
+        )
+        if series.unit not in ("", "share", "cores" if resource == "cores" else "bytes"):
+            raise Unmatched(f"{resource} cannot be measured in {series.unit}")
+        if isinstance(component, RaftGroup) and resource != "storage":
+            raise Unmatched("only the database size of etcd is forecast")
+        if not isinstance(component, Workload):
+            return Match(Target(name, resource, labels.get("mountpoint", "")), role)
+        replica = re.search(
+            rf"{re.escape(_slug(name))}-(\d+|[a-z0-9]{{8,10}}-[a-z0-9]{{5}})(?![a-z0-9])", legend
+        )
+        pod = labels.get("pod") or (replica[0] if replica and re.search(r"\d", replica[1]) else "")
+        if resource != "storage":
+            return Match(Target(name, resource), role, pod)
+        volumes = {_slug(volume.name): volume.name for volume in component.claims}
+        part = volumes.get(_longest(legend, volumes), next(iter(volumes.values()), "data"))
+        return Match(Target(name, resource, part, claim or pod), role)
+
+    def _component(self, series: Series, legend: str, stem: str) -> Component | None:
+        """Return the measured component; None for a volume that belongs to no workload of the spec."""
+        labels = series.labels
+        if self._etcd and series.name.lower().startswith(("etcd_", "apiserver_storage_")):
+            return self._etcd
+        namespace = labels.get("namespace", "")
+        if claim := labels.get("persistentvolumeclaim"):
+            return self._workload(_phrases(_slug(claim)), namespace)
+        # node_exporter's series carry the exporter's own pod label.
+        of_node = series.name.lower().startswith(("node_", "node ")) and ":" not in series.name
+        if (pod := labels.get("pod")) and not of_node and "node-exporter" not in pod:
+            found = self._workload((re.sub(suffix, "", _slug(pod)) for suffix in _POD_SUFFIXES), namespace)
+            if found is None:
+                raise Unmatched("the pod belongs to no workload of the spec")
+            return found
+        if (
+            self._etcd
+            and "etcd" in (*stem.split("-"), *_slug(labels.get("job", "")).split("-"))
+            and not of_node
+        ):
+            return self._workloads.get(_longest(legend, self._workloads), self._etcd)
+        for key in ("workload", "application", "component"):
+            if _slug(labels.get(key, "")) in self._all:
+                return self._all[_slug(labels[key])]
+        known: Mapping[str, Component] = self._machines if of_node else self._all
+        vocabulary = {"", "value", "size", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
+        unknown = [
+            w for w in legend.split("-") if w not in vocabulary.union(*_RESOURCES.values(), *_ROLES.values())
+        ]
+        if name := _longest(legend if unknown else f"{legend}-{stem}", known):
+            return known[name]
+        near = near_names("-".join(unknown), known)
+        raise Unmatched(
+            "it names no machine or workload of the spec" + (f" (did you mean {near[0]!r}?)" if near else "")
+        )
+
+    def _workload(self, names: Iterable[str], namespace: str) -> Workload | None:
+        for name in names:
+            for spelling in (f"{namespace}-{name}", f"{name}-{namespace}", name):
+                found = self._workloads.get(spelling)
+                if found and (not namespace or found.namespace in (namespace, "default")):
+                    return found
+        return None
+
+
+def _meaning(series: Series, component: Component | None, words: set[str], file: set[str]) -> tuple[str, str]:
+    """Return resource and role from the words of a legend, or else from those of the file name."""
+    if words & _NOT_USAGE:
+        raise Unmatched("this metric is not a measure of CPU, memory or storage use")
+    role = next(
+        (role for among in (words, file & _ROLES["free"]) for role, own in _ROLES.items() if own & among),
+        "used",
+    )
+    role = "used" if ":" in series.name and role == "limit" else role  # recording rules keep "_total"
+    if {"persistentvolumeclaim", "mountpoint"} & set(series.labels):
+        return "storage", role
+    for among in (words, {series.unit}, file):
+        named = [resource for resource, own in _RESOURCES.items() if own & among]
+        if len(named) == 1:
+            return named[0], role
+    if isinstance(component, RaftGroup) or "size" in words:
+        return "storage", role
+    # A workload cannot use more memory than a large multiple of its request.
+    if isinstance(component, Workload) and component.claims:
+        if series.values.max() > 4 * component.memory * component.replicas > 0:
+            return "storage", role
+    elif isinstance(component, Machine) and series.values.max() > component.memory > 0:
+        return "storage", role
+    raise Unmatched("the resource is unclear; put cpu, memory or disk in the column name or the file name")
+
+
+def _slug(text: str) -> str:
+    return re.sub(r"[^a-z0-9]+", "-", text[:600].lower()).strip("-")
+
+
+def _phrases(slug: str) -> list[str]:
+    """Return the runs of consecutive words in a slug, longest first."""
+    words = slug.split("-")
+    runs = ("-".join(words[a : a + n]) for a in range(len(words)) for n in range(1, 13))
+    return sorted(dict.fromkeys(runs), key=len, reverse=True)
+
+
+def _longest(slug: str, known: Mapping[str, object]) -> str:
+    return next((phrase for phrase in _phrases(slug) if phrase in known), "")

@@ -1,0 +1,150 @@
+"""Combine the series of each volume, machine, workload and etcd into one fitted measurement."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import replace
+from pathlib import Path
+
+import numpy as np
+
+from meshlab.model import Topology, Workload
+from meshlab.model.inputs import Measurement
+from meshlab.planning.progress import Progress, Steps
+from meshlab.planning.usage.limits import stated_limit
+from meshlab.planning.usage.matching import Match, Matcher, Target, Unmatched
+from meshlab.planning.usage.series import Series
+from meshlab.planning.usage.trend import Values, fit_trend
+
+PLOTTED_POINTS = 400
+_WEEK = 604_800.0
+_VIRTUAL = ("tmpfs", "overlay", "squashfs", "ramfs", "rootfs", "vfat")
+Samples = tuple[Values, Values]
+
+
+def measure(
+    topology: Topology, series: Iterable[Series], progress: Progress | None = None
+) -> tuple[tuple[Measurement, ...], tuple[str, ...]]:
+    """Return the measurements, and a note for each file and reason that left series unused."""
+    matcher = Matcher(topology)
+    groups: dict[Target, list[tuple[Match, Series]]] = {}
+    unused: dict[tuple[str, str], list[Series]] = {}
+    for one in _joined(series):
+        if one.labels.get("fstype") in _VIRTUAL or one.labels.get("mode") in ("idle", "iowait", "steal"):
+            continue
+        try:
+            match = matcher.match(one)
+            groups.setdefault(match.target, []).append((match, one))
+        except Unmatched as reason:
+            unused.setdefault((one.file, str(reason)), []).append(one)
+    found, steps = [], Steps(len(groups), progress)
+    mounts: dict[tuple[str, str], str] = {}
+    for target, group in sorted(groups.items(), key=lambda item: (item[0][:2], len(item[0].part), item[0])):
+        steps.begin(target.subject)
+        first = group[0][1]
+        device = first.labels.get("device")
+        if device and mounts.setdefault((target.subject, device), target.part) != target.part:
+            continue  # a bind mount of a file system that is already measured
+        try:
+            found.append(_measurement(topology, target, group))
+        except Unmatched as reason:
+            unused.setdefault((first.file, str(reason)), []).append(first)
+    steps.end()
+    return tuple(found), tuple(_note(reason, left) for (_, reason), left in unused.items())
+
+
+def _note(reason: str, series: Sequence[Series]) -> str:
+    first, more = series[0], f" and {len(series) - 1} more" if len(series) > 1 else ""
+    return f"{first.file}{f':{first.line}' if first.line else ''}: unused series {first}{more}: {reason}"
+
+
+def _joined(series: Iterable[Series]) -> Iterator[Series]:
+    """Join the parts of series that were queried in several time ranges."""
+    parts: dict[object, list[Series]] = {}
+    for one in series:
+        parts.setdefault((one.file, one.name, one.unit, *sorted(one.labels.items())), []).append(one)
+    for same in parts.values():
+        times, values = _combined([(one.times, one.values) for one in same], np.maximum)
+        yield replace(same[0], times=times, values=values)
+
+
+def _combined(parts: Sequence[Samples], how: np.ufunc, step: float = 0.0) -> Samples:
+    """Reduce the samples that have the same time, after rounding times down to a multiple of `step`."""
+    times, values = (np.concatenate(column) for column in zip(*parts, strict=True))
+    times = times // step * step if step else times
+    order = np.argsort(times, kind="stable")
+    distinct, starts = np.unique(times[order], return_index=True)
+    return distinct, how.reduceat(values[order], starts)
+
+
+def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match, Series]]) -> Measurement:
+    limits = [(one.times, one.values) for match, one in group if match.role == "limit"]
+    stated = stated_limit(topology, *target[:3])
+    capacity = _combined(limits, np.minimum) if limits else (np.zeros(1), np.array([stated]))
+    usable = [pair for pair in group if pair[0].role in ("used", "counter")]
+    usable = usable or [pair for pair in group if pair[0].role == "free"]
+    # cAdvisor reports each pod's total beside its containers.
+    usable = [pair for pair in usable if pair[1].labels.get("container", "") not in ("", "POD")] or usable
+    if not usable:
+        raise Unmatched("it is a limit without a matching usage series")
+    if not capacity[1][-1] and target.subject not in topology:
+        raise Unmatched("the volume belongs to no workload of the spec, and its capacity was not measured")
+    gaps = np.concatenate([np.diff(one.times) for _, one in usable])
+    step = float(np.round(np.median(gaps))) if len(gaps) and len(usable) > 1 else 0.0
+    pods: dict[str, dict[object, list[Samples]]] = {}
+    for match, one in usable:
+        summand = (
+            () if target.resource == "storage" else tuple(map(one.labels.get, ("container", "cpu", "mode")))
+        )
+        pods.setdefault(match.pod, {}).setdefault(summand, []).append(_used(match, one, capacity))
+    if len(pods) > 1:
+        pods.pop("", None)
+    each = [
+        _combined([_combined(s, np.maximum, step) for s in pod.values()], np.add) for pod in pods.values()
+    ]
+    times, values = _total(each)
+    if not len(times):
+        raise Unmatched("a counter needs at least two samples")
+    peak = max(float(v[t >= times[-1] - _WEEK].max(initial=0.0)) for t, v in each)
+    component = topology[target.subject] if target.subject in topology else None  # noqa: SIM401
+    if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
+        peak /= max(len(component.bound), 1)
+    file = usable[0][1].file
+    starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
+    return Measurement(
+        *target,
+        trend=fit_trend(times, values),
+        peak=peak,
+        limit=float(capacity[1][-1]) if limits else 0.0,
+        source=f"{file if '://' in file else Path(file).name} [M]",
+        times=tuple(times[starts].tolist()),
+        values=tuple(np.maximum.reduceat(values, starts).tolist()),
+    )
+
+
+def _total(pods: Sequence[Samples]) -> Samples:
+    """Add up pods, without counting both the old and the new ones during a rollout."""
+    if len(pods) == 1:
+        return pods[0]
+    from scipy.ndimage import median_filter
+
+    times, total = _combined(pods, np.add)
+    _, count = _combined([(t, np.ones(len(t))) for t, _ in pods], np.add)
+    return times, total * np.minimum(median_filter(count, 5, mode="mirror") / count, 1.0)
+
+
+def _used(match: Match, series: Series, capacity: Samples) -> Samples:
+    """Convert a counter, a share or a free amount to the amount used, against the capacity at each time."""
+    times, values, resource = series.times, series.values, match.target.resource
+    if match.role == "counter":
+        rate = np.diff(values) / np.diff(times)
+        return times[1:][rate >= 0], rate[rate >= 0]
+    limit = capacity[1][np.maximum(np.searchsorted(capacity[0], times, side="right") - 1, 0)]
+    if (series.unit == "share" or match.role == "free") and not limit.all():
+        raise Unmatched("a percentage or a free amount needs a capacity, in the spec or as a series")
+    if not series.unit and series.name.count("_bytes") == 0:
+        too_small = resource != "cores" and values.max() < 1e5
+        if too_small or (resource == "cores" and values.max() > 1.5 * limit.max() > 0):
+            raise Unmatched("the unit is unclear; put it in the column name, as in `disk (GiB)` or `cpu (%)`")
+    values = values * limit if series.unit == "share" else values
+    return times, np.maximum(limit - values, 0.0) if match.role == "free" else values

@@ -1,0 +1,211 @@
+"""Read time series from Prometheus query results, Grafana exports, plain CSV files and DataFrames."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import islice
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import numpy as np
+
+from meshlab.model.errors import InputError, Problem
+from meshlab.model.reading import cells, parse_json_documents, read_bytes
+from meshlab.model.reading.table import CsvTable, TableRow, decode_table, parse_table, raise_problems
+from meshlab.planning.usage.trend import Values
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+_COLUMNS = {
+    "time": ("timestamp", "datetime", "date/time", "ts"),
+    "date": ("day", "month", "ds"),
+    "metric": ("series",),
+    "persistentvolumeclaim": ("pvc",),
+    "unit": ("units",),
+}
+_LABELS = {
+    *_COLUMNS,
+    "instance",
+    "node",
+    "machine",
+    "host",
+    "pod",
+    "workload",
+    "component",
+    "name",
+    "namespace",
+}
+_LABEL = re.compile(r'(\w+)\s*[=:]\s*"([^"]*)"')
+_UNITS = {"%": (0.01, "share"), "m": (1e-3, "cores"), "": (1.0, "")}
+_UNITS |= {"percent": _UNITS["%"], "pct": _UNITS["%"], "ratio": (1.0, "share"), "millicores": _UNITS["m"]}
+_UNITS |= dict.fromkeys(("core", "cores", "vcpu"), (1.0, "cores"))
+_UNITS |= {"mil": (1e6, ""), "bil": (1e9, ""), "tri": (1e12, "")}  # Grafana's "short" format
+
+
+@dataclass(frozen=True)
+class Series:
+    """Samples in time order. `name` is a metric name or a legend; `unit` is bytes, cores, share or empty."""
+
+    name: str
+    labels: Mapping[str, str]
+    times: Values
+    values: Values
+    file: str
+    line: int = 0
+    unit: str = ""
+
+    def __str__(self) -> str:
+        labels = ", ".join(f'{name}="{value}"' for name, value in self.labels.items())
+        return (self.name + (f"{{{labels}}}" if labels else ""))[:160]
+
+
+def read_series(path: str | Path) -> list[Series]:
+    """Read a file of Prometheus query results (JSON) or a table with a time column.
+
+    Raises
+    ------
+    InputError
+        The file is neither, or has invalid cells or no samples.
+    """
+    file = str(path)
+    text = decode_table(read_bytes(path), file).lstrip("\ufeff")
+    if re.match(r"\s*[\[{]", text):
+        found = [one for document in parse_json_documents(text, file) for one in from_result(document, file)]
+    else:
+        found = _from_table(parse_table(text, file, _COLUMNS))
+    if not found:
+        raise InputError.single(file, "contains no samples", "check the query and its time range")
+    return found
+
+
+def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
+    """Read a DataFrame laid out like a CSV file. The time may be its index."""
+    import pandas as pd
+
+    table = pd.DataFrame(frame).copy()
+    table.columns = pd.Index([" ".join(map(str, c)) if isinstance(c, tuple) else c for c in table.columns])
+    dated = table.index.inferred_type in ("datetime64", "datetime", "date", "period")
+    table = table.rename_axis("time") if dated else table
+    text = table.to_csv(index=any(name and name not in table.columns for name in table.index.names))
+    found = _from_table(parse_table(text, "usage", _COLUMNS))
+    if not found:
+        raise InputError.single("usage", "the DataFrame contains no samples")
+    return found
+
+
+def from_result(document: Any, file: str, name: str = "") -> Iterator[Series]:
+    """Yield the series of a Prometheus API response or of its ``result``. `name` replaces their metric name."""
+    if isinstance(document, dict) and document.get("status") == "error":
+        raise InputError.single(file, f"the query failed: {str(document.get('error'))[:200]}")
+    for key in ("data", "result"):
+        document = document.get(key, document) if isinstance(document, dict) else document
+    for index, entry in enumerate(document if isinstance(document, list) else [document], 1):
+        try:
+            labels = {str(key): str(value) for key, value in entry["metric"].items()}
+            pairs = entry["values"] if "values" in entry else [entry["value"]]
+            times, values = _ordered([(float(time), float(value)) for time, value in pairs])
+            if not np.all((times >= 0) & (times < 1e11)):
+                raise ValueError
+        except (KeyError, TypeError, ValueError, AttributeError, OverflowError):
+            hint = "save the response of /api/v1/query_range, with `metric` and `values` for each series"
+            raise InputError.single(file, f"entry {index} is not a Prometheus series", hint) from None
+        own = labels.pop("__name__", "")
+        if len(times):
+            yield Series(name or own, labels, times, values, file)
+
+
+def _ordered(samples: Sequence[tuple[float, float]]) -> tuple[Values, Values]:
+    pairs = np.array(samples, dtype=float).reshape(-1, 2)
+    pairs = pairs[np.isfinite(pairs[:, 1])]
+    pairs = pairs[np.argsort(pairs[:, 0], kind="stable")]
+    return pairs[:, 0], pairs[:, 1]
+
+
+def _from_table(table: CsvTable) -> list[Series]:
+    """Return one series per numeric column and combination of text columns, which covers wide and long tables."""
+    stamps = _times(table)
+    others = [
+        c for c in table.columns if c not in ("time", "date", "unit", "note", "notes", "comment", "source")
+    ]
+    numeric = [c for c in others if c not in _LABELS and _is_numeric(table, c)]
+    texts = [c for c in others if c not in numeric]
+    groups: dict[tuple[str, ...], list[TableRow]] = {}
+    for row in table.rows:
+        groups.setdefault(tuple(row[column] for column in texts), []).append(row)
+    found = []
+    problems: list[Problem] = []
+    headers = dict(zip(table.columns, table.headers, strict=True))
+    for key, rows in groups.items():
+        for column in numeric:
+            labels = {name: value for name, value in zip(texts, key, strict=True) if value}
+            title = f"{labels.pop('metric', '')} {re.sub(r'(?i)^value( #.)?$', '', headers[column])}"
+            for text in (title, *key):
+                labels |= dict(_LABEL.findall(text))
+            name = labels.pop("__name__", re.sub(r"\{.*\}", "", title).strip())
+            last = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
+            default = last if (len(last) > 1 or last == "%" or column in table.units) and _unit(last) else ""
+            samples, units = [], set()
+            for row in rows:
+                if row[column].lower() in cells.MISSING:
+                    continue
+                try:
+                    value, unit = _value(row[column], row["unit"] or default, table.decimal)
+                    units |= {unit} - {""}
+                    if len(units) > 1 and unit:
+                        units.remove(unit)
+                        raise ValueError(f"the unit of {row[column]!r} does not match the earlier rows")
+                    samples.append((stamps[row.line], value))
+                except ValueError as error:
+                    problems.append(table.problem(row, f"column {headers[column][:60]!r}: {error}"))
+            if samples:
+                line = rows[0].line if texts else table.header_line
+                found.append(
+                    Series(name, labels, *_ordered(samples), table.file, line, max(units, default=""))
+                )
+    raise_problems(sorted(problems))
+    return found
+
+
+def _times(table: CsvTable) -> dict[int, float]:
+    """Return the Unix time of each row, by line."""
+    if not {"time", "date"} & set(table.columns):
+        raise InputError.single(table.file, "no time column", "name it `time` or `date`", table.header_line)
+    texts = [
+        r["time"] if re.search(r"\d{4}", r["time"]) else f"{r['date']} {r['time']}".strip()
+        for r in table.rows
+    ]
+    dayfirst, problems = cells.day_first(texts), []
+    parsed: dict[str, float] = {}
+    for row, text in zip(table.rows, texts, strict=True):
+        try:
+            if text not in parsed:
+                parsed[text] = cells.timestamp(text, dayfirst).timestamp()
+        except ValueError as error:
+            problems.append(table.problem(row, str(error)))
+    raise_problems(problems)
+    return {row.line: parsed[text] for row, text in zip(table.rows, texts, strict=True)}
+
+
+def _is_numeric(table: CsvTable, column: str) -> bool:
+    filled = list(islice((row[column] for row in table.rows if row[column].lower() not in cells.MISSING), 50))
+    number = re.compile(r"(?!\d+(\.\d+){3}:)'?[+-]?[\d.,][\d.,\s'\u2019]*([eE][+-]?\d+)?\s*[a-zA-Z%/]*")
+    return 2 * sum(bool(number.fullmatch(cell[:80])) for cell in filled) >= len(filled)
+
+
+def _unit(text: str) -> tuple[float, str] | None:
+    size = cells.size_unit(text)
+    return _UNITS.get(text) or ((size, "bytes") if size else _UNITS.get(text.lower()))
+
+
+def _value(text: str, default: str, decimal: str) -> tuple[float, str]:
+    value, own = cells.amount(text, decimal)
+    unit = _unit(own or default)
+    if unit is None:
+        raise ValueError(f"unknown unit {own or default!r}; use bytes (such as GiB), cores or %")
+    if value < 0 or not math.isfinite(value * unit[0]):
+        raise ValueError(f"{text!r} is out of range")
+    return value * unit[0], unit[1]
