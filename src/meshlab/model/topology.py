@@ -32,6 +32,7 @@ from meshlab.model.components import (
     Zone,
 )
 from meshlab.model.errors import MeshlabError
+from meshlab.model.inputs import Inputs
 
 if TYPE_CHECKING:
     import networkx as nx
@@ -87,6 +88,7 @@ class Topology:
     left_out: tuple[str, ...] = ()
     origin: str = ""
     tables: Tables = Tables()
+    inputs: Inputs = field(default=Inputs(), repr=False)
     _by_name: dict[str, Component] = field(init=False, repr=False, compare=False, default_factory=dict)
 
     def __post_init__(self) -> None:
