@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass
 from typing import ClassVar, Literal
 
@@ -41,6 +42,15 @@ class Component:
     reliability: Reliability | None = None
     source: str = ""
     gaps: tuple[str, ...] = ()
+
+
+def stated(component: Component, field: str) -> bool:
+    """Return whether a field was stated in the design, rather than assumed by an import.
+
+    One gap may cover several fields: "cores: the design gives no cores or memory".
+    """
+    among = rf"(?i)gives no [^;]*\b{field}\b"
+    return not any(gap.partition(":")[0] == field or re.search(among, gap) for gap in component.gaps)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -315,6 +325,12 @@ class Workload(Component):
         return placed + ("",) * (self.replicas - count)
 
     @property
+    def requests(self) -> dict[str, float]:
+        """What one pod takes of each allocatable resource, in cores and bytes."""
+        usual = {"cores": self.cores, "memory": self.memory, "ephemeral-storage": self.ephemeral_storage}
+        return usual | {"pods": 1.0} | dict(self.extended_resources)
+
+    @property
     def claims(self) -> tuple[Volume, ...]:
         """All persistent volumes of one pod. A workload with a profile always has a data volume."""
         sizes = {"data": self.storage, "audit": self.audit_storage, "snapshots": self.snapshot_storage}
@@ -322,6 +338,10 @@ class Workload(Component):
             Volume(n, size, self.volume) for n, size in sizes.items() if size or (self.role and n == "data")
         )
         return (*own, *self.extra_volumes)
+
+    def local_storage(self, pods: int = 1) -> float:
+        """Return the bytes of local volumes that this many pods claim on one machine."""
+        return sum(c.size * (1 if c.shared else pods) for c in self.claims if c.type == "local")
 
     @property
     def mobility(self) -> Literal["none", "zone", "any"]:

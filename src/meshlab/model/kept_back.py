@@ -1,18 +1,27 @@
-"""What a node keeps back of its machine: whoever asks for all of a machine's cores or memory is never placed on it."""
+"""The CPU and memory of a Talos node that workloads cannot request.
+
+Values are from Talos v1.13.9 (``pkg/machinery/constants``, ``controllers/k8s``), in cores and bytes.
+"""
 
 from __future__ import annotations
 
 MIB = 2**20
+RESERVED = {
+    "control-plane": {"cores": 0.05, "memory": (512 + 100) * MIB},
+    "worker": {"cores": 0.05, "memory": (384 + 100) * MIB},
+}
+"""The kubelet's systemReserved plus its hard eviction threshold of 100 MiB, by node role."""
+STATIC_PODS = {"cores": 0.26, "memory": 832 * MIB, "pods": 3}
+"""The requests of kube-apiserver, kube-controller-manager and kube-scheduler together."""
+NETWORK_PODS = {"cores": 0.1, "memory": 50 * MIB, "pods": 2}
+"""The requests of flannel and kube-proxy together."""
 
 
 def kept_back(control_plane: bool) -> tuple[float, float]:
-    """Gives the cores and the bytes of memory of a node that no workload gets.
-
-    Talos v1.13.9: what its kubelet reserves for the system (``KubeletSystemReserved...`` in
-    ``pkg/machinery/constants``), the 100 MiB below which a kubelet evicts pods, and what flannel and a control plane's
-    static pods ask for (``controllers/k8s``). CoreDNS may run anywhere, and is not counted.
-    """
-    cores, memory = 0.05 + 0.1, 100 + 50
-    if control_plane:
-        return cores + 0.26, (memory + 512 + 832) * MIB
-    return cores, (memory + 384) * MIB
+    """Return the cores and bytes of memory that a default node reserves or gives to system pods, except CoreDNS."""
+    parts = (
+        [RESERVED["control-plane"], NETWORK_PODS, STATIC_PODS]
+        if control_plane
+        else [RESERVED["worker"], NETWORK_PODS]
+    )
+    return sum(part["cores"] for part in parts), sum(part["memory"] for part in parts)

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from enum import StrEnum
 
+from meshlab.model.profiles import PROFILES
+
 
 class State(StrEnum):
     """The state of a component during an interval.
@@ -46,7 +48,7 @@ _SEVERITY = (
     State.DOWN,
 )
 
-SERVICES = ("etcd", "kubernetes-api", "vault", "solana", "ethereum", "tron", "mesh", "management")
+SERVICES = ("etcd", "kubernetes-api", *PROFILES, "mesh", "management")
 """The service names of the reference cluster; `Topology.service_names` gives those of any other."""
 
 

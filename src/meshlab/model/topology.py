@@ -208,6 +208,11 @@ class Topology:
     def workload(self, name: str) -> Workload:
         return self._typed(name, Workload)
 
+    def pods_needed(self, workload: Workload) -> int:
+        """Return how many pods a workload needs to serve: `min_ready`, or the quorum of its Raft group."""
+        quorum = self.raft_group(workload.group).quorum if workload.group in self else 1
+        return max(workload.min_ready, min(quorum, workload.replicas))
+
     def _typed(self, name: str, cls: type[C]) -> C:
         if name not in self:
             raise UnknownComponent(name, (one.name for one in self.of(cls)))

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from meshlab.model.profiles import PROFILES
 from meshlab.model.states import State
 
 
@@ -52,11 +53,8 @@ PLACES = {
 
 BADGES = {
     "etcd": ("#356aa0", "#ffffff"),
-    "vault": ("#6b4c9a", "#ffffff"),
     "api": ("#3f4a57", "#ffffff"),
-    "solana": ("#0d8a72", "#ffffff"),
-    "ethereum": ("#4f5fb5", "#ffffff"),
-    "tron": ("#b3352f", "#ffffff"),
+    **{name: (profile.color, "#ffffff") for name, profile in PROFILES.items()},
 }
 """Fill and text colour of a badge: what runs on a machine."""
 

@@ -40,7 +40,6 @@ from meshlab.live import private_file
 _SOURCES = Path(__file__).parents[3]
 _NOWHERE = Path("/")
 """Where a process runs that needs no folder: nothing of a pod's is there."""
-_CHAINS = {Kind.SOLANA: "solana", Kind.ETHEREUM: "ethereum", Kind.BEACON: "ethereum", Kind.TRON: "tron"}
 
 
 @dataclass(frozen=True)
@@ -267,7 +266,8 @@ class Container:
             ports = [port for _, port in declared_ports(self._spec)] or [RPC_PORTS[self.kind]]
         # -P: nothing of where it runs is imported, only what this process itself was made of.
         argv = [sys.executable, "-P", "-s", "-m", "meshlab.emulate.pods.chain.node"]
-        argv += [f"--chain={_CHAINS[self.kind]}", f"--data={data}", f"--listen=127.0.0.1:{hidden}"]
+        chain = Kind.ETHEREUM if self.kind is Kind.BEACON else self.kind
+        argv += [f"--chain={chain.value}", f"--data={data}", f"--listen=127.0.0.1:{hidden}"]
         argv += [f"--speed={self._around.chain_speed}"]
         argv += engine(
             self.kind,

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterator
 from dataclasses import asdict, dataclass, replace
 from typing import Any, Literal, Protocol, Self
 
 from meshlab.model.components import Component, Machine
+from meshlab.model.components import stated as stated
 from meshlab.model.topology import Topology
 
 Severity = Literal["error", "warning", "info"]
@@ -59,15 +59,6 @@ class Finding:
     def as_json(self) -> dict[str, Any]:
         """Return the finding as ``meshlab review --json`` prints it."""
         return asdict(self) | {"components": list(self.components)}
-
-
-def stated(component: Component, field: str) -> bool:
-    """Whether a field says what the design said, and not what an import had to assume.
-
-    One gap may stand for several fields: "cores: the design gives no cores or memory".
-    """
-    among = re.compile(rf"gives no [^;]*\b{field}\b", re.IGNORECASE)
-    return not any(gap.partition(":")[0] == field or among.search(gap) for gap in component.gaps)
 
 
 def whereabouts(topology: Topology, machine: Machine) -> tuple[Ground, ...]:

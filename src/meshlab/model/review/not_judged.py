@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.components import Application, LoadBalancer
+from meshlab.model.components import LoadBalancer
 from meshlab.model.review.interface import Finding, names
 from meshlab.model.topology import Topology
 
@@ -14,13 +14,13 @@ _FEW = 3
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    applications = [application.name for application in topology.of(Application)]
+    applications = [w.name for w in topology.applications if not (w.cores or w.memory)]
     balancers = [b.name for b in topology.of(LoadBalancer) if b.reliability is None]
     said = [
         ""
         if topology.control_plane
         else "the design has no control plane, so etcd and the API were not reviewed",
-        f"{names(applications)}: resource use is counted, but availability is not simulated"
+        f"{names(applications)}: no CPU or memory request, so resource use is not counted"
         if applications
         else "",
         f"{names(balancers)}: assumed to never fail, as `fails` (failure rate) is not set"

@@ -29,6 +29,7 @@ from meshlab.model.review.interface import ORDER, Finding, Rule
 from meshlab.model.review.machines import (
     below_talos_minimum,
     hardly_ever_up,
+    host_overcommitted,
     machine_overcommitted,
     solana_sysctls,
     time_server_alone,
@@ -60,6 +61,7 @@ from meshlab.model.review.quorum import (
     even_voters,
     quorum_in_one_site,
     quorum_in_one_zone,
+    quorum_on_one_host,
     shared_fate_vault_etcd,
     single_voter,
     too_many_voters,
@@ -88,6 +90,14 @@ from meshlab.model.review.versions import (
     kubernetes_talos_mismatch,
     omni_asks_through_masters,
     raft_without_pre_vote,
+)
+from meshlab.model.review.workloads import (
+    budget_allows_outage,
+    budget_blocks_drain,
+    placement_violates_constraints,
+    pods_pending_after_loss,
+    pods_unschedulable,
+    replicas_share_failure_domain,
 )
 from meshlab.model.topology import Topology
 
@@ -157,6 +167,14 @@ RULES: tuple[Rule, ...] = (
     kubernetes_talos_mismatch,
     omni_asks_through_masters,
     raft_without_pre_vote,
+    host_overcommitted,
+    quorum_on_one_host,
+    budget_allows_outage,
+    budget_blocks_drain,
+    placement_violates_constraints,
+    pods_pending_after_loss,
+    pods_unschedulable,
+    replicas_share_failure_domain,
     not_judged,
 )
 

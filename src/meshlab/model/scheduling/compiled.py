@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from meshlab.model.components import Workload
+from meshlab.model.components import Workload, stated
 from meshlab.model.constraints import (
     TOPOLOGY_KEYS,
     PodAffinity,
@@ -23,11 +23,10 @@ from meshlab.model.constraints import (
 from meshlab.model.errors import MeshlabError
 from meshlab.model.scheduling.nodes import (
     CONTROL_PLANE,
-    STATIC_PODS,
     allocatable,
-    assumed,
     node_labels,
     node_taints,
+    system_pods,
 )
 from meshlab.model.topology import Topology
 
@@ -114,14 +113,7 @@ class Compiled:
         self.units = np.array([1000.0 if name == "cores" else 1.0 for name in self.resources])
         self.allocatable = self._matrix([allocatable(machine) for machine in machines])
         self._control_plane = {machine.name for machine in topology.control_plane}
-        listed = {
-            m
-            for w in self.workloads
-            if w.controller == "static" and "apiserver" in w.name + w.image
-            for m in w.machines
-        }
-        implied = self._control_plane - listed
-        self.system = self._matrix([STATIC_PODS if name in implied else {} for name in self.names])
+        self.system = self._matrix(list(system_pods(topology).values()))
         self.unsized = np.isinf(self.allocatable)
         self.any_unsized = self.unsized.any(axis=1).tolist()
         self.inverse = 1 / np.maximum(self.allocatable[:2], 1)
@@ -130,7 +122,7 @@ class Compiled:
             f"{key} request of {w.name}"
             for w in self.workloads
             for key in ("cores", "memory")
-            if assumed(w, key)
+            if not stated(w, key)
         ]
         self.lowest_tier: list[int] = []
 
@@ -163,12 +155,7 @@ class Compiled:
         return np.rint(amounts * self.units[:, None])
 
     def _template(self, workload: Workload, scale: Scale) -> Template:
-        amounts = {
-            "cores": workload.cores,
-            "memory": workload.memory,
-            "ephemeral-storage": workload.ephemeral_storage,
-        }
-        amounts |= dict(workload.extended_resources)
+        amounts = workload.requests
         for name in amounts:
             if isinstance(scale, Mapping):
                 amounts[name] *= scale.get((workload.name, name), 1.0)

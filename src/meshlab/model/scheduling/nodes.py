@@ -4,34 +4,44 @@ from __future__ import annotations
 
 import math
 
-from meshlab.model.components import Component, Machine, Site
+from meshlab.model.components import Machine, stated
 from meshlab.model.constraints import TOPOLOGY_KEYS
+from meshlab.model.kept_back import MIB, NETWORK_PODS, RESERVED, STATIC_PODS
 from meshlab.model.topology import Topology
 
-MIB = 2.0**20
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
-STATIC_PODS = {"cores": 0.26, "memory": 832 * MIB, "pods": 3.0}
-"""Talos' default requests for kube-apiserver, kube-controller-manager and kube-scheduler together."""
-
-# Talos' kubelet systemReserved (pkg/machinery/constants) and the kubelet's default hard eviction thresholds.
-_SYSTEM_CORES = 0.05
-_SYSTEM_MEMORY = {"control-plane": 512 * MIB, "worker": 384 * MIB}
+# Talos' systemReserved ephemeral storage, and the kubelet's default hard eviction threshold for nodefs.
 _SYSTEM_STORAGE = 256 * MIB
-_EVICTION_MEMORY = 100 * MIB
 _EVICTION_STORAGE_SHARE = 0.1
 
 
-def assumed(component: Component, key: str) -> bool:
-    """Return whether the spec marks a field as assumed."""
-    return any(gap.partition(":")[0] == key for gap in component.gaps)
-
-
 def reserved(machine: Machine, resource: str) -> float:
-    """Return the ``cores`` or bytes of ``memory`` that pods cannot request."""
-    if resource == "cores":
-        return _SYSTEM_CORES if machine.reserved_cores is None else machine.reserved_cores
-    default = _SYSTEM_MEMORY[machine.role] + _EVICTION_MEMORY
-    return default if machine.reserved_memory is None else machine.reserved_memory
+    """Return the ``cores`` or bytes of ``memory`` that are not allocatable."""
+    given = machine.reserved_cores if resource == "cores" else machine.reserved_memory
+    return RESERVED[machine.role][resource] if given is None else given
+
+
+def system_pods(topology: Topology) -> dict[str, dict[str, float]]:
+    """Return, by machine, the requests of the pods that Talos runs but the spec does not list.
+
+    A machine with stated reservations describes a real node, whose DaemonSets are expected among the workloads.
+    """
+    static = (w for w in topology.applications if w.controller == "static")
+    listed = {machine for w in static if "apiserver" in w.name + w.image for machine in w.machines}
+    flannel = topology.versions.cni == "flannel" and not any(
+        "flannel" in w.name for w in topology.applications
+    )
+    found = {}
+    for machine in topology.machines:
+        parts = (
+            [NETWORK_PODS]
+            if flannel and machine.reserved_cores is None and machine.reserved_memory is None
+            else []
+        )
+        if machine.role == "control-plane" and machine.name not in listed:
+            parts.append(STATIC_PODS)
+        found[machine.name] = {key: float(sum(part[key] for part in parts)) for key in STATIC_PODS}
+    return found
 
 
 def allocatable(machine: Machine) -> dict[str, float]:
@@ -43,12 +53,12 @@ def allocatable(machine: Machine) -> dict[str, float]:
     {'cores': 3.95, 'memory': inf, 'ephemeral-storage': inf, 'pods': 110.0}
     """
     found = {
-        key: max(0.0, size - reserved(machine, key)) if size and not assumed(machine, key) else math.inf
+        key: max(0.0, size - reserved(machine, key)) if size and stated(machine, key) else math.inf
         for key, size in (("cores", machine.cores), ("memory", machine.memory))
     }
     disks = [disk for disk in machine.disks if disk.system] or machine.disks
     storage = math.inf
-    if disks and disks[0].size and not assumed(machine, "disks"):
+    if disks and disks[0].size and stated(machine, "disks"):
         storage = max(0.0, disks[0].size * (1 - _EVICTION_STORAGE_SHARE) - _SYSTEM_STORAGE)
     found |= {"ephemeral-storage": machine.ephemeral_storage or storage, "pods": float(machine.max_pods)}
     return found | dict(machine.extended_resources)
@@ -56,7 +66,7 @@ def allocatable(machine: Machine) -> dict[str, float]:
 
 def node_labels(machine: Machine, topology: Topology) -> dict[str, str]:
     """Return the stated labels over those that follow from the spec. ``metadata.name`` serves `matchFields`."""
-    site = topology[machine.site] if machine.site in topology else None
+    region = next((site.region for site in topology.sites if site.name == machine.site), "")
     implied = {
         "metadata.name": machine.name,
         "kubernetes.io/os": "linux",
@@ -64,7 +74,7 @@ def node_labels(machine: Machine, topology: Topology) -> dict[str, str]:
         TOPOLOGY_KEYS["node"]: machine.name,
         TOPOLOGY_KEYS["host"]: machine.host or machine.name,
         TOPOLOGY_KEYS["zone"]: machine.zone,
-        TOPOLOGY_KEYS["site"]: (site.region if isinstance(site, Site) else "") or machine.site,
+        TOPOLOGY_KEYS["site"]: region or machine.site,
     }
     role = {CONTROL_PLANE: ""} if machine.role == "control-plane" else {}
     return {key: value for key, value in implied.items() if value} | role | dict(machine.labels)

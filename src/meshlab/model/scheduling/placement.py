@@ -152,7 +152,7 @@ class Placement:
         )
 
     def requested(self, machine: str) -> dict[str, float]:
-        """Return the requests on a machine in cores and bytes, including the control plane's static pods."""
+        """Return the requests on a machine in cores and bytes, including Talos' system pods."""
         amounts = self._state.used[:, _index(self._cluster.node_index, machine)] / self._cluster.units
         return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
 
@@ -170,6 +170,24 @@ class Placement:
         """Return the machines that a workload's node selector, node affinity and tolerations allow."""
         template = self._cluster.templates[_index(self._cluster.workload_index, workload)]
         return tuple(map(self._name, np.flatnonzero(template.selected & template.tolerated).tolist()))
+
+    def violations(self) -> list[tuple[str, tuple[str, ...], str]]:
+        """Return (workload, machines, cause) for running pods that break a selector, taint or exclusion rule."""
+        state = self._state.copy()
+        found: dict[tuple[str, str], dict[str, None]] = {}
+        for node, pods in enumerate(self._state.pods):
+            for pod in pods:
+                template = self._cluster.templates[pod[0]]
+                if template.workload.controller == "static" or (
+                    template.selected[node] and template.tolerated[node] and not template.exclusions
+                ):
+                    continue
+                state.remove(pod)
+                for cause, passed in state.filters(pod):
+                    if cause in ("taint", "node-selector", "host-port", "anti-affinity") and not passed[node]:
+                        found.setdefault((template.workload.name, cause), {})[self._name(node)] = None
+                state.bind(pod, node)
+        return [(workload, tuple(machines), cause) for (workload, cause), machines in found.items()]
 
     def after_loss(self, machines: Iterable[str], drain: bool = False) -> Placement:
         """Return the placement once the pods of these machines have been deleted and rescheduled.

@@ -129,8 +129,7 @@ def _too_few_pods(topology: Topology, placement: Placement, names: set[str]) -> 
     """Return the workloads among `names` that cannot serve, and their Raft groups."""
     found = set()
     for workload in map(topology.workload, names):
-        quorum = topology.raft_group(workload.group).quorum if workload.group in topology else 1
-        if placement.running(workload.name) < max(workload.min_ready, min(quorum, workload.replicas)):
+        if placement.running(workload.name) < topology.pods_needed(workload):
             found |= {workload.name, workload.group} - {""}
     return found
 

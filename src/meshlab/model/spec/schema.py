@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import Annotated, Any, Literal
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, StringConstraints, model_validator
 
 from meshlab.model.components import Controller, Medium, Reliability
 from meshlab.model.distribution import Distribution
+from meshlab.model.profiles import PROFILES
 from meshlab.model.spec.scheduling_values import (
     Cores,
     HostPort,
@@ -26,6 +27,11 @@ MAX_PODS = 150_000
 """The number of pods that Kubernetes supports in one cluster."""
 
 Name = Annotated[str, StringConstraints(pattern=r"^[A-Za-z0-9][A-Za-z0-9._-]*$", max_length=63)]
+
+if TYPE_CHECKING:
+    Role = str
+else:
+    Role = Literal[*PROFILES]
 
 
 class Part(BaseModel):
@@ -272,9 +278,7 @@ class ApplicationSpec(Named):
 
 
 class WorkloadSpec(ApplicationSpec):
-    role: Literal["vault", "solana", "ethereum", "tron"] | None = Field(
-        None, description="Profile; requires one entry in `machines` per replica."
-    )
+    role: Role | None = Field(None, description="Profile; requires one entry in `machines` per replica.")
     seal: Literal["shamir", "awskms", ""] = Field("", description="Vault seal type.")
     audit_devices: tuple[Literal["file", "syslog", "socket"], ...] = Field(
         (), description="Vault audit devices."

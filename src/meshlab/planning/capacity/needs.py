@@ -6,14 +6,11 @@ from dataclasses import dataclass
 from datetime import date
 
 from meshlab.model import Machine, Topology, Workload
-from meshlab.model.components import Application
+from meshlab.model.scheduling.nodes import reserved, system_pods
 from meshlab.planning.clients import Kind, kind_of
 from meshlab.planning.day import today
 from meshlab.planning.tables import SCALE, Row, growth, needs
 
-Pods = Workload | Application
-SYSTEM_CORES = 0.5
-"""Cores of a worker that Talos, the kubelet and the CNI keep busy [E]."""
 ETCD = Kind("etcd")
 
 
@@ -51,45 +48,56 @@ class Needs:
 
     def __init__(self, topology: Topology, day: date | None = None) -> None:
         self.day = day or today()
-        self._table, self._growth = needs(), growth()
-        self._kinds = {w.name: kind_of(w, topology) for w in topology.workloads}
+        self._table, self._growth = needs(topology), growth(topology)
+        self._kinds = {w.name: kind_of(w, topology) for w in topology.all_workloads}
+        self._system_pods = system_pods(topology)
+        self._measured = {
+            m.subject: m for m in topology.inputs.measurements if (m.resource, m.part) == ("storage", "data")
+        }
         self._rows: dict[tuple[Kind, str], list[Row]] = {}
 
-    def of(self, pods: Pods, resource: str) -> Need:
-        """Gives what a workload, or another application, takes of ``cores``, ``memory``, ``iops`` or ``throughput``."""
-        asked = float(getattr(pods, resource, 0.0))
-        if isinstance(pods, Application):
-            return Need(pods.name, asked, 0.0, 0.0)
-        return self._need(pods.name, asked, self._kinds[pods.name], resource)
+    def of(self, pods: Workload, resource: str, count: int = 1) -> Need:
+        """Return what `count` pods take of a quantity in the requirements table, such as ``cores`` or ``iops``."""
+        one = self._need(pods.name, float(getattr(pods, resource, 0.0)), self._kinds[pods.name], resource)
+        return Need(one.name, one.asked * count, one.least * count, one.advised * count, one.sources)
 
-    def storage(self, pods: Pods) -> Need:
-        """Gives how much a workload stores: what the spec asks for, and the middle of what it takes on the day."""
-        if isinstance(pods, Application):
-            return Need(pods.name, pods.storage, 0.0, 0.0)
+    def assumed_mode(self, pods: Workload) -> str:
+        """Return the mode that a blockchain node is sized for if the spec gives none, or an empty string."""
+        return next((program.mode for program in self._kinds[pods.name].programs if program.assumed), "")
+
+    def storage(self, pods: Workload) -> Need:
+        """Return one pod's data volume: its claim, its measured or projected data size, and the size advised."""
+        disk = self.of(pods, "disk")
+        if measured := self._measured.get(pods.name):
+            return Need(pods.name, pods.storage, measured.trend.level, disk.advised, (measured.source,))
         kind = self._kinds[pods.name]
-        grown = {key.workload: row.mid * SCALE[row.unit] for key, row in kind.rows(self._growth, "growth")}
+        rates = {key.workload: row for key, row in kind.rows(self._growth, "growth")}
         size, sources = 0.0, []
         for key, row in kind.rows(self._growth, "size"):
-            days = (self.day - row.day).days if row.day else 0
-            size += row.mid * SCALE[row.unit] + days * grown.get(key.workload, 0.0)
+            level, rate = row.mid * SCALE[row.unit], rates.get(key.workload)
+            daily = rate.mid * SCALE[rate.unit] * (level if rate.unit == "/y" else 1.0) if rate else 0.0
+            size += level + daily * ((self.day - row.day).days if row.day else 0)
             sources.append(row.source)
-        return Need(pods.name, pods.storage, size, 0.0, tuple(sources))
+        return Need(pods.name, pods.storage, size, disk.advised, tuple(sources))
 
     def etcd(self, resource: str) -> Need:
         """Gives what a member of etcd needs of its disk."""
         return self._need("etcd", 0.0, ETCD, resource)
 
     def system(self, machine: Machine, resource: str) -> Need:
-        """Gives what Talos' own part of a machine takes of ``cores``, ``memory`` or ``disk``.
+        """Return what Talos takes of ``cores``, ``memory`` or ``disk``: its reservations and system pods.
 
-        Of a control-plane machine that is the vendor's minimum, which etcd and the API server are in. Of a worker it
-        is what Talos and the kubelet keep for themselves; the vendor's minimum holds for the machine as a whole.
+        The vendor's minimum for CPU and memory applies to the machine as a whole; see `least`.
         """
-        least = self._need("Talos", 0.0, Kind(f"talos/{machine.role}"), resource)
-        kept = {"cores": SYSTEM_CORES, "memory": reserved_memory(machine)}
-        if machine.role == "control-plane" or resource not in kept:
-            return least
-        return Need("Talos", 0.0, kept[resource], 0.0, least.sources)
+        vendor = self._need("Talos", 0.0, Kind(f"talos/{machine.role}"), resource)
+        if resource not in ("cores", "memory"):
+            return vendor
+        taken = reserved(machine, resource) + self._system_pods[machine.name][resource]
+        return Need("Talos", 0.0, taken, 0.0, vendor.sources)
+
+    def advised(self, machine: Machine, resource: str) -> float:
+        """Return the size that Talos recommends for a machine of this role."""
+        return self._need("Talos", 0.0, Kind(f"talos/{machine.role}"), resource).advised
 
     def least(self, machine: Machine, resource: str) -> float:
         """Gives the vendor's minimum for a machine of this role."""
@@ -102,8 +110,3 @@ class Needs:
         least = sum(row.low * SCALE[row.unit] for row in rows)
         advised = sum(max(row.low, row.high) * SCALE[row.unit] for row in rows)
         return Need(name, asked, least, advised, tuple(row.source for row in rows))
-
-
-def reserved_memory(machine: Machine) -> float:
-    """Gives the bytes that Talos and the kubelet keep for themselves [S T.talos kubelet_reserved_memory]."""
-    return (512 if machine.role == "control-plane" else 384) * 2.0**20

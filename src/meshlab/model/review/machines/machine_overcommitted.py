@@ -1,11 +1,11 @@
-"""What runs on a machine must fit its cores and memory, less what the node keeps back."""
+"""The requests of the pods on a machine must not exceed its allocatable resources."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
-from meshlab.model.kept_back import kept_back
-from meshlab.model.review.interface import Finding, names
+from meshlab.model.review.interface import Finding
 from meshlab.model.topology import Topology
 from meshlab.model.units import size
 
@@ -13,22 +13,29 @@ SOURCES = ("https://kubernetes.io/docs/concepts/configuration/manage-resources-c
 
 
 def look(topology: Topology) -> Iterator[Finding]:
+    from meshlab.model.scheduling import allocatable, place
+    from meshlab.model.scheduling.redundancy import first_few
+
+    placement = place(topology)
     for machine in topology.machines:
-        here = [w for w in topology.workloads if machine.name in w.machines]
-        cores, memory = kept_back(machine.role == "control-plane")
-        for what, need, have, kept in (
-            ("cores", sum(w.cores for w in here), float(machine.cores), cores),
-            ("memory", sum(w.memory for w in here), machine.memory, memory),
-        ):
-            if have and need and need > have - kept:
-                text = [f"{n:g}" if what == "cores" else size(n) for n in (need, have, kept)]
-                yield Finding(
-                    "machine-overcommitted",
-                    "error",
-                    (machine.name, *(w.name for w in here)),
-                    f"requests by {names([w.name for w in here])} total {text[0]} {what}, but {machine.name} has "
-                    f"{text[1]}, with {text[2]} reserved for the system",
-                    "A pod that does not fit stays Pending or is OOM-killed.",
-                    f"machines {machine.name}: {what}; workloads: {what}",
-                    "Use a larger machine, or move a workload to another node.",
-                ).on((machine, what), *((workload, what) for workload in here))
+        here, limits = list(placement.pods_on(machine.name)), allocatable(replace(machine, gaps=()))
+        for resource, requested in placement.requested(machine.name).items():
+            limit = limits.get(resource, 0.0)
+            if not here or requested <= limit + 1e-6:
+                continue
+            text = [
+                size(n) if resource in ("memory", "ephemeral-storage") else f"{n:g}"
+                for n in (requested, limit)
+            ]
+            yield Finding(
+                "machine-overcommitted",
+                "error",
+                (machine.name, *here),
+                f"requests on {machine.name} ({first_few(here)}) total {text[0]} {resource}, with {text[1]} allocatable",
+                "A pod that does not fit stays Pending.",
+                f"machines {machine.name}: {resource}; workloads: {resource}, replicas",
+                "Use a larger machine, or move a workload to another node.",
+            ).on(
+                (machine, "disks" if resource == "ephemeral-storage" else resource),
+                *((topology[name], resource) for name in here),
+            )

@@ -13,10 +13,13 @@ SOURCES = ("https://geth.ethereum.org/docs/getting-started/hardware-requirements
 
 
 def look(topology: Topology) -> Iterator[Finding]:
+    from meshlab.model.scheduling import place
+
     for machine in topology.machines:
-        here = [w for w in topology.workloads if machine.name in w.machines and w.volume == "local"]
+        pods = place(topology).pods_on(machine.name)
+        here = [w for w in map(topology.workload, pods) if w.local_storage()]
         disks = data_disks(machine)
-        need, have = sum(sum(w.volumes.values()) for w in here), sum(disk.size for disk in disks)
+        need, have = sum(w.local_storage(pods[w.name]) for w in here), sum(disk.size for disk in disks)
         if have and need > 0.85 * have:
             yield Finding(
                 "disk-too-small",
@@ -24,8 +27,7 @@ def look(topology: Topology) -> Iterator[Finding]:
                 (machine.name, *(w.name for w in here)),
                 f"the volumes of {names([w.name for w in here])} need {size(need)} on {machine.name}, which has only "
                 f"{size(have)} for data",
-                "Blockchain data keeps growing. A full disk stops the blockchain client, and some "
-                "databases do not recover.",
+                "A full disk stops the pods that write to it, and some databases do not recover.",
                 f"machines {machine.name}: disks; workloads: storage",
-                "Use a larger disk, or enable pruning in the blockchain client.",
+                "Use a larger disk, or prune the data.",
             ).on((machine, "disks"), *((workload, "storage") for workload in here))

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from meshlab.model.components import Application
 from meshlab.model.review.interface import Finding, names, stated
 from meshlab.model.review.voting import etcd_groups
 from meshlab.model.topology import Topology
@@ -17,7 +16,7 @@ SOURCES = (
 
 def look(topology: Topology) -> Iterator[Finding]:
     writers = [(w.name, w.machines) for w in topology.workloads if w.role != "vault" and w.volume == "local"]
-    writers += [(a.name, a.machines) for a in topology.of(Application) if a.storage]
+    writers += [(a.name, a.machines) for a in topology.applications if a.local_storage()]
     for group in etcd_groups(topology):
         for voter in (name for name in group.voters if name in topology):
             machine = topology.machine(voter)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.model.profiles import PROFILES
 from meshlab.model.review.interface import Finding, stated
 from meshlab.model.topology import Topology
 from meshlab.model.units import duration
@@ -13,13 +14,11 @@ SOURCES = (
     "https://gist.github.com/yorickdowne/27d4a96174562377d86e4df5d8de654f",
     "https://github.com/hashicorp/vault-helm/blob/v0.34.1/values.yaml",
 )
-NEEDS_S = {"ethereum": 300.0, "solana": 120.0, "tron": 120.0, "vault": 10.0}
-"""What operators give a client to stop; Vault: the default of its chart."""
 
 
 def look(topology: Topology) -> Iterator[Finding]:
     for workload in topology.workloads:
-        needs = NEEDS_S[workload.role]
+        needs = PROFILES[workload.role].shutdown
         if (
             not workload.grace_period
             or workload.grace_period >= needs

@@ -4,30 +4,37 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.model.profiles import PROFILES
 from meshlab.model.review.interface import Finding
 from meshlab.model.topology import Topology
 
 SOURCES = ("https://kubernetes.io/docs/concepts/storage/volumes/#local",)
-_RESYNC = {
-    "solana": "hours from a snapshot, without the full history",
-    "ethereum": "a snap sync of many hours to days",
-    "tron": "a multi-terabyte snapshot download, or weeks without one",
-}
 
 
 def look(topology: Topology) -> Iterator[Finding]:
-    for workload in topology.workloads:
-        if workload.role == "vault" or workload.replicas > 1 or workload.volume != "local":
+    for workload in topology.all_workloads:
+        local = any(claim.type == "local" for claim in workload.claims)
+        if (
+            not local
+            or len(workload.bound) != 1
+            or workload.role == "vault"
+            or workload.controller in ("daemonset", "job")
+        ):
             continue
-        machine = workload.machines[0]
+        machine = workload.bound[0] or "its node"
+        recovery = (
+            f"resync: {PROFILES[workload.role].resync_effort}"
+            if workload.role
+            else "be restored from a backup"
+        )
         yield Finding(
             "single-replica-local-disk",
             "warning",
-            (workload.name, machine),
+            (workload.name, *workload.machines),
             f"{workload.name} has one replica on a local disk, so it is down whenever {machine} is down",
             "A pod with a local volume cannot be rescheduled, so it waits for its node's repair. After a disk failure "
-            f"it must resync: {_RESYNC[workload.role]}.",
+            f"it must {recovery}.",
             f"workloads {workload.name}: replicas 1, volume local, machines {machine}",
             "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
             "and a spare machine on site, and document the recovery time.",
-        )
+        ).on(*([] if workload.role else [(workload, "volume")]))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from meshlab.model.components import Application, Workload
 from meshlab.model.review.upgrade.configured import configured
 from meshlab.model.review.upgrade.interface import Change, Concern
 from meshlab.model.topology import Topology
@@ -34,8 +33,7 @@ _ENDS_IT = "The kubelet exits on unknown flags, so the node cannot run pods."
 def _from_own_registry(topology: Topology) -> Concern | None:
     """Pods whose image comes from a registry with a name of its own."""
     found = {}
-    parts: tuple[Workload | Application, ...] = (*topology.workloads, *topology.of(Application))
-    for part in parts:
+    for part in topology.all_workloads:
         registry, slash, _ = part.image.partition("/")
         if slash and ("." in registry or ":" in registry) and registry not in _PUBLIC:
             found[part.name] = f"{part.name}: image {part.image}"

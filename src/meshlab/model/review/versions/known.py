@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import csv
 import re
 from dataclasses import dataclass
 from functools import cache
 
+from meshlab.model.reading.table import read_table
 from meshlab.model.spec import data_file
 
 Version = tuple[int, ...]
@@ -38,19 +38,18 @@ class Span:
 @cache
 def spans() -> tuple[Span, ...]:
     """Gives the rows of the table."""
-    with data_file("versions.csv").open(newline="", encoding="utf-8") as file:
-        return tuple(
-            Span(
-                row["what"],
-                numbers(row["version"]),
-                row["needs"],
-                numbers(row["lowest"]),
-                numbers(row["highest"]),
-                row["since"],
-                row["source"],
-            )
-            for row in csv.DictReader(file)
+    return tuple(
+        Span(
+            row["what"],
+            numbers(row["version"]),
+            row["needs"],
+            numbers(row["lowest"]),
+            numbers(row["highest"]),
+            row["since"],
+            row["source"],
         )
+        for row in read_table(data_file("versions.csv")).rows
+    )
 
 
 def span(what: str, needs: str) -> Span | None:

@@ -3,16 +3,13 @@
 from __future__ import annotations
 
 from meshlab.model import Topology
+from meshlab.model.profiles import PROFILES
 from meshlab.model.units import duration
 from meshlab.parameters import Parameters
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems.chains.pods import names
 
-_WAYS = {
-    "solana": ("solana.resync", "from a snapshot that it downloads"),
-    "ethereum": ("ethereum.resync", "using snap sync"),
-    "tron": ("tron.first-sync", "from genesis (a database snapshot avoids this)"),
-}
+_WAYS = {name: (profile.resync_parameter, profile.resync_method) for name, profile in PROFILES.items()}
 """By role: how long it takes from an empty disk to the tip, and the way that it takes."""
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
+from meshlab.model.profiles import PROFILES
 from meshlab.provision.manifests.chains import NAMESPACE as CHAINS
 from meshlab.provision.systems.chains.following import door, following
 from meshlab.provision.systems.chains.pods import SEEING_TROUBLE, trouble
@@ -52,7 +53,10 @@ def rights(nodes: list[dict[str, str]]) -> set[Right]:
         return set()
     asking = (
         on_kubernetes(
-            "get" if one["role"] == "tron" else "create", "pods/proxy", CHAINS, door(one["pod"], one["role"])
+            "get" if PROFILES[one["role"]].rpc_method == "GET" else "create",
+            "pods/proxy",
+            CHAINS,
+            door(one["pod"], one["role"]),
         )
         for one in nodes
     )

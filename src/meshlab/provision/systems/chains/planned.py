@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from meshlab.model import State, Workload
+from meshlab.model.profiles import PROFILES
 from meshlab.provision.manifests import chains, policies, storage
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
@@ -12,9 +13,9 @@ from meshlab.provision.systems.kubernetes.planned import ANSWERS, APPLY, STORAGE
 from meshlab.provision.systems.talos.settings import volume_name
 
 SERVES = {
-    "solana": Takes(2700.0, 0.6, 15.0),  # a snapshot of 100 GB and more is fetched and unpacked first [E]
-    "ethereum": Takes(180.0, 0.6, 8.0),
-    "tron": Takes(180.0, 0.6, 8.0),
+    name: Takes(profile.first_start, 0.6, profile.emulated_start)
+    for name, profile in PROFILES.items()
+    if profile.block_interval
 }
 """From the applied objects to a node that answers calls; catching up with its network takes days."""
 

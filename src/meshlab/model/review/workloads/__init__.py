@@ -1,0 +1,1 @@
+"""Review rules for pod placement, disruption budgets and spare capacity."""
