@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.incident.collect.files.store import SOURCES, is_ours
+from meshlab.incident.episodes.selection import select
 from meshlab.incident.pipeline import asked_within, gather, gathered_in
 from meshlab.incident.record import ABOUT, SAMPLES, Incident
 from meshlab.incident.store.ingest import Progress
@@ -21,6 +22,7 @@ def open_incident(
     *,
     reuse: bool = True,
     progress: Progress | None = None,
+    at: float | None = None,
     **options: Any,
 ) -> tuple[Incident, dict[str, Any]]:
     """Return an incident and the summary of its evidence (`Gathered.to_dict`), writing only to `folder`.
@@ -29,6 +31,8 @@ def open_incident(
     ----------
     reuse
         Whether a single incident folder may be used as it is. With `options` it is always parsed again.
+    at
+        Select the episode at this time, in Unix seconds.
     **options
         Arguments of `gather`. They override those that an incident folder was created with.
     """
@@ -37,11 +41,12 @@ def open_incident(
         name += f" and {len(paths) - 1} more"
     elif (first / ABOUT).is_file() and is_ours(first):
         if reuse and not options:
-            return _open_stored(first, folder)
+            incident, summary = _open_stored(first, folder)
+            return incident, summary if at is None else select(summary, at=at)
         if not (first / SAMPLES).is_file():
             stored = Incident.load(first)
             paths, name, options = [first / SOURCES], stored.name, stored_options(stored) | options
-    gathered = gather(paths, folder, name=name, progress=progress, **options)
+    gathered = gather(paths, folder, name=name, progress=progress, at=at, **options)
     return gathered.incident, gathered.to_dict()
 
 

@@ -1,4 +1,7 @@
-"""The one road of all evidence, an observer's samples among it: onto one clock, facts found, kept as a folder."""
+"""The incident pipeline: collect, parse, align clocks, store, detect, episodes, rank, advise.
+
+Each stage reads only the results of earlier ones. The reports are rendered from the folder written here.
+"""
 
 from __future__ import annotations
 
@@ -6,24 +9,32 @@ import json
 import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
+from meshlab.incident.catalogue.table import Catalogue, load_catalogue
 from meshlab.incident.collect.files.store import LIST, LOGS
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.collect.observe.samples import Samples, is_of_samples, read_samples
+from meshlab.incident.detect.capture import Capture, capture_state, unreported
 from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.observations import facts
+from meshlab.incident.detect.signatures import scan
 from meshlab.incident.detect.state import heard, members, seals, silent
 from meshlab.incident.detect.table import findings, in_order
 from meshlab.incident.detect.timeline import timeline
-from meshlab.incident.rank.ranking import document, rank
+from meshlab.incident.diagnosis import diagnose
+from meshlab.incident.episodes.baseline import Baseline
+from meshlab.incident.episodes.selection import select, with_episodes
 from meshlab.incident.record import ABOUT, SAMPLES, TOPOLOGY, Incident, begin, head
 from meshlab.incident.store.events import rows
 from meshlab.incident.store.ingest import Ingested, Progress, ingest, insist_on_lines, told
+from meshlab.incident.store.lines import original_lines
 from meshlab.incident.store.rows import ALWAYS, Row, ordered
-from meshlab.incident.store.topology import seen
-from meshlab.incident.store.unexplained import grave, unexplained
+from meshlab.incident.store.spans import capture_time, log_spans
+from meshlab.incident.store.templates import templates
+from meshlab.incident.store.topology import derived, seen
 from meshlab.model import InputError, Timeline, Topology
 from meshlab.model.errors import Problem
 from meshlab.model.formats import check_document
@@ -42,6 +53,7 @@ _PARTS = {
     **dict.fromkeys(("not_understood", "heard", "ranking"), dict),
 }
 """What must be there to say what is known."""
+_EPISODE_PARTS = {"episodes": list, "background": list, "other_errors": list, "capture": dict}
 _AGAIN = "read the files again: meshlab incident ingest"
 
 
@@ -70,24 +82,33 @@ def gather(
     within: tuple[float, float] = ALWAYS,
     name: str = "",
     progress: Progress | None = None,
+    at: float | None = None,
+    rules: str | Path | Sequence[str | Path] | None = None,
 ) -> Gathered:
-    """Makes an incident of files, folders, archives and standard input; parameters as those of `ingest`.
+    """Diagnose files, folders, archives or standard input, and store the incident in `folder`.
+
+    See `ingest` for the parameters not listed here.
 
     Parameters
     ----------
     within
-        From when to when lines are judged (Unix seconds): logs tell of the faults before, too. Names and clocks are
-        learned from all, and a line without a time always counts.
+        Limit findings and episodes to this period (Unix seconds). Names, clocks, the state at capture and the
+        baseline of normal messages still come from all lines, and lines without a timestamp always count.
+    at
+        Select the episode at this time (Unix seconds) instead of the ongoing or most severe one.
+    rules
+        Files or directories with additional fault signatures.
 
     Raises
     ------
     InputError
-        Nothing that was named can be read or is of that time, or the folder is another's, or one that was watched.
+        No input is readable or within the period, a rule is invalid, or `folder` holds other data.
     """
     if (folder / SAMPLES).exists():
-        message = "holds an incident that was watched, which would be written over"
-        hint = f"copy the files into {folder / LOGS}, or name it with them and write elsewhere: -o FOLDER"
+        message = "contains a recorded incident, which would be overwritten"
+        hint = f"copy the files into {folder / LOGS}, or pass it as an input and write elsewhere: -o FOLDER"
         raise InputError.single(folder, message, hint)
+    catalogue = load_catalogue(rules)
     watches = [
         Path(path) for path in paths if (Path(path) / SAMPLES).is_file() and (Path(path) / TOPOLOGY).is_file()
     ]
@@ -108,7 +129,7 @@ def gather(
         not_collected=tuple(f"{one.name} {one.why}" for one in read.not_read),
         about={"asked": asked, **({"profile": profile} if profile else {})},
     )
-    gathered = _gathered(read, known, designed=topology is not None)
+    gathered = _analyse(read, known, catalogue, designed=topology is not None, at=at)
     if within != ALWAYS:
         insist_on_lines(read, within)  # only now: the folder is to be of one reading, not half of the last
     return gathered
@@ -154,7 +175,7 @@ def of_watch(
         lacking,
         {**(about or {}), "read": there},
     )
-    return _gathered(read, known, samples=samples).incident
+    return _analyse(read, known, load_catalogue(), samples=samples).incident
 
 
 def read_incident(folder: Path) -> Incident:
@@ -221,63 +242,95 @@ def _on_one_clock(samples: Samples, noted: Sequence[Row]) -> Samples:
     return replace(samples, epoch=first.time)
 
 
-def _gathered(
-    read: Ingested, known: Incident, *, designed: bool = True, samples: Samples | None = None
+def _analyse(
+    read: Ingested,
+    known: Incident,
+    catalogue: Catalogue,
+    *,
+    designed: bool = True,
+    samples: Samples | None = None,
+    at: float | None = None,
 ) -> Gathered:
-    """Finds the facts of what was read, and keeps all; `known` has what was known of the incident before."""
-    folder, cluster = read.folder, known.topology
-    since, until = within = asked_within(known)
-    noted = ordered(
-        row for row in rows(folder, bursts=True) if row.t_hi + row.took >= since and row.t_lo <= until
-    )
+    """Run the stages that follow the store, and save the result. `known` holds the incident's name and options."""
+    folder, cluster, within = read.folder, known.topology, asked_within(known)
     samples, unwatched = (samples, []) if samples else _watch(read, cluster, designed)
-    watch = observed(_on_one_clock(samples, noted), cluster) if samples else None
-    evidence = Evidence(noted, cluster, read.names)
-    of_lines = findings(evidence)
-    found = in_order((*of_lines, *(facts(watch, cluster) if watch else ())))
-    left = unexplained(folder, (line for one in found for line in one.proof), within)
-    left = [one for one in left if not samples or one["proof"][0].rpartition(":")[0] != samples.source]
-    # What samples say is on the timeline by the watch. Rules go by ids, people by names.
-    lines = (row for row in noted if not samples or row.source != samples.source)
-    noted = tuple(
-        row if (text := read.names.told(row.text)) == row.text else replace(row, text=text) for row in lines
-    )
-    called = {name: list(also) for name, also in read.names.machines.items()}
-    for machine, own in samples.of("vault").items() if samples else ():
-        pods = (str(one.answer["pod"]) for one in own if one.answer.get("pod"))
-        called[machine] = list(dict.fromkeys((*called.get(machine, ()), *pods)))
+
+    whole = Evidence(ordered(rows(folder, bursts=True)), cluster, read.names, scan(folder, catalogue, within))
+    capture = capture_state(whole, capture_time(folder) or math.nan)
+    evidence = _limited(whole, capture, within)
+    logged = findings(evidence)
+    if not samples and not within[1] < capture.at:
+        logged = (*logged, *unreported(capture, logged))
+    watch = observed(_on_one_clock(samples, evidence.rows), cluster) if samples else None
+    found = in_order((*logged, *(facts(watch, cluster) if watch else ())))
+
+    messages = [one for one in templates(folder) if not samples or one.file != samples.source]
+    baseline = Baseline(messages, log_spans(folder), catalogue.is_harmless)
+    diagnosis = diagnose(found, whole, capture, baseline, partial(original_lines, folder), within)
+
+    summary = select({**_summary(read, known, evidence, found, samples), **diagnosis}, at=at)
+    summary["silent"] = silent(summary, [machine.name for machine in cluster.machines] if designed else ())
+    named = _with_names(evidence, samples)
     incident = replace(
         known,
-        timeline=timeline(noted, of_lines, watch),
-        rows=noted,
+        topology=cluster if designed else derived(read, summary["members"], cluster),
+        timeline=timeline(named, logged, watch),
+        rows=named,
         findings=found,
         not_collected=(*known.not_collected, *unwatched),
-        about={
-            **known.about,
-            **({"watch": samples.source, "names": called} if samples else {"gathered": True}),
-        },
+        about={**known.about, **(_about_watch(read, samples) if samples else {"gathered": True})},
+    ).save(folder)
+    (folder / GATHERED).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
+    return Gathered(incident, read, found, summary)
+
+
+def _limited(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
+    """Return the evidence of a period, including status checks that failed earlier and still fail."""
+    failing = {check.proof for check in capture.failing}
+    begun = (row for row in evidence.rows if row.t_lo <= within[1])
+    return replace(
+        evidence,
+        rows=tuple(row for row in begun if row.t_hi + row.took >= within[0] or row.evidence in failing),
     )
-    said = {
+
+
+def _with_names(evidence: Evidence, samples: Samples | None) -> tuple[Row, ...]:
+    """Return the log rows with member ids replaced by machine names. Samples reach the timeline separately."""
+    return tuple(
+        row if (text := evidence.names.told(row.text)) == row.text else replace(row, text=text)
+        for row in evidence.rows
+        if not samples or row.source != samples.source
+    )
+
+
+def _about_watch(read: Ingested, samples: Samples) -> dict[str, Any]:
+    """Return the recording's file, and the other names of each machine, including its Vault pods."""
+    names = {name: list(also) for name, also in read.names.machines.items()}
+    for machine, own in samples.of("vault").items():
+        pods = (str(one.answer["pod"]) for one in own if one.answer.get("pod"))
+        names[machine] = list(dict.fromkeys((*names.get(machine, ()), *pods)))
+    return {"watch": samples.source, "names": names}
+
+
+def _summary(
+    read: Ingested, known: Incident, evidence: Evidence, found: Sequence[Finding], samples: Samples | None
+) -> dict[str, Any]:
+    """Return what was read and detected, for JSON."""
+    return {
         "format": FORMAT,
-        "name": incident.name,
-        **told(read, within),
+        "name": known.name,
+        **told(read, asked_within(known)),
         **({"watched": samples.source} if samples else {}),
         "not_understood": {
             path: [line for line, _ in tally.listed[:MOST_LINES]]
             for path, tally in read.tallies.items()
             if tally.listed
         },
-        "heard": heard(folder),
+        "heard": heard(read.folder),
         "findings": [one.to_dict() for one in found],
         "members": members(evidence),
         "seals": seals(evidence),
-        "unexplained": left,
-        "ranking": document(rank(found, evidence, complaints=grave(left)), evidence),
     }
-    said["silent"] = silent(said, [machine.name for machine in cluster.machines] if designed else ())
-    gathered = Gathered(incident.save(folder), read, found, said)
-    (folder / GATHERED).write_text(json.dumps(said, indent=2, ensure_ascii=False), encoding="utf-8")
-    return gathered
 
 
 def gathered_in(folder: Path) -> dict[str, Any] | None:
@@ -298,7 +351,11 @@ def gathered_in(folder: Path) -> dict[str, Any] | None:
     check_document("gathered", found, folder / GATHERED)
     if not isinstance(found, dict) or found.get("format") != FORMAT:
         raise InputError.single(folder / GATHERED, f"its format must be {FORMAT!r}", _AGAIN)
-    wrong = [name for name, kind in _PARTS.items() if not isinstance(found.get(name), kind)]
+    parts = _PARTS | (_EPISODE_PARTS if "episodes" in found else {})
+    wrong = [name for name, kind in parts.items() if not isinstance(found.get(name), kind)]
     if wrong:
-        raise InputError.single(folder / GATHERED, f"is not whole: {', '.join(wrong)}", _AGAIN)
-    return found
+        raise InputError.single(folder / GATHERED, f"has missing or invalid keys: {', '.join(wrong)}", _AGAIN)
+    try:
+        return select(with_episodes(found), index=found.get("episode"))
+    except (AttributeError, KeyError, TypeError, ValueError) as error:
+        raise InputError.single(folder / GATHERED, f"has an invalid diagnosis: {error!r}", _AGAIN) from None

@@ -1,26 +1,19 @@
-"""Which fault most likely caused an incident, of those that its evidence names.
+"""Rank the findings of a watched incident, each as its own hypothesis, for `joined` to combine with simulations.
 
-Each finding that tells of a fault is a hypothesis: it came first, and the others followed from it or have nothing to do
-with it. A sign that follows from the cause is expected; one that does not came by itself, which is the rarer the longer
-it lasted. Beside them stand "none of these" and "nothing failed". How often a line names the cause, and how often signs
-come by themselves, are estimates: they were held against public incidents (`make field`), not fitted.
+A symptom that follows from the cause is expected. One that does not is a coincidence, and the longer it lasted, the
+less likely that is. The priors are estimates. Saved logs are ranked per episode by `hypotheses`.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any
 
 from meshlab.incident.catalogue.interface import SIGN, Fault
-from meshlab.incident.catalogue.vault import FAULTS as VAULT
 from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
-from meshlab.incident.detect.vault.pods import pod
-from meshlab.incident.rank.consequences import fault_of, followed
-from meshlab.incident.store.events import rfc3339
-from meshlab.incident.store.rows import Row
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
+from meshlab.incident.episodes.consequences import followed
 
 HARMLESS = ("probe", "false-alarm")
 """Kinds of findings that say that something only looks like a fault."""
@@ -58,7 +51,7 @@ class Cause:
 
     @property
     def name(self) -> str:
-        return self.fault.name.format(" and ".join(self.finding.component.split("--")))
+        return self.fault.describe(self.finding.component)
 
 
 @dataclass(frozen=True)
@@ -75,13 +68,13 @@ def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = Fal
     """Ranks the faults that findings tell of; `complaints` says whether there are errors on which no finding rests."""
     signs = [one for one in found if one.component != LANE and (one.state or fault_of(one))]
     if not signs:
-        nothing = _nothing_failed(found, complaints)
+        nothing = nothing_failed(found, complaints)
         return Ranking((), 1 - nothing, nothing, quiet=True)
     follows = followed(signs, evidence)
     alone = [math.log(_by_itself(one)) for one in signs]  # the product of hundreds is no number any more
     by_chance = sum(alone)
     scores = {
-        number: math.log(fault.told)
+        number: math.log(fault.prior)
         + (by_chance - alone[number])
         + sum(math.log(SHOWS) - alone[other] for other in follows[number])
         for number, one in enumerate(signs)
@@ -108,15 +101,14 @@ def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = Fal
     )
 
 
-def _nothing_failed(found: Sequence[Finding], complaints: bool) -> float:
-    """Gives how likely it is that nothing failed, where no fact tells of a fault.
+def nothing_failed(found: Sequence[Finding], complaints: bool, healthy: bool = False) -> float:
+    """Return the probability that nothing failed, given that no finding shows a fault.
 
-    Errors that no rule knows speak against it; that all that looks bad is known to be harmless speaks for it. Without
-    either nobody knows.
+    Unexplained errors (`complaints`) lower it. Passing status checks or findings of harmless noise raise it.
     """
     if complaints:
         return 1 - EXPLAINED
-    return EXPLAINED if any(one.kind in HARMLESS for one in found) else 0.5
+    return EXPLAINED if healthy or any(one.kind in HARMLESS for one in found) else 0.5
 
 
 def _by_itself(sign: Finding) -> float:
@@ -126,79 +118,7 @@ def _by_itself(sign: Finding) -> float:
     a time of which nothing is known.
     """
     fault = fault_of(sign)
-    if sign.start == UNKNOWN or sign.kind == "observation-gap" or (fault and fault.told > SIGN):
+    if sign.start == UNKNOWN or sign.kind == "observation-gap" or (fault and fault.prior > SIGN):
         return BY_ITSELF
     lasted = sum(sign.end) / 2 - sum(sign.start) / 2 if sign.end else math.inf
     return BY_ITSELF / (1 + min(max(lasted, 0.0) / SHORT_S, 3.0))
-
-
-def document(ranking: Ranking, evidence: Evidence) -> dict[str, Any]:
-    """Gives a ranking for JSON, each cause with the lines that speak for it and against it."""
-    rows = {row.evidence: row for row in reversed(evidence.rows)}
-    causes = ranking.causes
-    best = causes[0] if causes else None
-    close = len(causes) > 1 and best is not None and best.probability < SURE
-    return {
-        "causes": [_cause(one, causes, rows, evidence) for one in causes],
-        "none_of_these": ranking.none_of_these,
-        "nothing_failed": ranking.nothing_failed,
-        "decide_by": [
-            {
-                "between": [one.name for one in causes[:2]],
-                "command": causes[0].fault.look.format(_where(causes[0], evidence)),
-            }
-        ]
-        if close
-        else [],
-        "advice": [best.fault.advice.of(_where(best, evidence))] if best else [],
-        "quiet": ranking.quiet,
-    }
-
-
-def _where(cause: Cause, evidence: Evidence) -> str:
-    """Gives what commands call the broken part: a server of Vault by its pod, where that is known."""
-    component = cause.finding.component
-    return (cause.fault in VAULT.values() and pod(evidence, component)) or component.split("--")[0]
-
-
-def _cause(
-    cause: Cause, causes: Sequence[Cause], rows: Mapping[str, Row], evidence: Evidence
-) -> dict[str, Any]:
-    one = cause.finding
-    chain = [{"kind": one.kind, "components": one.component.split("--"), "caused_by": None}]
-    chain += [
-        {"kind": sign.kind, "components": sign.component.split("--"), "caused_by": one.kind}
-        for sign in cause.explains
-    ]
-    pods = [pod(evidence, one.component)] if cause.fault in VAULT.values() else []
-    return {
-        "kind": one.kind,
-        "name": cause.name,
-        "components": [*one.component.split("--"), *filter(None, pods)],
-        "probability": cause.probability,
-        "at": rfc3339(sum(one.start) / 2) if one.start != UNKNOWN else None,
-        "text": one.text,
-        "chain": chain,
-        "for": _lines((place for sign in (one, *cause.explains) for place in sign.proof), rows),
-        "against": _lines((place for sign in cause.leaves for place in sign.proof[:1]), rows),
-        "alike": [
-            other.name
-            for other in causes
-            if other is not cause and abs(other.probability - cause.probability) < 0.1 * cause.probability
-        ],
-    }
-
-
-def _lines(places: Any, rows: Mapping[str, Row]) -> list[dict[str, Any]]:
-    """Gives lines that prove something, by file and number."""
-    found = []
-    for place in list(dict.fromkeys(places))[:MOST_PROOF]:
-        row = rows.get(place)
-        found.append(
-            {
-                "file": row.source if row else place.rpartition(":")[0],
-                "line": row.line or None if row else None,
-                "text": row.text if row else "",
-            }
-        )
-    return found

@@ -5,10 +5,8 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 
-from meshlab.incident.catalogue.interface import Fault
-from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
 from meshlab.incident.detect.kubernetes.pods import workload_of
 from meshlab.model import Topology
 
@@ -34,11 +32,6 @@ EVERYWHERE = frozenset(
 """Kinds of findings that show at others than where the fault is; all others follow only in the same place."""
 
 
-def fault_of(finding: Finding) -> Fault | None:
-    """Gives what the vocabulary says of a finding; None where it tells of no fault."""
-    return None if finding.component == LANE else FAULTS.get(finding.fault or finding.kind)
-
-
 def parts_of(finding: Finding, topology: Topology) -> frozenset[str]:
     """Gives what a finding is about: both ends of a pair, a pod and its workload."""
     ends = finding.component.split("--")
@@ -46,13 +39,19 @@ def parts_of(finding: Finding, topology: Topology) -> frozenset[str]:
 
 
 def followed(found: Sequence[Finding], evidence: Evidence) -> Mapping[int, frozenset[int]]:
-    """Gives what follows from each finding, directly or through others, by their numbers; itself is not among it."""
+    """Return, by index, the other findings that each one can have caused, directly or indirectly."""
+    direct = direct_effects(found, evidence)
+    return {number: frozenset(_reached(number, direct)) for number in direct}
+
+
+def direct_effects(found: Sequence[Finding], evidence: Evidence) -> dict[int, set[int]]:
+    """Return, by index, the other findings that each one can have caused directly."""
     places = [_places(one, evidence) for one in found]
     of_kind: dict[str, list[int]] = defaultdict(list)
     for number, one in enumerate(found):
         if one.component != LANE:
             of_kind[one.kind].append(number)
-    direct = {
+    return {
         number: {
             other
             for kind in _leads_to(one)
@@ -63,7 +62,6 @@ def followed(found: Sequence[Finding], evidence: Evidence) -> Mapping[int, froze
         }
         for number, one in enumerate(found)
     }
-    return {number: frozenset(_reached(number, direct)) for number in direct}
 
 
 def _reached(begin: int, direct: Mapping[int, set[int]]) -> set[int]:

@@ -1,0 +1,190 @@
+"""What each log normally contains, and the messages that depart from it."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+from meshlab.incident.store.spans import LogSpan
+from meshlab.incident.store.templates import Template
+
+if TYPE_CHECKING:
+    import numpy as np
+
+GAP_S = 600.0
+"""Silence that ends a burst: twice the kubelet's longest restart back-off, so a crash loop stays one burst."""
+CHRONIC_BURSTS, CHRONIC_S = 4, 7200.0
+"""A message is chronic if it comes in this many bursts over this long, or has filled its log for this long."""
+SURGE_FACTOR, SURGE_LINES = 5.0, 10
+"""A chronic message surges when `GAP_S` holds this multiple of its usual count, and at least this many lines."""
+LEVELS = {"warning": 0.0, "error": 2.0, "critical": 4.0}
+"""The score of an anomaly by log level."""
+_REASONS = {"new": 2.0, "recurring": 1.0, "surging": 0.5, "node-specific": -1.0, "background": -4.0}
+
+
+@dataclass(frozen=True, eq=False)
+class Burst:
+    """Consecutive lines of one message template. Times are Unix seconds, and NaN without timestamps.
+
+    `reason` is new, recurring, surging, node-specific or background. A higher `score` is more unusual.
+    """
+
+    template: Template
+    start: float
+    last: float
+    count: int
+    line: int
+    reason: str
+    score: float = 0.0
+
+    @property
+    def place(self) -> str:
+        return f"{self.template.file}:{self.line}"
+
+    @property
+    def unusual(self) -> bool:
+        return self.reason in ("new", "recurring", "surging")
+
+    @property
+    def fatal(self) -> bool:
+        """Whether this is a fatal error or a kernel error. Both are rare on a healthy node."""
+        level = self.template.level
+        return level == "critical" or (level == "error" and self.template.program == "kernel")
+
+
+class Baseline:
+    """An index of message templates over the whole of every log.
+
+    Parameters
+    ----------
+    harmless
+        Whether a message (text, program) is known to be harmless.
+    """
+
+    def __init__(
+        self,
+        templates: Sequence[Template],
+        spans: Mapping[str, LogSpan],
+        harmless: Callable[[str, str], bool],
+    ) -> None:
+        self.spans = spans
+        self._files: dict[str, list[Template]] = defaultdict(list)
+        self._lines: dict[str, tuple[np.ndarray, np.ndarray, np.ndarray]] = {}
+        self._runs: dict[str, set[str]] = defaultdict(set)
+        self._logs: dict[object, set[str]] = defaultdict(set)
+        self._cache: dict[int, list[Burst]] = {}
+        self._programs: dict[tuple[str, str], float] = {}
+        for template in templates:
+            if (last := float(template.times[-1])) > self.last_logged(template.component, template.program):
+                self._programs[template.component, template.program] = last
+            self._files[template.file].append(template)
+            self._runs[template.program].add(template.file)
+            self._logs[template.id].add(template.file)
+        bursts = [burst for one in templates if one.level in LEVELS for burst in self._bursts(one)]
+        benign = {id(one) for one in templates if one.level in LEVELS and harmless(one.example, one.program)}
+        self.bursts = self._scored([burst for burst in bursts if id(burst.template) not in benign])
+
+    def locate(self, place: str) -> tuple[Template | None, float]:
+        """Return the template and time of a ``file:line``, or None and NaN."""
+        import numpy as np
+
+        file, _, line = place.rpartition(":")
+        if file not in self._files or not line.isdecimal():
+            return None, math.nan
+        templates = self._files[file]
+        if file not in self._lines:
+            lines = np.concatenate([one.lines for one in templates])
+            owners = np.repeat(np.arange(len(templates)), [len(one.lines) for one in templates])
+            order = np.argsort(lines, kind="stable")
+            times = np.concatenate([one.times for one in templates])
+            self._lines[file] = lines[order], owners[order], times[order]
+        lines, owners, times = self._lines[file]
+        index = int(np.searchsorted(lines, int(line)))
+        if index == len(lines) or lines[index] != int(line):
+            return None, math.nan
+        return templates[owners[index]], float(times[index])
+
+    def is_routine(self, template: Template, start: float, last: float) -> bool:
+        """Return whether a message is chronic and at its usual rate between two times."""
+        bursts = self._bursts(template)
+        surging = any(one.start <= last + 1 and start - 1 <= one.last for one in bursts if one.unusual)
+        return not bursts[0].unusual and not surging
+
+    def continues_until(self, place: str, time: float) -> float:
+        """Return until when the message at a ``file:line`` keeps being logged after `time`."""
+        template, _ = self.locate(place)
+        for later in sorted(template.times[template.times > time]) if template else ():
+            if later - time > GAP_S:
+                break
+            time = float(later)
+        return time
+
+    def last_logged(self, node: str, program: str) -> float:
+        """Return when a program on a node last wrote to any log, or minus infinity."""
+        return self._programs.get((node, program), -math.inf)
+
+    def span(self, file: str) -> tuple[float, float]:
+        """Return the times of a log's first and last line, or NaN."""
+        span = self.spans.get(file)
+        return (span.first, span.last) if span else (math.nan, math.nan)
+
+    def _bursts(self, template: Template) -> list[Burst]:
+        if id(template) not in self._cache:
+            self._cache[id(template)] = list(self._split(template))
+        return self._cache[id(template)]
+
+    def _split(self, template: Template) -> Iterator[Burst]:
+        import numpy as np
+
+        dated = np.flatnonzero(np.isfinite(template.times))
+        if not len(dated):
+            yield Burst(template, math.nan, math.nan, len(template.lines), int(template.lines[0]), "new")
+            return
+        dated = dated[np.argsort(template.times[dated], kind="stable")]
+        times, lines = template.times[dated], template.lines[dated]
+
+        def burst(run: np.ndarray, reason: str) -> Burst:
+            start, last = float(times[run[0]]), float(times[run[-1]])
+            return Burst(template, start, last, len(run), int(lines[run[0]]), reason)
+
+        def runs(indexes: np.ndarray) -> list[np.ndarray]:
+            return np.split(indexes, np.flatnonzero(np.diff(times[indexes]) > GAP_S) + 1)
+
+        every = np.arange(len(times))
+        parts = runs(every)
+        always = times[0] - self.span(template.file)[0] < GAP_S and times[parts[0][-1]] - times[0] > CHRONIC_S
+        if not always and (len(parts) < CHRONIC_BURSTS or times[-1] - times[0] < CHRONIC_S):
+            yield from (burst(run, "recurring" if number else "new") for number, run in enumerate(parts))
+            return
+        yield burst(every, "node-specific" if self._differs_from_peers(template) else "background")
+        _, slots, counts = np.unique((times - times[0]) // GAP_S, return_inverse=True, return_counts=True)
+        usual = np.sort(counts)[(len(counts) - 1) * 3 // 4]
+        surge = np.flatnonzero(counts[slots] >= max(SURGE_LINES, SURGE_FACTOR * usual))
+        if len(surge):
+            yield from (burst(run, "surging") for run in runs(surge))
+
+    def _differs_from_peers(self, template: Template) -> bool:
+        """Return whether the same program has logs on two other nodes, and neither contains the message."""
+        if not template.program or len(self._logs[template.id]) > 1:
+            return False
+        nodes = {self._files[file][0].component for file in self._runs[template.program]}
+        return len(nodes - {self._files[template.file][0].component}) >= 2
+
+    def _scored(self, bursts: Sequence[Burst]) -> list[Burst]:
+        """Score bursts, best first. A log that produces new errors all day makes one more less surprising."""
+        busy: dict[tuple[str, str], set[float]] = defaultdict(set)
+        for one in bursts:
+            if one.unusual and math.isfinite(one.start):
+                busy[one.template.file, one.template.program].add(one.start // GAP_S)
+
+        def score(one: Burst) -> float:
+            noise = math.log(max(len(busy[one.template.file, one.template.program]), 2) / 2)
+            level = LEVELS["critical" if one.fatal else one.template.level]
+            peers = 0.5 * (one.unusual and self._differs_from_peers(one.template))
+            return level + _REASONS[one.reason] + min(math.log10(one.count), 1.0) + peers - noise
+
+        scored = [replace(one, score=score(one)) for one in bursts]
+        return sorted(scored, key=lambda one: (-one.score, one.template.file, one.line))

@@ -1,0 +1,198 @@
+"""Group signals into episodes, split by quiet gaps, boots and recovery."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, replace
+from functools import cached_property
+from itertools import pairwise
+
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
+from meshlab.incident.episodes.consequences import direct_effects
+from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint
+
+_SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
+_ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}
+NOTABLE = 3.0
+"""Episodes below this severity hold only minor faults, isolated symptoms or unclassified errors."""
+
+
+@dataclass(frozen=True)
+class Episode:
+    """Signals that belong to one period of trouble. `context` holds related background and earlier signals."""
+
+    signals: tuple[Signal, ...]
+    context: tuple[Signal, ...] = ()
+
+    @cached_property
+    def _core(self) -> list[Signal]:
+        """The signals that date the episode. Routine errors nearby do not stretch it."""
+        dated = [one for one in self.signals if one.dated]
+        return [one for one in dated if one.finding or one.serious] or dated
+
+    @cached_property
+    def start(self) -> float:
+        return min((one.start for one in self._core), default=math.nan)
+
+    @cached_property
+    def last(self) -> float:
+        return max((one.last for one in self._core), default=math.nan)
+
+    @cached_property
+    def status(self) -> Signal:
+        """The signal that decides whether the episode is resolved: the least resolved, then the most severe."""
+        order = {False: 2, None: 1, True: 0}
+        return max(self.signals, key=lambda one: (order[one.resolved], one.confirmed, _weight(one)))
+
+    @cached_property
+    def severity(self) -> float:
+        """An ordinal score: the worst signal, plus terms for distinct faults, repetition and failing checks."""
+        worst = max(self.signals, key=_weight)
+        faults = {one.fault.id for one in self.signals if one.fault}
+        confirmed = any(one.confirmed for one in self.signals)
+        repeated = min(math.log10(worst.count), 1.0) / 2
+        return _weight(worst) + math.log(max(len(faults), 1)) + repeated + 2 * confirmed
+
+
+def _weight(signal: Signal) -> float:
+    if signal.fault:
+        isolated = signal.count == 1 and signal.resolved and signal.role != "cause"
+        return _SEVERITY[signal.fault.severity] * _ROLE[signal.fault.role] * (0.6 if isolated else 1)
+    return max(signal.burst.score, 0.0) * (0.6 if signal.serious else 0.4) if signal.burst else 1.0
+
+
+def causal_view(signal: Signal) -> Finding:
+    """Return a signal's finding with the time span during which it can have had effects."""
+    assert signal.finding is not None
+    if not signal.dated:
+        return signal.finding
+    low, high = (signal.start,) * 2 if signal.finding.start == UNKNOWN else signal.finding.start
+    low, high = max(low, signal.start - GAP_S), min(high, signal.start + GAP_S)
+    if signal.truncated and signal.role != "symptom":
+        low -= 6 * GAP_S
+    lasting = signal.resolved is False or (
+        signal.resolved is None and signal.fault and signal.fault.persistent
+    )
+    return replace(signal.finding, start=(low, high), end=None if lasting else (signal.last, signal.last))
+
+
+def uncited(found: Iterable[Finding], baseline: Baseline, within: tuple[float, float]) -> list[Burst]:
+    """Return the bursts between two times of which no finding cites a line, the most unusual first."""
+    cited: dict[int, list[float]] = defaultdict(list)
+    for finding in found:
+        for template, time in map(baseline.locate, finding.proof):
+            cited[id(template)].append(time)
+    return [
+        one
+        for one in baseline.bursts
+        if not (one.last < within[0] or one.start > within[1])
+        if all(time < one.start or time > one.last for time in cited.get(id(one.template), ()))
+    ]
+
+
+def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
+    """Return the episodes in chronological order; one without timestamps comes last.
+
+    Findings share an episode if they begin close together with no boot between them and are both resolved or both
+    not, if one can have caused the other, or if both are ongoing. Unclassified errors never join two episodes.
+    """
+    from networkx.utils import UnionFind
+
+    boots = [row.time for row in evidence.of("booted") if row.dated and not row.keys.get("ready")]
+    known = [one for one in signals if one.finding]
+    effects = direct_effects([causal_view(one) for one in known], evidence)
+    links = [(known[cause], known[effect]) for cause in effects for effect in sorted(effects[cause])]
+    foreground = [one for one in known if not one.background]
+    sets = UnionFind(foreground)
+    for pair in _neighbours(foreground, boots):
+        sets.union(*pair)
+    related: dict[Signal, list[Signal]] = defaultdict(list)
+    for cause, effect in links:
+        if not _concurrent(cause, effect):
+            continue
+        if cause.background or effect.background:
+            related[cause].append(effect)
+            related[effect].append(cause)
+        elif bool(cause.resolved) == bool(effect.resolved) or cause.serious:
+            sets.union(cause, effect)
+    groups: dict[Signal, list[Signal]] = defaultdict(list)
+    for one in foreground:
+        groups[sets[one]].append(one)
+    unknown = _attach([one for one in signals if one.burst and not one.background], list(groups.values()))
+    for pair in _neighbours(unknown, boots):
+        sets.union(*pair)
+    for one in unknown:
+        groups[sets[one]].append(one)
+    found = [
+        Episode(
+            tuple(group), tuple({other: 0 for one in group for other in related[one] if other.background})
+        )
+        for group in groups.values()
+    ]
+    return sorted(found, key=lambda one: one.start if math.isfinite(one.start) else math.inf)
+
+
+def _concurrent(cause: Signal, effect: Signal) -> bool:
+    """Return whether a possible cause and effect are close enough in time to share an episode."""
+    if not cause.resolved and not effect.resolved:
+        return True
+    if cause.role == "symptom" and effect.start > cause.start + GAP_S:
+        return False
+    return cause.start - GAP_S <= effect.last and effect.start <= cause.last + RETRY_S
+
+
+def _neighbours(signals: Sequence[Signal], boots: Sequence[float]) -> Iterator[tuple[Signal, Signal]]:
+    """Yield pairs of signals that belong together by time and status alone."""
+    for resolved in (True, False):
+        dated = [one for one in signals if one.dated and bool(one.resolved) == resolved]
+        reach = -math.inf
+        for before, after in pairwise(sorted(dated, key=lambda one: one.start)):
+            # Only the onset of a long signal counts, or it would chain every event of the day.
+            reach = max(reach, min(before.last, before.start + GAP_S))
+            rebooted = bisect_left(boots, reach) < bisect_left(boots, after.start)
+            if after.start - reach <= GAP_S and not (rebooted and resolved):
+                yield before, after
+    unresolved = [one for one in signals if not one.resolved]
+    end = max((one.last for one in unresolved if one.dated), default=math.nan)
+    yield from pairwise(one for one in unresolved if one.resolved is False or not end - one.last > GAP_S)
+
+
+def _attach(unknown: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[Signal]:
+    """Add each unclassified signal to the group whose onset is nearest. Return those that fit none."""
+    cores = [(group, Episode(tuple(group))) for group in groups]
+    onsets = sorted((one.start, number) for number, group in enumerate(groups) for one in group if one.dated)
+    current = [(group, core) for group, core in cores if not core.status.resolved]
+    current.sort(key=lambda pair: pair[1].status.resolved is None)
+    left = []
+    for one in unknown:
+        home = None
+        if not one.resolved:
+            home = next(
+                (
+                    group
+                    for group, core in current
+                    if not (one.start > core.last + GAP_S and core.status.resolved is None)
+                    if not one.last < core.start - GAP_S
+                ),
+                None,
+            )
+        elif one.dated:
+            index = bisect_left(onsets, (one.start, 0))
+            for time, number in sorted(
+                onsets[max(index - 1, 0) : index + 1], key=lambda at: abs(at[0] - one.start)
+            ):
+                if time - GAP_S / 2 <= one.start <= min(cores[number][1].last + GAP_S / 2, time + 2 * GAP_S):
+                    home = groups[number]
+                    break
+        (left if home is None else home).append(one)
+    return left
+
+
+def changes_before(episode: Episode, changes: Sequence[Finding]) -> list[Finding]:
+    """Return the changes from an hour before an episode until its onset, the latest first."""
+    near = (one for one in changes if -RETRY_S <= episode.start - midpoint(one.start) <= 6 * GAP_S)
+    return sorted(near, key=lambda one: -midpoint(one.start))
