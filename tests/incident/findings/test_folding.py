@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 from meshlab.incident.store.folded import ALONE, Line, folded
 
 
@@ -17,8 +19,8 @@ def test_a_burst_is_its_first_line_and_says_how_many_they_were() -> None:
     lines = [said(n, f"took {n} ms") for n in range(ALONE + 40)]
     lines += [said(n + 1000, f"took {n} ms") for n in range(ALONE + 40, ALONE + 50)]
     *_, first, second = folded(lines).items()
-    assert first == (ALONE, " (40 lines like it in 39 s)")
-    assert "10 lines like it" in second[1]
+    assert (first[0], re.findall(r"\d+", first[1])) == (ALONE, ["40", "39"])
+    assert re.findall(r"\d+", second[1])[0] == "10"
 
 
 def test_other_words_are_another_thing() -> None:

@@ -15,6 +15,12 @@ support.zip/10.20.1.11/dmesg.log
     machine=10.20.1.11, talosctl dmesg
 support-prod.zip/10.20.1.11/controller-runtime.log
     machine=10.20.1.11 program=controller-runtime, talosctl logs controller-runtime
+old.zip/10.20.1.11/kubelet.log
+    machine=10.20.1.11 program=kubelet, talosctl logs kubelet
+old.zip/10.20.1.11/kubelet.state
+    machine=10.20.1.11 program=kubelet, talosctl service kubelet
+old.zip/10.20.1.11/kube-system/coredns-exited.log
+    machine=10.20.1.11 namespace=kube-system container=coredns, talosctl logs --kubernetes
 support/cp-1/service-logs/etcd.log
     machine=cp-1 program=etcd, talosctl logs etcd
 support/cp-1/service-logs/etcd.state

@@ -13,11 +13,11 @@ from meshlab.incident.clocks.notes import Notes
 from meshlab.incident.clocks.readings import Readings
 from meshlab.incident.clocks.settled import Interval, Settled, Shift
 from meshlab.incident.clocks.solving.agreements import Agreement, agreements
-from meshlab.incident.clocks.solving.offsets import offsets
+from meshlab.incident.clocks.solving.offsets import close_open_bound, offsets
 from meshlab.incident.clocks.solving.profiles import RIGHT, Profile, profile
 from meshlab.incident.clocks.solving.steps import Cut, Placed, explained
 from meshlab.incident.clocks.solving.truth import TRUE, Era, Key
-from meshlab.incident.clocks.streams import Stream, Stretch
+from meshlab.incident.clocks.streams import LEAP_S, Stream, Stretch
 from meshlab.incident.clocks.telling import contradictions, proofs, told
 
 
@@ -52,6 +52,14 @@ class Clockwork:
         seen = agreements(Notes(self._dials, self._readings).of(self._ledger, links))
         placed = explained(seen)
         found, widened = offsets(placed, seen)
+        unzoned = {dial.key for dial in self._dials.values() if dial.unknown}
+        closed = {era: close_open_bound(offset) for era, offset in found.items() if era[0] not in unzoned}
+        assumed = [
+            f"{era[0][0]}: the logs bound the clock offset on one side only; assuming {low:+.0f} s to {high:+.0f} s"
+            for era, (low, high) in sorted(closed.items())
+            if (low, high) != found[era]
+        ]
+        found |= closed
         profiles, known_by = self._profiles(placed, found, seen), proofs(seen)
         doubts = {key: with_its_doubts(key, profiles, self._readings, seen) for key in profiles if not key[1]}
         doubted = profiles | {key: own for key, (own, _) in doubts.items()}
@@ -59,10 +67,29 @@ class Clockwork:
         for stream in self._streams:
             dial = self._dials[stream]
             own = profile(dial, doubted)
+            if self._follows_uptime(stream):
+                own = Profile(own.intervals[-1:])
             shifts.update({stretch.name: self._shift(stretch, own) for stretch in stream.stretches})
             clocks.append(told(stream, dial, profile(dial, profiles), known_by))
         said = *contradictions(placed, seen, widened), *(why for _, why in doubts.values() if why)
-        return Settled(shifts, clocks, said)
+        return Settled(shifts, clocks, (*said, *assumed))
+
+    def _follows_uptime(self, stream: Stream) -> bool:
+        """Return whether a Talos log reports a clock step that its own timestamps do not show.
+
+        ``talosctl dmesg`` derives them from the uptime and the current time, so earlier steps are already corrected.
+        """
+        if stream.program not in ("talos", "kernel") or stream.resolution != 1.0 or len(stream.stretches) > 1:
+            return False
+        (stretch,) = stream.stretches
+        return any(
+            not any(
+                abs(gap.after - at.seconds) <= LEAP_S and gap.after - gap.before >= by - 1
+                for gap in stretch.silences
+            )
+            for at, by in self._ledger.steps
+            if at.stretch is stretch and abs(by) > LEAP_S
+        )
 
     def _clock(self, stream: Stream) -> str:
         """Gives the clock that made a stream's stamps: that of its machine; where that is not known, its source's."""

@@ -67,7 +67,7 @@ def contradictions(
         for cut in cuts:
             before = [last for _, end, _, last in spans if end <= cut.before]
             after = [first for start, _, first, _ in spans if start >= cut.after]
-            if before and after:
+            if before and after and before[-1] != after[0]:
                 yield f"{before[-1]} - contradicts {after[0]}: the clock of {key[0]} was set in between"
     for group in placed.groups:
         yield from _undecided(group)

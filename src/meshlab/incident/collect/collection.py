@@ -25,7 +25,7 @@ from meshlab.incident.collect.files.manifest import FORMAT
 from meshlab.incident.collect.files.masking.masked import LONGEST, masked
 from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
-from meshlab.incident.store.events import rfc3339
+from meshlab.incident.collect.times import rfc3339
 from meshlab.live.no_way import NoWay
 from meshlab.model import MeshlabError
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -31,7 +31,7 @@ _SAME = (
     ("internal-ip", "name"),
 )
 """Fields of one thing said that, where they stand together, are names of one machine."""
-_BY_MACHINE_ID = ("MachineStatus", "ClusterMachineStatus")
+_BY_MACHINE_ID = ("MachineStatus", "ClusterMachineStatus", "ClusterMachineIdentity")
 """Resources of Omni that have the UUID of a machine as their id, and its host name as a label."""
 _OF_ITSELF = ("election", "campaign", "follower", "leader-known", "leader-lost", "no-leader")
 """What a member of etcd says of itself: the id in it is that of the machine whose log it is."""
@@ -92,7 +92,11 @@ class Names:
         self._short: dict[str, str] = {}
         self._seen: set[tuple[str, ...]] = set()
         self._ids: set[str] = set()
+        self._nodes: dict[str, str] = {}
+        self._members: dict[str, str] = {}
+        self._node_names: dict[str, str] = {}
         self.roles: dict[str, str] = {}
+        self.pod_nodes: dict[str, str] = {}
         if topology is not None:
             self._components = {component.name for component in topology}
             for machine in topology.machines:
@@ -130,6 +134,33 @@ class Names:
             self._join([said.of, str(fields["id"])])
         if said.kind:
             self._see_others(fields)
+        if said.kind == "state":
+            self._see_inventory(fields, machine or own)
+
+    def _see_inventory(self, fields: Mapping[str, Any], machine: str) -> None:
+        """Record nodes, their addresses and their pods from Kubernetes objects and Talos resources."""
+        capture, resource, name = fields.get("capture"), fields.get("resource"), str(fields.get("name", ""))
+        if capture == "node":
+            self._nodes[name] = str(fields.get("address") or self._nodes.get(name, ""))
+            if fields.get("role") and self.roles.get(name) != "control-plane":
+                self.roles[name] = str(fields["role"])
+        elif capture == "pod" and fields.get("node"):
+            self.pod_nodes[name] = str(fields["node"])
+        elif resource == "Nodename" and machine and fields.get("nodename"):
+            self._node_names[machine] = str(fields["nodename"])
+        elif resource == "HostnameStatus" and machine and fields.get("hostname") and self._rank(machine):
+            self._node_names.setdefault(machine, str(fields["hostname"]))
+        elif resource == "Member" and isinstance(addresses := fields.get("addresses"), list) and addresses:
+            name = str(fields["id"])
+            self._members[name] = str(addresses[0])
+            self.roles.setdefault(
+                name, "worker" if fields.get("machinetype") == "worker" else "control-plane"
+            )
+
+    def static_pod_node(self, pod: str) -> str:
+        """Return the node of a control-plane static pod, or an empty string for any other pod."""
+        static = _STATIC_POD.fullmatch(pod)
+        return static[1] if static and self.pod_nodes.get(pod, static[1]) == static[1] else ""
 
     def _see_host(self, own: str, host: str) -> None:
         """Learns which hosts the file of a machine names; a pod or a container is none."""
@@ -157,7 +188,7 @@ class Names:
             static = _STATIC_POD.fullmatch(str(fields.get("name")))
             if static:  # it has the address of its machine, where it is probed
                 self._join([static[1], str(fields["peer"])])
-        if "learner" in fields and fields.get("name"):
+        if "learner" in fields and fields.get("name") and "capture" not in fields:
             self.roles[str(fields["name"])] = "control-plane"
         if "server" in fields:
             self._see_server(fields["server"], fields.get("address"))
@@ -178,6 +209,13 @@ class Names:
 
         A file of one machine's whose lines all name one host; and hosts whose short name stands beside the full one.
         """
+        self._nodes = self._nodes or self._members
+        users = Counter(self._nodes.values())
+        for node, address in self._nodes.items():
+            if users[address] == 1:  # virtual machines behind NAT may all report the same address
+                self._join([node, address])
+        for machine, node in self._node_names.items():
+            self._join([machine, node])
         for own, hosts in self._hosts.items():
             roots = {self._root(_bare(host)) for host in hosts}
             if len(roots) == 1 and not self._apart(self._root(own), *roots):
@@ -202,7 +240,9 @@ class Names:
         roots = {self._root(bare) for name in names if (bare := _bare(name)) not in _NOBODY}
         if len(roots) < 2 or len(roots & self._known) > 1:
             return
-        best = min(roots, key=lambda name: (name not in self._known, self._rank(name), name))
+        best = min(
+            roots, key=lambda name: (name not in self._known, self._rank(name), name not in self._nodes, name)
+        )
         for root in roots:
             if root != best:
                 self._same[root] = best
@@ -221,7 +261,7 @@ class Names:
     @property
     def machines(self) -> dict[str, tuple[str, ...]]:
         """The machines that have a name, each with all that it goes by."""
-        found: dict[str, list[str]] = {}
+        found: dict[str, list[str]] = {self._root(node): [] for node in self._nodes}
         for name in self._same:
             found.setdefault(self._root(name), []).append(name)
         return {name: tuple(sorted(others)) for name, others in sorted(found.items()) if not self._rank(name)}
@@ -259,7 +299,10 @@ class Names:
     def _meant(self, of: str, file: str, program: str) -> Meant:
         name = _bare(of).rpartition("/")[2]
         static = _STATIC_POD.fullmatch(name)
-        if static and (static[1] in self._same or static[1] in self._known or _MACHINE.fullmatch(static[1])):
+        if static and (
+            any(static[1] in known for known in (self._same, self._known, self._nodes))
+            or _MACHINE.fullmatch(static[1])
+        ):
             name = static[1]
         if name not in _NOBODY:
             root = self._root(name)

@@ -12,15 +12,18 @@ from typing import BinaryIO, NamedTuple
 import orjson
 
 from meshlab.incident.parse.blocks import ANSI, LONGEST_LINE, Line, Lines, blocks, clean
-from meshlab.incident.parse.layouts.documents import items
+from meshlab.incident.parse.layouts.documents import is_empty_list, items
 from meshlab.incident.parse.layouts.interface import Block, Record
 from meshlab.incident.parse.layouts.table import LAYOUTS
 from meshlab.incident.parse.parsers.alone import error
+from meshlab.incident.parse.parsers.fallback import unparsed
 from meshlab.incident.parse.parsers.interface import Family, LogRecord, Reader
 from meshlab.incident.parse.parsers.shapes import Glances, Shapes
 from meshlab.incident.parse.timestamps import Stamp
 from meshlab.incident.parse.tolerant import Careful
 
+OBJECT, UNPARSED, SECTION = "object", "unparsed", "section"
+"""Forms of a record other than a log line: a document or table row, unknown text, and a marker between two logs."""
 MOST_LISTED = 1_000
 """Lines not understood that are listed; all of them are counted."""
 DEEPEST = 6
@@ -38,6 +41,8 @@ _GOES_ON = re.compile(
     r"\s|Caused by:|Trace\[\d+\]:|\.\.\. |\}|\)|\]|[\w$.]+(?:Exception|Error)\b(?::|$)"
     r"|goroutine \d|panic[:(]|\[signal SIG|created by |(?:[\w-]+\.)+[a-z]+/\S+$|[\w/@~%-]++\.[\w./@~%-]*+\(.*\)$"
 )
+_SECTION = re.compile(r"==== (START|END) logs for (?:container (\S+) of pod )?([^\s/]+)/(\S+) ====$")
+"""``kubectl cluster-info dump`` writes these around the log of each container."""
 _BEGUN = re.compile(r"(?:[^{\"]{1,80}[:|] )?\{\"")
 _TOKEN = re.compile(r'"(?>[^"\\]++|\\.)*+(?:"|\\?\Z)|[-+.\w]++|:', re.S)
 
@@ -57,6 +62,7 @@ class Piece(NamedTuple):
     offset: int
     length: int
     glanced: Reader | None = None
+    form: str = ""
 
     def words(self) -> LogRecord:
         """Gives all that is said, with text and fields."""
@@ -151,15 +157,15 @@ class Pieces:
         self._held: list[Line] = []
 
     def read(self, stream: BinaryIO) -> Iterator[Piece]:
-        """Gives the pieces of a stream, in the order of their lines."""
+        """Yield the parsed records of a stream in line order."""
         for one in self.runs(stream):
             if isinstance(one, Run):
                 yield from map(one.piece, range(one.begin, one.end))
-            else:
+            elif one.form != UNPARSED:
                 yield one
 
     def runs(self, stream: BinaryIO) -> Iterator[Piece | Run]:
-        """Gives what `read` does, but many lines that follow each other and need no more than a glance at once."""
+        """Yield all records, including unparsed lines. Consecutive lines of known shapes form one `Run`."""
         for block in blocks(stream):
             self.tally.lines += block.count
             self.tally.cut += block.cut
@@ -207,6 +213,9 @@ class Pieces:
         self._before[0] = self._glancing[last.reader]
 
     def _take(self, line: Line, text: str) -> Iterator[Piece]:
+        if text[-5:] == " ====" and (marker := _SECTION.search(text, max(0, len(text) - 500))):
+            yield from self._section(line, text, marker)
+            return
         if self._block is not None:
             if not _FENCE.match(text) and self._block.take(line.text if self._block.raw else text):
                 self._held.append(line)
@@ -215,6 +224,18 @@ class Pieces:
                 return
             yield from self._close()
         yield from self._single(line, text)
+
+    def _section(self, line: Line, text: str, marker: re.Match[str]) -> Iterator[Piece]:
+        """End the open record at a marker, which shares its line with a log that lacks a final newline."""
+        if marker.start():
+            yield from self._take(line, text[: marker.start()])
+        else:
+            self.tally.rows += 1
+        yield from self._close()
+        yield from self._let_go()
+        names = {"container": marker[2] or "", "namespace": marker[3], "pod": marker[4]}
+        record = LogRecord(marker[0], fields=names if marker[1] == "START" else {})
+        yield Piece(record, (), "kubernetes", line.number, 1, line.offset, line.length, form=SECTION)
 
     def _single(self, line: Line, text: str, *, alone: bool = False) -> Iterator[Piece]:
         if not text.strip() or _FENCE.match(text):
@@ -256,6 +277,7 @@ class Pieces:
         self.tally.not_understood += 1
         if len(self.tally.listed) < self._max_listed:
             self.tally.listed.append((line.number, text[:200]))
+        yield Piece(unparsed(text), (), "", line.number, 1, line.offset, line.length, form=UNPARSED)
 
     def _understood(self, line: Line, text: str, found: list[Found]) -> Iterator[Piece]:
         """Gives what was open, and keeps what a line says until the next shows whether it goes on."""
@@ -351,11 +373,11 @@ class Pieces:
         taken: set[int] = set()
         for record in block.records():
             found = list(self._of_record(record, held))
-            if found or (record.item is None and record.cells is None):
+            if found or (record.item is None and record.cells is None) or is_empty_list(record.item):
                 taken.update(range(record.first, record.first + record.lines))
-            yield from found
+            yield from (piece._replace(form=OBJECT) for piece in found)
         for place, line in enumerate(held):
-            if place in taken:
+            if place in taken and (line.length > 1 or line.text.strip() or block.raw):
                 self.tally.rows += 1
             else:
                 yield from self._single(line, clean(line.text, line.number), alone=True)

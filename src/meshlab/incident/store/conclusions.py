@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.clocks import Settled
 from meshlab.incident.parse.names import Names
+from meshlab.incident.parse.timestamps import LONGEST_S
+from meshlab.incident.parse.timestamps import span as parse_duration
+from meshlab.incident.store.duplicates import Duplicates
 from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, Writer, columns
 
 if TYPE_CHECKING:
@@ -17,17 +21,75 @@ if TYPE_CHECKING:
 
 _WHO = ("of", "file", "program")
 _WHEN = ("stream", "seconds", "resolution", "took")
+_AGE = re.compile(r"\((\S+) ago\)$")
+_HISTORY_S = 5.0
+"""Assumed uncertainty of a time that is derived from an age in a ``.state`` file."""
 
 
 def conclude(folder: Path, names: Names, clocks: Settled) -> None:
-    """Keeps who is meant by each thing said and when it was; what lasted until its stamp began before."""
+    """Store the component, the time interval and the node of each record, and whether it is a duplicate.
+
+    The interval of a record with a duration is that of its beginning.
+    """
+    import numpy as np
     import pyarrow as pa
 
+    history, copies = _talos_events(folder, names, clocks)
+    dated, times = np.array(list(history), np.int64), np.array(list(history.values()))
+    first = 0
     with Writer(folder / CONCLUDED, Concluded) as concluded:
-        for batch in columns(folder / FILE, (*_WHO, *_WHEN)):
+        for batch in columns(folder / FILE, (*_WHO, *_WHEN, "writer")):
             components = _components([batch[name] for name in _WHO], names)
             earliest, latest = _intervals([batch[name] for name in _WHEN], clocks)
-            concluded.put([components, pa.array(earliest), pa.array(latest)])
+            end = first + batch.num_rows
+            here = (first <= dated) & (dated < end)
+            earliest[dated[here] - first] = times[here] - _HISTORY_S
+            latest[dated[here] - first] = times[here] + _HISTORY_S
+            writers = batch["writer"].dictionary_encode()
+            nodes = [name and names.meant(name).component for name in writers.dictionary.to_pylist()]
+            node = pa.array(nodes, pa.string()).dictionary_encode().take(writers.indices)
+            duplicate = np.isin(np.arange(first, end), copies).astype(np.int64)
+            concluded.put([components, pa.array(earliest), pa.array(latest), node, pa.array(duplicate)])
+            first = end
+
+
+def _talos_events(folder: Path, names: Names, clocks: Settled) -> tuple[dict[int, float], list[int]]:
+    """Return the time of each event in a ``.state`` file, and the duplicate events, both by row number.
+
+    Such a file gives only ages. apid and machined log the calls that collect the bundle, so the logs beside it end at
+    the time from which the ages count.
+    """
+    import numpy as np
+    import pyarrow as pa
+    import pyarrow.compute as compute
+
+    duplicates, ends, ages, first = Duplicates(), dict[str, float](), [], 0
+    for whole in columns(folder / FILE, (*_WHO, *_WHEN, "level", "text")):
+        wanted = compute.is_in(whole["program"], pa.array(["talos", "kernel"]))
+        wanted = compute.and_(wanted, compute.not_equal(whole["level"], "debug"))
+        rows = np.flatnonzero(wanted.to_numpy(zero_copy_only=False)) + first
+        batch, first = whole.filter(wanted), first + whole.num_rows
+        earliest, latest = _intervals([batch[name] for name in _WHEN], clocks)
+        values = (batch[name].to_numpy(zero_copy_only=False).tolist() for name in (*_WHO, "text"))
+        for row, low, high, of, file, program, text in zip(
+            rows.tolist(), earliest.tolist(), latest.tolist(), *values, strict=True
+        ):
+            time, (node, known_by) = (low + high) / 2, names.meant(of, file, program)
+            directory, _, name = file.rpartition("/")
+            if not math.isfinite(time):
+                if name.endswith(".state") and (age := _AGE.search(text)):
+                    ages.append((row, node, file, text, directory, parse_duration(age[1])))
+                continue
+            if name in ("apid.log", "machined.log"):
+                ends[directory] = max(time, ends.get(directory, time))
+            if text and known_by != "program" and not name.endswith(".yaml"):
+                duplicates.add(row, node, file, text, time)
+    history = {}
+    for row, node, file, text, directory, seconds in ages:
+        if directory in ends and seconds is not None and seconds < LONGEST_S:
+            history[row] = ends[directory] - seconds
+            duplicates.add(row, node, file, text, history[row])
+    return history, duplicates.rows()
 
 
 def span(folder: Path) -> tuple[list[str], float, float]:

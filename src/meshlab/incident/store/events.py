@@ -5,7 +5,6 @@ from __future__ import annotations
 import math
 from bisect import bisect_left
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from datetime import UTC, datetime
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -14,6 +13,7 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 import orjson
 
 from meshlab.incident.collect.files.store import SOURCES, changed
+from meshlab.incident.collect.times import rfc3339 as rfc3339
 from meshlab.incident.parse.names import program_of
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import again
@@ -46,7 +46,7 @@ _MAX_OPEN = 64
 """A support bundle can hold more files than a process may have open (256 by default on macOS)."""
 
 
-class _Sources:
+class SourceFiles:
     """The files of an incident's folder, from which records are read again."""
 
     def __init__(self, folder: Path) -> None:
@@ -62,7 +62,7 @@ class _Sources:
         self._open[file].seek(offset)
         return self._open[file].read(length)
 
-    def __enter__(self) -> _Sources:
+    def __enter__(self) -> SourceFiles:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -80,7 +80,7 @@ def rows(
     """
     kept = partial(_kept, folder, of_note, whose[0] if whose else None)
     told = folded(_lines(kept(("kind", "file", "text")))) if bursts else None
-    with _Sources(folder) as sources:
+    with SourceFiles(folder) as sources:
         for one, when, more in _said(kept(Entry._fields), told):
             if whose is not None and whose[1] != (one.program or program_of(one.file)):
                 continue
@@ -122,7 +122,9 @@ def _kept(folder: Path, of_note: bool, component: str | None, names: Sequence[st
     conclusions = columns(folder / CONCLUDED, Concluded._fields)
     for said, concluded in zip(columns(folder / FILE, names), conclusions, strict=True):
         if of_note:
-            noted = compute.not_equal(said["kind"], "")
+            noted = compute.and_(
+                compute.not_equal(said["kind"], ""), compute.equal(concluded["duplicate"], 0)
+            )
             said, concluded = said.filter(noted), concluded.filter(noted)
         if component is not None:
             there = compute.equal(concluded["component"], component)
@@ -191,7 +193,7 @@ def insist_unchanged(folder: Path) -> None:
 def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None, None]:
     """Gives what stands at some places of what is kept, in their order, each with its line as it was written."""
     kept, concluded = table(folder / FILE, _SHOWN), table(folder / CONCLUDED, Concluded._fields)
-    with _Sources(folder) as sources:
+    with SourceFiles(folder) as sources:
         for begin in range(0, len(places), _AT_ONCE):
             now = places[begin : begin + _AT_ONCE]
             some = kept.take(now).to_pylist(), concluded.take(now).to_pylist()
@@ -213,7 +215,7 @@ def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None,
 
 def words(folder: Path, lines: Iterable[Mapping[str, Any]]) -> Iterator[str]:
     """Gives the words of lines, each of which is given by the columns that are kept of it."""
-    with _Sources(folder) as sources:
+    with SourceFiles(folder) as sources:
         for one in lines:
             record = sources.record(one["file"], one["offset"], one["length"]) if one["reader"] else b""
             yield again(_READERS[one["reader"]], record, one["line"]).text if record else one["text"]
@@ -232,10 +234,3 @@ def _keys(files: pa.ChunkedArray, concluded: pa.Table) -> list[float]:
             last = (earliest + latest) / 2
         keys.append(last)
     return keys
-
-
-def rfc3339(seconds: float) -> str | None:
-    """Gives an instant as text, to the microsecond; None where it is not known."""
-    if not math.isfinite(seconds):
-        return None
-    return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")

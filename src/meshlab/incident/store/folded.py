@@ -28,6 +28,9 @@ def folded(lines: Iterable[Line]) -> dict[int, str]:
     counts: dict[tuple[str, ...], int] = defaultdict(int)
     bursts: dict[tuple[str, ...], _Burst] = {}
     for place, (component, kind, file, text, time) in enumerate(lines):
+        if kind == "state":  # each describes another object
+            told[place] = ""
+            continue
         key = component, kind, file, text and _VARIES.sub("#", text[:200])
         burst = bursts.get(key)
         if burst is not None and abs(time - burst.last) <= GAP_S:
@@ -52,5 +55,5 @@ class _Burst:
 
     def __str__(self) -> str:
         return (
-            f" ({self.count} lines like it in {duration(self.last - self.first)})" if self.count > 1 else ""
+            f" ({self.count} similar lines in {duration(self.last - self.first)})" if self.count > 1 else ""
         )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -11,11 +11,14 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.clocks import Clocks
 from meshlab.incident.collect.files import NotRead, Source, opened
+from meshlab.incident.collect.files.places import about_node_file, node_folders
 from meshlab.incident.parse.names import Names
 from meshlab.incident.parse.parallel import readings
-from meshlab.incident.parse.records import Piece, Run, Tally
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.records import SECTION, UNPARSED, Piece, Run, Tally
 from meshlab.incident.store.conclusions import conclude, span
 from meshlab.incident.store.events import rfc3339
+from meshlab.incident.store.origin import file_origin, section_origin
 from meshlab.incident.store.rows import ALWAYS
 from meshlab.incident.store.store import FILE, Entry, Writer, entries, entry
 from meshlab.model import InputError
@@ -74,27 +77,47 @@ def ingest(
     names, clocks = Names(topology, given), Clocks(zone=zone, year=year)
     tallies: dict[str, Tally] = {}
     sources = opened(paths, folder)
-    with Writer(folder / FILE, Entry) as said, closing(readings(sources, folder)) as each:
+    files = list(sources)
+    nodes = node_folders(source.name for source in files)
+    with Writer(folder / FILE, Entry) as writer, closing(readings(files, folder)) as each:
         for source, pieces, tally in each:
             if progress:
                 progress(source.name)
-            machine_of_file = source.about.get("machine", "")
-            own = machine_of_file or source.about.get("pod", "")
-            for piece in pieces:
-                if isinstance(piece, Run):  # they name nobody
-                    on = clocks.follow(piece, source.name, machine_of_file)
-                    said.put(entries(piece, source.name, on, own))
-                    continue
-                machine = _machine(piece) if piece.outer else ""
-                names.see(piece.said, machine, own, source.name)
-                clock = clocks.see(piece, source.name, machine or machine_of_file)
-                said.add(entry(piece, source.name, clock, own))
+            about = about_node_file(source.name, nodes) or source.about
+            _store(pieces, source.name, about, writer, names, clocks)
             tallies[source.name] = tally
     names.settle()
     settled = clocks.settled(lambda name: names.meant(name).component)
     conclude(folder, names, settled)
     left, kept = tuple(sources.not_read), tuple(sources.kept)
     return Ingested(folder, tallies, left, settled.told(), names, kept, settled.contradictions)
+
+
+def _store(
+    pieces: Iterable[Piece | Run],
+    file: str,
+    about: Mapping[str, str],
+    writer: Writer[Entry],
+    names: Names,
+    clocks: Clocks,
+) -> None:
+    """Store the records of one file, and show them to `names` and `clocks`."""
+    origin, command = file_origin(about), about.get("command", "")
+    listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
+    ring_buffer = command.startswith("talosctl logs") and "program" in about
+    for piece in pieces:
+        if isinstance(piece, Run):
+            writer.put(entries(piece, file, clocks.follow(piece, file, origin.clock), origin))
+            continue
+        if piece.form == SECTION:
+            origin = section_origin(piece.said.fields, names) if piece.said.fields else file_origin(about)
+        elif piece.form == UNPARSED and (listing or (ring_buffer and piece.line == 1)):
+            # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
+            piece = piece._replace(said=LogRecord(piece.said.text, level="debug" if listing else ""))
+        machine = _machine(piece) if piece.outer else ""
+        names.see(piece.said, machine, origin.subject, file)
+        clock = clocks.see(piece, file, machine or origin.clock)
+        writer.add(entry(piece, file, clock, origin._replace(writer=machine) if machine else origin))
 
 
 def _machine(piece: Piece) -> str:

@@ -7,12 +7,13 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar, get_type_hints
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, get_type_hints
 
 import orjson
 
 from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.records import Piece, Run
+from meshlab.incident.store.origin import Origin
 from meshlab.model import InputError
 from meshlab.model.formats import check_format, marker
 
@@ -26,6 +27,8 @@ _ROWS = 1_000
 _ENCODINGS = {int: "DELTA_BINARY_PACKED", float: "BYTE_STREAM_SPLIT", float | None: "BYTE_STREAM_SPLIT"}
 _TEXTS = ("text", "fields")
 """Columns of texts; the others of that type have few different words."""
+_ADDED: dict[str, str | int] = {"form": "", "writer": "", "node": "", "duplicate": 0}
+"""Columns that stores of earlier releases lack, with the value that readers get instead."""
 T = TypeVar("T", bound=tuple)  # type: ignore[type-arg]
 
 
@@ -34,7 +37,7 @@ class Entry(NamedTuple):
 
     `seconds` is the stamp as written (None where there is none) on the clock `stream`; `of` is what it is about in
     the words of who wrote it; `fields` is JSON, empty where nothing of note was said. `reader` is who gives text and
-    fields of a line that was only glanced at: they are not kept.
+    fields of a line that was only glanced at: they are not kept. `form` is `Piece.form`; `writer` is `Origin.writer`.
     """
 
     file: str
@@ -54,10 +57,12 @@ class Entry(NamedTuple):
     text: str
     fields: str
     reader: str = ""
+    form: str = ""
+    writer: str = ""
 
 
-def entry(piece: Piece, file: str, stream: str, own: str = "") -> Entry:
-    """Gives a piece of a file as it is kept; `own` is the machine that the file is of, where its place says so."""
+def entry(piece: Piece, file: str, stream: str, origin: Origin) -> Entry:
+    """Return the row that is stored for a record."""
     said, glanced = piece.said, piece.glanced is not None
     stamp = said.stamp
     of, program = said.of, said.program
@@ -78,17 +83,19 @@ def entry(piece: Piece, file: str, stream: str, own: str = "") -> Entry:
         resolution,
         lacks,
         said.took,
-        program,
-        of or own,
+        program or origin.program,
+        of or origin.subject,
         said.level,
         said.kind,
         "" if glanced else said.text,
         fields_of(said),
         piece.reader if glanced else "",
+        piece.form,
+        origin.writer,
     )
 
 
-def entries(run: Run, file: str, streams: pa.Array, own: str = "") -> list[pa.Array]:
+def entries(run: Run, file: str, streams: pa.Array, origin: Origin) -> list[pa.Array]:
     """Gives what `entry` does for many lines, column by column; what hangs on the shape is looked at once for each."""
     import numpy as np
     import pyarrow as pa
@@ -119,8 +126,8 @@ def entries(run: Run, file: str, streams: pa.Array, own: str = "") -> list[pa.Ar
         pa.array([shape.resolution for shape in shapes]).take(codes),
         words([shape.lacks for shape in shapes]),
         pa.array(glances.took[some]),
-        words([shape.program for shape in shapes]),
-        pa.array([name or own for name in glances.names])
+        words([shape.program or origin.program for shape in shapes]),
+        pa.array([name or origin.subject for name in glances.names])
         .dictionary_encode()
         .take(pa.array(glances.about[some])),
         words([shape.level for shape in shapes]),
@@ -128,6 +135,8 @@ def entries(run: Run, file: str, streams: pa.Array, own: str = "") -> list[pa.Ar
         nothing,
         nothing,
         words([shape.reader for shape in shapes]),
+        always(""),
+        always(origin.writer),
     ]
 
 
@@ -153,12 +162,15 @@ def _writable(value: object, depth: int = 20) -> object:
 class Concluded(NamedTuple):
     """What is concluded of an entry when all evidence was read: who is meant, and when it was, as an interval.
 
-    What has no time of its own lies between minus and plus infinity.
+    What has no time of its own lies between minus and plus infinity. `node` is the machine that wrote the line, if
+    known. `duplicate` is 1 if another log of that machine has the same event.
     """
 
     component: str
     earliest: float
     latest: float
+    node: str = ""
+    duplicate: int = 0
 
 
 class Writer(Generic[T]):
@@ -270,7 +282,8 @@ def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     import pyarrow.parquet as parquet
 
     with _readable(path):
-        yield from parquet.ParquetFile(path).iter_batches(_BATCH, columns=list(names))
+        for batch in parquet.ParquetFile(path).iter_batches(_BATCH, columns=list(names), use_threads=False):
+            yield _with_defaults(batch, names)
 
 
 def table(path: Path, names: Sequence[str]) -> pa.Table:
@@ -278,7 +291,24 @@ def table(path: Path, names: Sequence[str]) -> pa.Table:
     import pyarrow.parquet as parquet
 
     with _readable(path):
-        return parquet.ParquetFile(path).read(columns=list(names))
+        return _with_defaults(parquet.ParquetFile(path).read(columns=list(names)), names)
+
+
+def _with_defaults(data: Any, names: Sequence[str]) -> Any:
+    import pyarrow as pa
+
+    for name in set(names).difference(data.schema.names):
+        data = data.append_column(name, pa.repeat(_ADDED[name], data.num_rows))
+    return data.select(list(names))
+
+
+def joined(folder: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
+    """Yield batches with these columns of `Entry` and all columns of `Concluded`."""
+    import pyarrow as pa
+
+    concluded = columns(folder / CONCLUDED, Concluded._fields)
+    for left, right in zip(columns(folder / FILE, names), concluded, strict=True):
+        yield pa.record_batch([*left.columns, *right.columns], [*names, *Concluded._fields])
 
 
 @contextmanager

@@ -13,6 +13,8 @@ from meshlab.incident.clocks.solving.truth import NEARLY_S, RIGHT_S, TRUE, Era, 
 
 AGREED_S = 0.25
 """Clocks that agree with each other are taken to be right to this."""
+OPEN_S = 600.0
+"""An interval wider than this has only one real bound; the other is a placeholder such as "within a day"."""
 Interval = tuple[float, float]
 
 
@@ -29,6 +31,25 @@ def offsets(placed: Placed, seen: Sequence[Agreement]) -> tuple[dict[Era, Interv
         widened += gave
         found |= bounds(_right(within, group), TRUE)
     return found, widened
+
+
+def close_open_bound(offset: Interval) -> Interval:
+    """Replace the open end of an offset that is only known to be at least some seconds.
+
+    A follower that logs a new leader 6 s before its election is at least 6 s off, with no upper limit. Assume that it
+    is off by at most twice that, so that the open end is not mistaken for the time of an event.
+
+    Examples
+    --------
+    >>> close_open_bound((-86406.0, -6.0)), close_open_bound((5.0, 7.0))
+    ((-12.0, -6.0), (5.0, 7.0))
+    """
+    low, high = offset
+    nearest = min(max(0.0, low), high)
+    if high - low <= OPEN_S or abs(nearest) > OPEN_S:
+        return offset
+    slack = max(NEARLY_S, abs(nearest))
+    return max(low, nearest - slack), min(high, nearest + slack)
 
 
 def _right(edges: Edges[Era], group: Mapping[Era, float]) -> Edges[Era]:

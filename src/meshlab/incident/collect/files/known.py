@@ -113,6 +113,15 @@ def as_utf8(parts: Iterable[bytes], head: bytes) -> Iterator[bytes]:
     yield decoder.decode(b"", final=True).encode("utf-8", "replace")
 
 
+def with_line_feeds(parts: Iterable[bytes]) -> Iterator[bytes]:
+    """Convert CR-only line endings to LF. Text with LF endings keeps its CRs, which progress bars write."""
+    convert: bool | None = None
+    for part in parts:
+        if convert is None and (b"\n" in part or b"\r" in part[:-1]):
+            convert = b"\n" not in part[:-1] and b"\r" in part.rstrip(b"\r\n")
+        yield re.sub(rb"\r(?!\n)", b"\n", part) if convert else part
+
+
 def _latin(error: UnicodeError) -> tuple[str, int]:
     assert isinstance(error, UnicodeDecodeError)
     wrong = error.object[error.start : error.end]

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from meshlab.incident.collect.files.archives.members import LINK
+from meshlab.incident.collect.files.places import node_prefix
 from meshlab.incident.collect.files.store import LOGS, OWN_FILES, SOURCES, WATCH, is_ours
 from meshlab.model.reading import STDIN, near_file
 
@@ -39,7 +40,11 @@ def named(path: Path, apart: Path) -> Iterator[Named]:
     if not there:
         yield Named((str(path),), path, f"is not there: {near_file(path)}")
     elif folder:
-        yield from _inside(path, apart)
+        prefix = "" if path.name == SOURCES else node_prefix(path.resolve(), by_name=False)
+        for file in _inside(path, apart):
+            yield file._replace(names=(prefix + file.names[0],)) if prefix else file
+    elif prefix := node_prefix(path.parent.resolve(), by_name=True):
+        yield Named((prefix + path.name,), path)
     else:
         yield Named((path.name or "unnamed", f"{path.absolute().parent.name}/{path.name}"), path)
 

@@ -8,12 +8,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from meshlab.incident.collect.files.known import HEAD, as_utf8, no_evidence
+from meshlab.incident.collect.files.known import HEAD, as_utf8, no_evidence, with_line_feeds
 from meshlab.incident.collect.files.manifest import BEGINS, lacking
 from meshlab.incident.collect.files.masking.masked import masked
 from meshlab.incident.collect.files.named import Named, named
 from meshlab.incident.collect.files.names import safe, shown
-from meshlab.incident.collect.files.places import about
+from meshlab.incident.collect.files.places import NOT_EVIDENCE, about
 from meshlab.incident.collect.files.source import NotRead, Over, Source
 from meshlab.incident.collect.files.store import Store
 from meshlab.incident.collect.files.streams import Damaged, Stream
@@ -65,6 +65,7 @@ class Opened:
         self.kept: list[Source] = []
         self._alike: dict[str, list[tuple[Source, bool]]] = {}
         self._count = 0
+        self._skipped: list[str] = []
         self.not_read: list[NotRead] = []
         self._store.begin(paths, self._size())
         self._sources = self._all()
@@ -82,6 +83,9 @@ class Opened:
     def _all(self) -> Iterator[Source]:
         for path in self._paths:
             yield from self._of(path)
+        if self._skipped:
+            others = f"and {len(self._skipped) - 1} more were" if self._skipped[1:] else "was"
+            self._leave(self._skipped[0], f"{others} skipped: secrets, manifests and schemas are not read")
         self._store.finish(self.kept, self.not_read)
 
     def _of(self, path: Path) -> Iterator[Source]:
@@ -96,6 +100,8 @@ class Opened:
                     self._count += 1
                     if isinstance(found, NotRead):
                         self._leave(*found)
+                    elif NOT_EVIDENCE.search(found.names[0]):
+                        self._skipped.append(found.names[0])
                     elif (source := self._source(found)) is not None:
                         yield source
             except Over as over:
@@ -134,7 +140,8 @@ class Opened:
         found: Counter[str] = Counter()
         name = self._store.names.first_free(file.names)
         try:
-            path, digest, size = self._store.keep(name, masked(as_utf8(stream.parts(), head), found))
+            text = with_line_feeds(as_utf8(stream.parts(), head))
+            path, digest, size = self._store.keep(name, masked(text, found))
         except OSError as error:
             self._leave(name, f"cannot be copied: {(error.strerror or str(error)).lower()}")
             return None

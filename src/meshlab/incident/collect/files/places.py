@@ -6,8 +6,10 @@ further one, so a bundle may lie anywhere; the first row that fits counts.
 
 from __future__ import annotations
 
+import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from pathlib import Path
 from typing import NamedTuple
 
 
@@ -35,7 +37,9 @@ KUBELET = (
 HAND = "files that people save: kubectl logs POD > POD.log, talosctl -n NODE logs etcd > etcd-NODE.log"
 
 _MACHINE = r"(?P<machine>[^/]+)"
-_NODE = r"(?P<machine>[^/]*[\d.:][^/]*)"
+_NODE = r"(?P<machine>[^/]*[\d.:][^/]*)(?<!\.zip)(?<!\.tar)(?<!\.tgz)(?<!\.gz)(?<!\.xz)(?<!\.zst)"
+_ADDRESS = r"(?P<machine>\d{1,3}(?:\.\d{1,3}){3}|[\da-f]*:[\da-f:]*:[\da-f]+)"
+_SERVICE = r"(?P<program>apid|containerd|cri|dashboard|etcd|kubelet|machined|trustd|udevd|syslogd|ext-[^/]+)"
 _POD = r"(?P<namespace>[a-z\d][a-z\d-]*)/(?P<pod>[a-z\d][a-z\d.-]*)"
 _MADE_UP = "[bcdfghjklmnpqrstvwxz2456789]"
 """The letters that Kubernetes makes names with (apimachinery pkg/util/rand)."""
@@ -64,7 +68,15 @@ PLACES = (
         rf"{_MACHINE}/kubernetes-logs/(?P<namespace>[^/]+)/(?P<container>[^/]+?)(?:-exited)?\.log",
         "talosctl logs --kubernetes",
     ),
-    Place(TALOS, rf"{_NODE}/resources/(?P<kind>[^/]+)\.yaml", "talosctl get {kind} -o yaml"),
+    # Older releases of talosctl write the logs directly into the folder of the node.
+    Place(TALOS, rf"{_ADDRESS}/{_SERVICE}\.log", "talosctl logs {program}"),
+    Place(TALOS, rf"{_NODE}/{_SERVICE}\.state", "talosctl service {program}"),
+    Place(
+        TALOS,
+        rf"{_ADDRESS}/(?P<namespace>kube-system)/(?P<container>[^/]+?)(?:-exited)?\.log",
+        "talosctl logs --kubernetes",
+    ),
+    Place(TALOS, rf"{_NODE}/(?:r|talosR)esources/(?P<kind>[^/]+)\.yaml", "talosctl get {kind} -o yaml"),
     Place(TALOS, rf"{_NODE}/(?P<kind>mounts|processes)", "talosctl {kind}"),
     Place(TALOS, rf"{_NODE}/summary", "talosctl version"),
     Place(TALOS, rf"{_NODE}/(?:io|devices|dependencies\.dot)", "talosctl support"),
@@ -136,7 +148,7 @@ SAYS = ("machine", "namespace", "pod", "container", "program")
 
 LONGEST = 1024
 """Letters of a name; an archive may have longer ones, and no program writes them."""
-_COMPILED = tuple((place, re.compile(rf"(?:^|/){place.path}$")) for place in PLACES)
+_COMPILED = tuple((place, re.compile(rf"(?:^|/){place.path}(?:~\d+)?$")) for place in PLACES)
 
 
 def about(name: str) -> tuple[Mapping[str, str], bool]:
@@ -149,3 +161,55 @@ def about(name: str) -> tuple[Mapping[str, str], bool]:
             command = {"command": place.command.format(**parts)} if place.command else {}
             return {**said, **command}, place.source in BY_PROGRAMS
     return {}, False
+
+
+_MARKERS = ("service-logs", "talosResources", "machined.state")
+"""Entries that identify a node's folder in a Talos support bundle, whatever the node is called."""
+_SUBFOLDER = re.compile(r"\.|service-logs|resources|talosResources|kubernetes-logs(?:/[^/]+)?|kube-system")
+_MACHINE_FOLDER = re.compile(rf"{_ADDRESS}|(?:[a-z]+-)*(?:master|worker|control-?plane|cp|node|talos)-?\d+")
+NOT_EVIDENCE = re.compile(
+    r"/(?:r|talosR)esources/(?:(?:manifests\.kubernetes|etcfilespecs\.files|\w+\.secrets)\.talos"
+    r"|\w+\.meta\.cosi)\.dev\.yaml$|/dependencies\.dot$"
+)
+"""Files of a Talos support bundle without logs or status. Some hold credentials as byte lists, which masking misses."""
+
+
+def node_folders(names: Iterable[str]) -> set[str]:
+    """Return the folders among these file names that each hold one node of a Talos support bundle."""
+    paths = (name.split("/") for name in names)
+    return {
+        "/".join(parts[:n])
+        for parts in paths
+        for n in range(1, len(parts))
+        if parts[n] in _MARKERS and parts[n - 1] not in _MARKERS
+    }
+
+
+def about_node_file(name: str, folders: set[str]) -> Mapping[str, str]:
+    """Return `about` for a file inside one of `node_folders`, or nothing for any other file."""
+    parts = name.split("/")
+    for depth in range(len(parts) - 1, 0, -1):
+        if "/".join(parts[:depth]) in folders:
+            found, generated = about("/".join(("0.0.0.0", *parts[depth:])))
+            if generated and found.get("machine") == "0.0.0.0":
+                return {**found, "machine": parts[depth - 1]}
+    return {}
+
+
+def node_prefix(folder: Path, *, by_name: bool) -> str:
+    """Return the path from a node's folder down to `folder`, with a final slash, or an empty string.
+
+    This keeps the node in the name of a file that is passed without the rest of its bundle. With `by_name`, a folder
+    named like a machine also counts.
+    """
+    for node in (folder, *folder.parents[:2]):
+        if (
+            node.name not in _MARKERS
+            and _SUBFOLDER.fullmatch(folder.relative_to(node).as_posix())
+            and (
+                any(os.path.exists(node / marker) for marker in _MARKERS)  # noqa: PTH110  # ignores permission errors
+                or (by_name and _MACHINE_FOLDER.fullmatch(node.name))
+            )
+        ):
+            return f"{folder.relative_to(node.parent).as_posix()}/"
+    return ""

@@ -17,6 +17,7 @@ from meshlab.model.reading import JSON
 
 _DECODER = json.JSONDecoder()
 _LINE = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
+_SPECIAL = re.compile(r"[][{}\\]")
 _MOST_BROKEN = 20
 """Lines over which an object may be broken; one that was only cut must not take what comes after it."""
 
@@ -42,6 +43,8 @@ class Document:
             return False
         self._lines.append(text)
         self._size += len(text) + 1
+        if not self._quoted and not _SPECIAL.search(text) and not text.count('"') % 2:
+            return True
         bare = text
         if '"' in text or self._quoted:
             bare, self._quoted = _without_strings(text, self._quoted)
@@ -98,8 +101,21 @@ def items(whole: dict[str, Any], text: str) -> Iterator[Record]:
         length = _bytes(text[at:end])
         lines = text.count("\n", at, end)
         if isinstance(value, dict):
-            yield Record(line, lines + 1, item=value, span=(size, size + length))
+            yield Record(line, lines + 1, item=with_kind(value, whole), span=(size, size + length))
         line, size, counted, at = line + lines, size + length, end, end
+
+
+def with_kind(item: dict[str, Any], parent: dict[str, Any]) -> dict[str, Any]:
+    """Add the kind that the Kubernetes API omits from the items of a typed list such as ``DaemonSetList``."""
+    kind = str(parent.get("kind", ""))
+    if kind == "List" or not kind.endswith("List"):
+        return item
+    return {"kind": kind.removesuffix("List"), "apiVersion": parent.get("apiVersion"), **item}
+
+
+def is_empty_list(item: dict[str, Any] | None) -> bool:
+    """Return whether a document is a Kubernetes list without items."""
+    return item is not None and "metadata" in item and item.get("items", True) in ([], None)
 
 
 def _bytes(text: str) -> int:

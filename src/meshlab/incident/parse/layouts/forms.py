@@ -8,7 +8,7 @@ from typing import Any
 
 from meshlab.incident.parse.layouts.interface import Record
 
-_SHEET = re.compile(r"Key {2,}Value$|NODE(?: {2,}\S+)?$")
+_SHEET = re.compile(r"Key {2,}Value$|NODE(?: {2,}\S+)?$|ID {2,}[a-z][\w.-]*$")
 _SHEET_LINE = re.compile(r"\S+(?: \S+)* {2,}\S| {3,}\S")
 _OUTLINE = re.compile(r"Healthy: {3,}(?:true|false)$|(?:Client|Server):$")
 _OUTLINE_LINE = re.compile(r"\s+\S|[A-Z][\w ]*:(?: +\S.*)?$")
@@ -43,7 +43,12 @@ class Sheet:
                     item[label] = value.strip()
                 else:
                     item[label] = f"{item[label]}\n{line.strip()}"
-            if len(item) > 1:
+            if opening == "ID" and label == "EVENTS":  # a .state file: each event keeps its line number
+                events = item.pop(label).split("\n")
+                yield Record(start, end - start - len(events), item=item)
+                for number, event in enumerate(events, end - len(events)):
+                    yield Record(number, 1, item={"ID": item["ID"], "EVENTS": event})
+            elif len(item) > 1:
                 yield Record(start, end - start, item=item)
 
 

@@ -4,14 +4,19 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import pairwise
+from typing import Any
 
+from meshlab.incident.parse.layouts.documents import with_kind
 from meshlab.incident.parse.layouts.interface import Record
 from meshlab.model import InputError
 from meshlab.model.reading import Limits, parse_yaml
 
 _BEGIN = re.compile(r"(?:node|apiVersion|kind|metadata|spec|items|machine|cluster|version): ?[^{]*$")
 _WITHIN = re.compile(r"\s|#|-|[\w./\"'-]+:(?: |$)")
-_MOST = 200_000
+_MANAGED_FIELDS = re.compile(r"^( +)managedFields:\n(?:\1[ -].*\n)+", re.M)
+"""Often half of a Kubernetes object, and no evidence."""
+_MOST = 1_000_000
 
 
 class Documents:
@@ -24,7 +29,12 @@ class Documents:
         self._lines = [text]
 
     def take(self, text: str) -> bool:
-        if not _WITHIN.match(text) or len(self._lines) >= _MOST:
+        last = self._lines[-1]
+        if text and last:
+            continues = text[0] == " " or _WITHIN.match(text) is not None
+        else:  # block scalars contain blank lines
+            continues = (text or last)[:1] in ("", " ") or text == "---"
+        if not continues or len(self._lines) >= _MOST:
             return False
         self._lines.append(text)
         return True
@@ -46,14 +56,41 @@ def begin_documents(text: str) -> Documents | None:
 
 
 def _document(lines: list[str], first: int) -> Iterator[Record]:
-    try:
-        item = parse_yaml(
-            "\n".join(lines), "", _LIMITS
-        )  # stamps stay as they were written, to the nanosecond
-    except (InputError, RecursionError):
+    """Yield a document. The items of a list are parsed one by one, so that each has its own line number."""
+    while lines and not lines[-1]:
+        lines.pop()
+    edges = _item_edges(lines)
+    if not edges:
+        if isinstance(item := _parse(lines), dict):
+            yield Record(first, len(lines), item=item)
         return
-    if isinstance(item, dict):
-        yield Record(first, len(lines), item=item)
+    parent = _parse(lines[: edges[0]] + lines[edges[-1] :])
+    yield Record(first, edges[0])
+    for begin, end in pairwise(edges):
+        parsed = _parse(lines[begin:end])
+        if isinstance(parsed, list) and isinstance(parsed[0], dict):
+            item = with_kind(parsed[0], parent if isinstance(parent, dict) else {})
+            yield Record(first + begin, end - begin, item=item)
+    if edges[-1] < len(lines) and parent is not None:
+        yield Record(first + edges[-1], len(lines) - edges[-1])
+
+
+def _item_edges(lines: list[str]) -> list[int]:
+    """Return the index of the first line of each entry of ``items``, and of the line after the last entry."""
+    begin = lines.index("items:") + 1 if "items:" in lines[:-1] else 0
+    dash = re.match(r" *- ", lines[begin]) if begin else None
+    if dash is None:
+        return []
+    end = next((n for n in range(begin, len(lines)) if lines[n][:1] not in " -#"), len(lines))
+    return [*(n for n in range(begin, end) if lines[n].startswith(dash[0])), end]
+
+
+def _parse(lines: list[str]) -> Any:
+    text = "\n".join(lines)
+    try:
+        return parse_yaml(_MANAGED_FIELDS.sub("", text) if "managedFields" in text else text, "", _LIMITS)
+    except (InputError, RecursionError):
+        return None
 
 
 _LIMITS = Limits(values=5_000_000)

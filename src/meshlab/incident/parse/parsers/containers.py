@@ -74,7 +74,10 @@ _STERN = re.compile(
     re.S,
 )
 _LOGFMT = re.compile(r"(?:time|ts|t|level|lvl)=\S")
-_PAIR = re.compile(r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]|\\.)*(?:\"|$)|[^\s\"]*)")
+_PAIR = re.compile(
+    r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]++|\\.|\"(?! +[\w./-]+=|\s*$|\n))*\"?|[^\s\"]*)"
+)
+"""A quote ends a value only before the next key: copied lines often lose their backslashes."""
 
 
 class Containers(Family):
@@ -233,4 +236,4 @@ def _unquoted(value: str) -> str:
     try:
         return str(orjson.loads(value))
     except ValueError:  # Go escapes what JSON does not know
-        return value[1:-1].replace('\\"', '"')
+        return value[1:].removesuffix('"').replace('\\"', '"')

@@ -13,7 +13,7 @@ from typing import Any
 import orjson
 
 from meshlab.incident.parse.parsers.failures import FAILURES, MISNAMED, UNTRUSTED, VALIDITY
-from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord, captured
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning, Words
 from meshlab.incident.parse.timestamps import Stamp, full, span, unit, utc, utc_seconds
@@ -142,7 +142,7 @@ _WORDS = Words(
         (MISNAMED, "certificate", "error"),
         (UNTRUSTED, "certificate", "error"),
         (r"(?P<remote>remote error: )?tls: (?:bad|expired) certificate", "certificate", "error"),
-        (r"x509: certificate ", "certificate", "error"),
+        (r"x509: (?P<reason>[^\n\"]{1,200})", "certificate", "error"),
         (
             r"rejected connection(?: from \"(?P<by>[^\"]{1,60}?)(?::\d+)?\")?.{0,40}\b(?:EOF|connection reset by peer)",
             "probe",
@@ -560,4 +560,7 @@ def _status(cells: Mapping[str, str]) -> LogRecord:
     kind = {"NOSPACE": "nospace", "CORRUPT": "corrupt"}.get(alarm["alarm"], "state") if alarm else "state"
     level = "critical" if alarm else "warning" if learner else "info"
     of = cells.get("node") or cells.get("endpoint", "")
+    leaderless = "leader" in cells and hexadecimal(cells["leader"]) == "0"
+    problem = alarm["alarm"] if alarm else errors or ("no leader" if leaderless else "")
+    fields |= captured("etcd", of, not problem, problem or ("learner" if learner else "voter"))
     return LogRecord(f"etcd member {member}: {', '.join(parts)}", None, level, "etcd", of, kind, fields)

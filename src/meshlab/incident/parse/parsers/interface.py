@@ -68,6 +68,15 @@ NAMES = frozenset(
 """Fields that name somebody: by them it is learnt who is who."""
 
 
+def captured(what: str, name: str, healthy: bool | None, status: str, **more: Any) -> dict[str, Any]:
+    """Return the fields of a record that gives the state of something when the evidence was captured.
+
+    `what` is node, service, pod, etcd, seal, tunnel or machine. `healthy` is None if it is unknown.
+    """
+    known = {key: value for key, value in more.items() if value not in (None, "")}
+    return {"capture": what, "name": name, "healthy": healthy, "status": status, **known}
+
+
 def within(value: object) -> Mapping[str, Any]:
     """Gives an object within an item; an empty one where it is none: files are spoiled in every way."""
     return value if isinstance(value, Mapping) else NOTHING

@@ -15,9 +15,9 @@ import orjson
 
 from meshlab.incident.parse.parsers.failures import FAILURES
 from meshlab.incident.parse.parsers.host.reader import said_by
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
-from meshlab.incident.parse.parsers.sidero.machine import CHANGING, in_words, sequence, service
-from meshlab.incident.parse.parsers.sidero.resources import resource
+from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, captured
+from meshlab.incident.parse.parsers.sidero.machine import CHANGING, SERVICE_LOG, in_words, sequence, service
+from meshlab.incident.parse.parsers.sidero.resources import PEER_DOWN_S, resource
 from meshlab.incident.parse.parsers.sidero.talosctl import form, row
 from meshlab.incident.parse.parsers.words import Words
 from meshlab.incident.parse.timestamps import DAY_S, Stamp, full, span
@@ -91,7 +91,7 @@ _NODE = re.compile(
     re.S,
 )
 _MACHINED = re.compile(
-    r"(?:\[ *(\d+\.\d+)\] (?:(?:kern|user): )?)?\[talos\] (?:\[initramfs\] )?"
+    r"(?:\[ *(\d+\.\d+)\] (?:(?:kern|user): )?)?\[[Tt]alos\] (?:\[initramfs\] )?"
     r"(?:(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) )?(.*)",
     re.S,
 )
@@ -99,10 +99,9 @@ _RUNTIME = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}(?:Z|[+-]\d{4})) (DEBUG|INFO|WARN|ERROR|DPANIC|PANIC|FATAL) (.*)",
     re.S,
 )
-_CALL = re.compile(
-    r"(\d{4}/\d\d/\d\d \d\d:\d\d:\d\d) (\w+) \[/([\w.]+)/(\w+)\] (\S+) (?:unary|stream) (.*?)(?: \((.*)\))?$",
-    re.S,
-)
+_GO_STAMP = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})? ")
+_CALL = re.compile(r"(?:\S+ )?(\w+) \[/[\w.]+/(\w+)\] (\S+) (?:unary|stream) (.*)", re.S)
+_AUDIT = re.compile(r"type=\S+ msg=audit\((\d{10}\.\d{3}):\d+\):")
 _LEVELS = {"DEBUG": "debug", "INFO": "info", "WARN": "warning", "ERROR": "error"}
 _SERVICE = re.compile(r"service\[([^\]]+)\]\((\w+)\): (.*)", re.S)
 _SEQUENCE = re.compile(r"(\w+) sequence: (?:(\d+) phase|(done): (\S+)|(failed))")
@@ -127,8 +126,6 @@ _RULES = re.compile(r"table (?:inet|ip6?) (talos\w*) \{")
 _ADDRESSED = re.compile(r"(?:daddr|elements =) (!= )?\{([^}]*)\}")
 _LENGTHS = {"second": 1.0, "minute": 60.0, "hour": 3600.0, "day": DAY_S}
 _SIZES = {"B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
-PEER_DOWN_S = 275.0
-"""Seconds without a handshake after which KubeSpan takes a peer for down (adapters/kubespan/peer_status.go)."""
 
 
 class Talos(Family):
@@ -150,8 +147,10 @@ class Talos(Family):
                     _message(match[3], full(match[1]), _LEVELS.get(match[2], "critical")) if match else None
                 )
             if text[4:5] == "/":
-                match = _CALL.match(text)
-                return _called(match) if match else None
+                return _service_line(text)
+        if start == "t" and (match := _AUDIT.match(text)):
+            denied = " denied " in text and "permissive=1" not in text
+            return LogRecord(text, Stamp(float(match[1]), 1e-3), "warning" if denied else "debug", "auditd")
         blank = text.find(" ")
         if blank > 0 and text[blank - 1] == ":" and (match := _NODE.match(text)):
             stamp = full(match[2][:19].replace("/", "-")) if match[2][4:5] == "/" else None
@@ -164,7 +163,7 @@ class Talos(Family):
         if "metadata" in item:
             said = resource(item, "talos.dev")
             return (said,) if said else None
-        if "NODE" in item and "STATE" in item:
+        if "ID" in item and ("STATE" in item or "EVENTS" in item):
             return list(form(item))
         server = item.get("Server")
         if isinstance(server, Mapping) and "Tag" in server:
@@ -234,6 +233,8 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
         meaning = FAILURES.of(error or message)
     kind = meaning.kind
     fields |= meaning.fields
+    if message.startswith("machine is running and ready"):
+        fields["ready"] = True
     if isinstance(offset := fields.get("offset", fields.get("clock_offset")), str):
         seconds = span(offset.lstrip("-"))
         fields["offset"] = -seconds if seconds and offset.startswith("-") else seconds
@@ -243,9 +244,9 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
     more = {
         key: value
         for key, value in fields.items()
-        if key not in ("component", "error", "self", *meaning.fields)
+        if key not in ("component", "error", "self", "ready", *meaning.fields)
     }
-    whole = message + (f": {error}" if error else "") + (f", {in_words(more)}" if more else "")
+    whole = message + (f": {error}" if error not in message else "") + (f", {in_words(more)}" if more else "")
     return LogRecord(whole, stamp, severity, "talos", "", kind, fields)
 
 
@@ -258,6 +259,8 @@ def _parted(text: str) -> tuple[str, dict[str, Any]]:
         fields = orjson.loads(text[at + 1 :])
     except ValueError:
         fields = dict(_PAIRS.findall(text, at))
+        if not fields or re.search(r'": "(?:[^"\\]|\\.)*"[^,}]', text):  # malformed, not just truncated
+            return text, fields | ({"error": text.partition('"error": "')[2]} if "error" in fields else {})
     return (text[:at], fields) if isinstance(fields, dict) else (text, {})
 
 
@@ -289,18 +292,34 @@ def _delivered(item: Item) -> LogRecord:
     return LogRecord(text, stamp, level, name, of, inner=inner)
 
 
-def _called(match: re.Match[str]) -> LogRecord:
-    """Gives a call of the machine's API, from the log of apid or machined."""
-    code, method, answer = match[2], match[4], match[6]
-    asked = dict(pair.split("=", 1) for pair in (match[7] or "").split(";") if "=" in pair)
+def _service_line(text: str) -> LogRecord | None:
+    """Parse a line of machined, apid or trustd."""
+    time = _GO_STAMP.match(text)
+    if time is None or not SERVICE_LOG.match(message := text[time.end() :]):
+        return None
+    stamp = full(time[0].replace("/", "-"))
+    if message.startswith("[talos] "):
+        return _message(message.removeprefix("[talos] "), stamp, "info")
+    if call := _CALL.match(message):
+        return _called(call, stamp)
+    return LogRecord(message, stamp, "warning" if "not authorized" in message else "debug", "talos")
+
+
+def _called(match: re.Match[str], stamp: Stamp | None) -> LogRecord:
+    """Parse the log line of a Talos API call."""
+    code, method, answer, metadata = match[1], match[2], match[4], ""
+    if begin := re.search(r" \((?=[:\w-]+=|\)$)", answer):
+        answer, metadata = answer[: begin.start()], answer[begin.end() :].removesuffix(")")
+    asked = dict(pair.split("=", 1) for pair in metadata.split(";") if "=" in pair)
     who = asked.get("x-forwarded-for") or asked.get("peer") or ""
     fields = {"method": method, "code": code, "from": who, "agent": asked.get("user-agent", "")}
     text = f"{method} was called" + (f" from {who}" if who else "") + f": {code}, {answer}"
     failed = code != "OK"
     kind = FAILURES.of(answer).kind if failed else "change" if CHANGING.fullmatch(method) else ""
-    stamp = full(match[1].replace("/", "-"))
-    took = span(match[5]) or 0.0
-    return LogRecord(text, stamp, "warning" if failed else "info", "talos", "", kind, fields, took)
+    level = "info" if code in ("OK", "Canceled", "NotFound") else "warning"
+    # A stream that fails after hours was healthy until then.
+    took = 0.0 if failed else span(match[3]) or 0.0
+    return LogRecord(text, stamp, level, "talos", "", kind, fields, took)
 
 
 def _printed(text: str) -> LogRecord | None:
@@ -349,6 +368,7 @@ def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
     received, sent = (_bytes(part) for part in (told.get("transfer", "") + ",").split(",")[:2])
     fields = {"key": match[2], "state": state, "endpoint": told.get("endpoint", ""), "handshake_ago": ago}
     fields |= {"received": received, "sent": sent, "allowed": told.get("allowed ips", "")}
+    fields |= captured("tunnel", match[2], state == "up", state, age=ago)
     shaken = "never a handshake" if ago is None else f"last handshake {ago:.0f} s ago"
     whole = f"tunnel to {match[2]}: {state}, {shaken}, {received} B received, {sent} B sent"
     level = "info" if state == "up" else "warning"

@@ -13,7 +13,7 @@ from functools import cache
 from typing import Any
 
 from meshlab.incident.parse.parsers.failures import FAILURES
-from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord, captured
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning, Words
 from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, span, utc, utc_seconds
@@ -126,7 +126,8 @@ _FIELDS = re.compile(
 )
 _PAIR = re.compile(
     r" (backoff time|vault version|upgrade time|commit date|[^\s=\"]+)="
-    r"(\"(?:[^\"\\]|\\.)*(?:\"|$)|\[[^\]\n]*\]\S*|\S*)"
+    # Older releases do not escape quotes inside a value, so a quote ends it only before the next key.
+    r"(\"(?:[^\"\\]++|\\.|\"(?! (?:\w+ )?[^\s=\"]+=|[ \t]*(?:\n|$)))*\"?|\[[^\]\n]*\]\S*|\S*)"
 )
 _LINES = re.compile(r"\n[ \t]*([^\s=]+)=\n((?:[ \t]*\|[^\n]*(?:\n|$))+)")
 _BANNER = re.compile(r"==> (Vault|OpenBao) (\w+ configuration:|[^\n]*)|Administrative Namespace:")
@@ -255,10 +256,14 @@ def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
     message, rest = (text[: begin.start()], text[begin.end() :]) if begin else (text, "")
     fields: dict[str, Any] = {}
     lines = _LINES.findall(rest) if "\n" in rest else ()
-    for name, value in _PAIR.findall(_LINES.sub("", rest) if lines else rest):
+    rest = _LINES.sub("", rest) if lines else rest
+    for name, value in _PAIR.findall(rest):
         if value[:1] == '"':
             value = value[1:].removesuffix('"').replace('\\"', '"').replace("\\n", " ").replace("\\t", " ")
         fields[_key(name)] = int(value) if value.isascii() and value.isdigit() and len(value) < 16 else value
+    if remainder := _PAIR.sub("", rest).strip():  # the rest of an unquoted value with spaces
+        key = next((key for key in ("error", "err") if key in fields), "detail")
+        fields[key] = f"{fields.get(key, '')} {remainder}".lstrip()
     for name, value in lines:
         whole = " ".join(filter(None, (part.strip(" \t|") for part in value.split("\n"))))
         fields[_key(name)] = whole.replace(": * ", ": ").replace(" * ", "; ")
@@ -353,7 +358,7 @@ def _shown(value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(map(_shown, value))
     text = str(value)
-    return text if len(text) <= 400 else text[:400] + " …"
+    return text if len(text) <= 400 else f"{text[:150]} … {text[-250:]}"
 
 
 def _hidden(text: str) -> str:
@@ -421,6 +426,8 @@ def _status(item: Item) -> LogRecord:
         text = f"Vault is unsealed{', active' if mode else ''}"
     text += f", version {item['version']}" if item.get("version") else ""
     kind = "sealed" if sealed or not item["initialized"] else "state"
+    status = "not initialized" if not item["initialized"] else "sealed" if sealed else "unsealed"
+    fields |= captured("seal", str(item.get("pod", "")), kind == "state", status)
     return LogRecord(text, stamp, "error" if kind == "sealed" else "info", "vault", "", kind, fields)
 
 
@@ -432,6 +439,7 @@ def _sheet(item: Item) -> LogRecord:
     fields = {_key(str(key).lower()): value for key, value in item.items() if key not in ("Key", "---")}
     fields.pop("unseal_nonce", None)
     sealed = fields["sealed"] == "true"
+    fields |= captured("seal", "", not sealed, "sealed" if sealed else "unsealed")
     text = (
         f"Vault is sealed, {fields.get('unseal_progress', '?')} keys given" if sealed else "Vault is unsealed"
     )

@@ -268,6 +268,8 @@ def said_by(
     if not meaning.kind:
         return LogRecord(text, stamp, level, program, of, fields=fields)
     named, took = _plain(meaning.fields)
+    if text.startswith("Startup finished") and "(userspace)" in text:  # not the manager of a user's session
+        named = {**named, "ready": True}
     return LogRecord(
         text.strip(), stamp, meaning.severity or level, program, of, meaning.kind, {**fields, **named}, took
     )

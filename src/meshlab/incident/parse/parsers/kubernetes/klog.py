@@ -20,6 +20,7 @@ from meshlab.incident.parse.parsers.kubernetes.drains import drained
 from meshlab.incident.parse.parsers.kubernetes.fields import about
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES, PROGRAMS
 from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.sidero.machine import SERVICE_LOG
 from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning
 from meshlab.incident.parse.timestamps import Stamp, full, midnight, span, time_of_day, yearless
 
@@ -62,7 +63,7 @@ _STACK = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
 _PANIC = re.compile(r"\npanic: ([^\n]+)")
 _MOST_PAIRS = 200
 _DECODER = json.JSONDecoder()
-_TELL = ("err", "error", "containerMessage", "newState")
+_TELL = ("err", "error", "containerMessage", "newState", "detail")
 """Fields that hold what a message only announces."""
 _READ = NAMES.union(("event", "reason", "object"))
 """Fields that a glance is not enough for."""
@@ -214,7 +215,7 @@ def go_line(text: str) -> LogRecord | None:
         return LogRecord(match["text"], full(match["stamp"]), inner=match["text"])
     match = _GO_LOG.match(text)
     begun = midnight(match["day"].replace("/", "-")) if match else None
-    if match is None or begun is None:
+    if match is None or begun is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
         return None
     clock = time_of_day(match["hour"], match["minute"], match["second"], match["fraction"])
     if clock is None:
@@ -227,14 +228,14 @@ def go_line(text: str) -> LogRecord | None:
 
 
 def json_line(item: Item) -> LogRecord:
-    """Gives a line of klog's JSON format: milliseconds, and no level but that errors have an ``err``."""
+    """Gives a line of klog's JSON format: milliseconds, and no level but that errors have no ``v``."""
     written = item["ts"]
     stamp = full(str(written))
     if isinstance(written, (int, float)) and 0 < written < 1e15:
         stamp = Stamp(written / 1000 if written > 1e11 else float(written), 1e-6)
     fields = {key: value for key, value in item.items() if key not in _OWN}
     file = str(item.get("caller", "")).rsplit("/", 1)[-1].split(":")[0]
-    level = "error" if "err" in item and "v" not in item else "info"
+    level = "info" if "v" in item else "error"
     return _said(str(item["msg"]), fields, stamp, level, PROGRAMS.get(file, ""))
 
 
@@ -342,6 +343,12 @@ def pairs(text: str, at: int) -> dict[str, Any]:
         after = _NEXT.search(text, at)
         end = after.start() if after else len(text)
         found[match[1]], at = text[at:end], end
+    if remainder := text[at:].rstrip():  # after an unescaped quote, or free text
+        last = next(reversed(found), "")
+        if isinstance(found.get(last), str) and not remainder[0].isspace():
+            found[last] += '"' + remainder.removesuffix('"')
+        else:
+            found["detail"] = remainder.lstrip()
     return found
 
 

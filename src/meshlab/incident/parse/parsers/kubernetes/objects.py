@@ -9,7 +9,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.interface import Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, captured
 from meshlab.incident.parse.parsers.kubernetes import events
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number, part, parts, when
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES
@@ -63,7 +63,10 @@ def _pod(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
     ready = sum(one.get("ready") is True for one in containers)
     restarts = sum(number(one.get("restartCount")) or 0 for one in containers)
     phase = str(status.get("phase") or "Unknown")
-    waits = [str(part(part(one, "state"), "waiting").get("reason") or "") for one in containers]
+    waits = [
+        str(part(part(one, "state"), "waiting").get("reason") or "")
+        for one in (*parts(status, "initContainerStatuses"), *containers)
+    ]
     reason = str(status.get("reason") or next(filter(None, waits), ""))
     place = f" on {spec['nodeName']}" if spec.get("nodeName") else ""
     fields = _known(
@@ -78,7 +81,24 @@ def _pod(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
     well = phase == "Succeeded" or (phase == "Running" and ready == len(containers))
     text = f"pod {name}{place}: {phase}{', ' + reason if reason else ''}, "
     text += f"{ready} of {len(containers)} ready, {restarts} restarts"
-    yield LogRecord(text, None, "info" if well else "warning", "kubectl", of, "state", fields)
+    conditions = {str(one.get("type")): one for one in parts(status, "conditions")}
+    last = conditions.get("Ready") or conditions.get("PodScheduled", {})
+    since = when(last.get("lastTransitionTime") or meta.get("creationTimestamp"))
+    owner: Item = next(iter(parts(meta, "ownerReferences")), {})
+    if last.get("type") == "PodScheduled" and last.get("message"):
+        text += f": {last['message']}"
+    # The container statuses of a pod on an unreachable node are stale; its Ready condition is not.
+    healthy = well and (phase == "Succeeded" or last.get("status") != "False")
+    capture = captured(
+        "pod",
+        name,
+        healthy if status else None,
+        reason or ("NotReady" if phase == "Running" and not healthy else phase),
+        since=since and since.seconds,
+        owner=owner.get("kind"),
+        owner_name=owner.get("name"),
+    )
+    yield LogRecord(text, None, "info" if well else "warning", "kubectl", of, "state", fields | capture)
     for one in (*parts(status, "initContainerStatuses"), *containers):
         for state in ("lastState", "state"):
             yield from _ended(
@@ -120,7 +140,7 @@ def _ended(pod: str, of: str, container: str, end: Item, fields: Mapping[str, An
         kind, level = "oom-kill", "critical"
     elif code == 137 or number(end.get("signal")) == 9:
         kind = "killed"
-    text = f"pod {pod}: container {container} ended: {reason or 'no reason'}, exit code {code}"
+    text = f"pod {pod}: container {container} terminated: {reason or 'no reason'}, exit code {code}"
     text += f", {end['message']}" if end.get("message") else ""
     begun, ended = when(end.get("startedAt")), when(end.get("finishedAt"))
     ran = {"ran": ended.seconds - begun.seconds} if begun and ended else {}
@@ -151,11 +171,33 @@ def _node(meta: Item, spec: Item, status: Item) -> Iterator[LogRecord]:
         boot=info.get("bootID"),
         heard=heard and heard.seconds,
     )
-    stands = {"True": "ready", "False": "not ready"}.get(ready, "not heard of")
+    stands = {"True": "ready", "False": "not ready"}.get(ready, "status unknown")
     text = (
         f"node {name}: {stands}{', cordoned' if cordoned else ''}{', ' + ', '.join(taints) if taints else ''}"
     )
-    yield LogRecord(text, None, "info" if ready == "True" else "error", "kubectl", name, "state", fields)
+    since, labels = when(state.get("lastTransitionTime")), part(meta, "labels")
+    addresses = (one.get("address") for one in parts(status, "addresses") if one.get("type") == "InternalIP")
+    control = any(
+        f"node-role.kubernetes.io/{role}" in labels for role in ("control-plane", "controlplane", "master")
+    )
+    capture = captured(
+        "node",
+        name,
+        ready == "True" if state else None,
+        {"True": "Ready", "False": "NotReady"}.get(ready, "Unknown"),
+        since=since and since.seconds,
+        seen=heard and heard.seconds,
+        address=next(addresses, None),
+        role="control-plane" if control else "worker" if labels else None,
+        zone=labels.get("topology.kubernetes.io/zone"),
+        region=labels.get("topology.kubernetes.io/region"),
+        instance_type=labels.get("node.kubernetes.io/instance-type"),
+        cpu=part(status, "capacity").get("cpu"),
+        memory=part(status, "capacity").get("memory"),
+    )
+    yield LogRecord(
+        text, None, "info" if ready == "True" else "error", "kubectl", name, "state", fields | capture
+    )
     if made := when(meta.get("creationTimestamp")):
         yield LogRecord(
             f"node {name} was registered", made, "notice", "kube-apiserver", name, "change", fields
@@ -191,7 +233,7 @@ def _any(kind: str, meta: Item, status: Item) -> Iterator[LogRecord]:
     told = [str(phase)] * bool(phase) + [
         f"{key} {value}" for key, value in counts.items() if key != "observedGeneration"
     ]
-    text = f"{kind.lower()} {name}: {', '.join(told) or 'is there'}"
+    text = f"{kind.lower()} {name}: {', '.join(told) or 'exists'}"
     yield LogRecord(
         text, None, "info", "kubectl", about(kind, name), "state", _known(meta, **{**counts, "phase": phase})
     )

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.failures import FAILURES
-from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.interface import LogRecord, captured
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number
 from meshlab.incident.parse.parsers.words import NO_MEANING
 from meshlab.incident.parse.timestamps import span
@@ -60,6 +60,8 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
     if "status" in cells and "roles" in cells:
         ready = cells["status"].split(",")[0] == "Ready"
         fields |= {"ready": ready, "cordoned": "SchedulingDisabled" in cells["status"]}
+        role = "control-plane" if re.search("control-?plane|master", cells["roles"]) else "worker"
+        fields |= captured("node", name, ready, cells["status"], role=role)
         return LogRecord(
             f"node {name}: {_told(cells)}",
             None,
@@ -84,6 +86,7 @@ def _pod(name: str, cells: Mapping[str, str], fields: dict[str, Any]) -> LogReco
             fields["restarted"] = span(restarts["ago"])
     status = cells.get("status", "")
     well = status in _WELL and (ready == containers or status == "Completed")
+    fields |= captured("pod", name.removeprefix("pod/"), well, status)
     kind = _FAILS.get(status.removeprefix("Init:"), "state")
     if kind != "state":
         fields |= {

@@ -19,6 +19,8 @@ CHANGING = re.compile(
     r"|Meta(?:Write|Delete)"
 )
 """Calls of a machine's API that change something."""
+SERVICE_LOG = re.compile(r"\[talos\] |(?:\S+ )?\w+/authz/|(?:\S+ )?\w+ \[/[\w.]+/\w+\] \S+ (?:unary|stream) ")
+"""What follows the timestamp in the logs of machined, apid and trustd, which use Go's plain log format."""
 LEARNS = "rpc not supported for learner"
 """What etcd answers to a check of its health while it has no vote: it is no fault of its own."""
 _TASK = re.compile(r"\(PID (\d+)\)|with PID (\d+)")

@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.etcd import hexadecimal
-from meshlab.incident.parse.parsers.interface import NOTHING, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NOTHING, Item, LogRecord, captured
 from meshlab.incident.parse.parsers.sidero.machine import in_words
 from meshlab.incident.parse.timestamps import Stamp, rfc3339, span
 
@@ -37,12 +37,15 @@ _SHOWN: dict[str, tuple[str, ...]] = {
     "VolumeStatus": ("type", "phase", "location", "errormessage", "prettysize", "size"),
     "LinkStatus": ("mtu", "operationalstate", "linkstate", "kind"),
     "HostnameStatus": ("hostname", "domainname"),
+    "Nodename": ("nodename",),
     "NodeAddress": ("addresses",),
     "NetworkStatus": ("addressready", "connectivityready", "hostnameready", "etcfilesready"),
     "SiderolinkStatus": ("connected", "host"),
     "NfTablesChain": ("hook", "policy", "rules"),
     "KubeSpanEndpoint": ("affiliateid", "endpoint"),
     # Omni
+    "ClusterMachineIdentity": ("nodename", "nodeips"),
+    "Link": ("connected",),
     "ClusterStatus": ("phase", "ready", "available", "machines", "kubernetesapiready", "controlplaneready"),
     "ClusterMachineStatus": ("stage", "ready", "configuptodate", "lastconfigerror", "managementaddress"),
     "MachineSetStatus": ("phase", "ready", "error", "machines"),
@@ -113,6 +116,8 @@ _COLUMNS = {
     "healthunknown": "unknown",
 }
 """Headings of tables that are not called as the field is."""
+PEER_DOWN_S = 275.0
+"""Seconds without a handshake after which KubeSpan considers a peer down (adapters/kubespan/peer_status.go)."""
 _HOSTNAME, _CLUSTER = "omni.sidero.dev/hostname", "omni.sidero.dev/cluster"
 
 
@@ -129,6 +134,8 @@ def resource(item: Item, domain: str) -> LogRecord | None:
     status = known.get("status")
     if isinstance(status, Mapping):  # a machine's: stage beside status{ready, unmetConditions}
         known |= {_bare(key): value for key, value in status.items()}
+    if isinstance(network := known.get("network"), Mapping):  # Omni's MachineStatus
+        known.setdefault("hostname", network.get("hostname"))
     labels = metadata.get("labels")
     labels = labels if isinstance(labels, Mapping) else NOTHING
     name, identity = singular(kind.split(".")[0]), str(metadata.get("id", ""))
@@ -140,6 +147,8 @@ def resource(item: Item, domain: str) -> LogRecord | None:
     if item.get("event"):
         more["event"] = str(item["event"])
     program = "omni" if "omni" in kind or domain == "sidero.dev" else "talos"
+    if program == "omni" and name in ("MachineStatus", "ClusterMachineIdentity") and not of:
+        of = str(known.get("nodename") or known.get("hostname") or "")
     return _told(program, name, identity, of, known, changed, more)
 
 
@@ -176,6 +185,8 @@ def _told(
         key: _plain(name, key, spec[key]) for key in _SHOWN.get(name, ()) if spec.get(key) not in (None, "")
     }
     bad = any(shown.get(key) in (False, "False") for key in _GOOD) or any(shown.get(key) for key in _ERRORS)
+    if name == "Service" and shown.get("unknown") is True:  # it has no health check
+        bad = False
     kind = _KINDS.get(name, "state")
     if name == "Service" and shown.get("unknown") is not True and "healthy" in shown:
         kind = "healthy" if shown["healthy"] else "unhealthy"
@@ -192,8 +203,31 @@ def _told(
         + (f" {more['event']}" if "event" in more else "")
         + (f": {told}" if told else "")
     )
+    if "event" not in more:  # a watch reports changes, not the final state
+        shown |= _capture(name, identity, of, shown, changed)
     severe = bad or kind in ("unhealthy", "killed") or name == "EtcdAuditResult"
     return LogRecord(text, changed, "warning" if severe else "info", program, of, kind, fields | shown)
+
+
+def _capture(
+    name: str, identity: str, of: str, spec: Mapping[str, Any], changed: Stamp | None
+) -> dict[str, Any]:
+    """Return the capture fields of a resource that describes a service, a node or a machine."""
+    since = changed and changed.seconds
+    if name == "Service" and "running" in spec:
+        if not spec["running"]:  # finished, or between two restarts
+            return captured(
+                "service", identity, None if spec.get("unknown") else False, "Stopped", since=since
+            )
+        healthy = bool(spec.get("healthy") or spec.get("unknown"))
+        return captured("service", identity, healthy, "Running" if healthy else "Unhealthy", since=since)
+    if name in ("MachineStatus", "ClusterMachineStatus") and "ready" in spec:
+        stage, ready = str(spec.get("stage", "unknown")), spec["ready"] is True
+        status = stage if ready else f"{stage}, not ready"
+        return captured("machine", of, ready and stage.lower() == "running", status, since=since)
+    if name == "MachineStatus" and spec.get("connected") is False:
+        return captured("machine", of or identity, False, "disconnected from Omni", since=since)
+    return {}
 
 
 def _peer(
@@ -218,6 +252,11 @@ def _peer(
         fields["handshake"] = shaken.seconds if shaken else None
         fields["endpoint_since"] = moved.seconds if moved else None
         text += f", last handshake {spec['lasthandshaketime']}" if shaken else ", never a handshake"
+    age = max(0.0, changed.seconds - shaken.seconds) if changed and shaken else None
+    # Talos reports "unknown" for as long as it rotates through the endpoints of an unreachable peer.
+    stale = age is not None and age > PEER_DOWN_S
+    healthy = True if state == "up" else False if state == "down" or stale else None
+    fields |= captured("tunnel", peer, healthy, state, age=age, seen=changed and changed.seconds)
     return LogRecord(text, changed, "info" if state == "up" else "warning", "talos", of, "mesh", fields)
 
 

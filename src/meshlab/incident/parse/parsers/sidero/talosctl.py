@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.etcd import hexadecimal
-from meshlab.incident.parse.parsers.interface import Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, captured
 from meshlab.incident.parse.parsers.sidero.machine import LEARNS, event, in_words, service
 from meshlab.incident.parse.parsers.sidero.resources import listed
 from meshlab.incident.parse.timestamps import full, span
@@ -46,17 +46,19 @@ def row(cells: Mapping[str, str]) -> LogRecord | None:
 
 def form(item: Item) -> Iterator[LogRecord]:
     """Gives how a service stands and what happened to it, from ``talosctl service etcd``."""
-    name, node, state = str(item["ID"]), str(item.get("NODE", "")), str(item["STATE"])
+    name, node, state = str(item["ID"]), str(item.get("NODE", "")), str(item.get("STATE", ""))
     health = {"OK": "OK", "Fail": "Fail"}.get(str(item.get("HEALTH", "")), "?")
     last = str(item.get("LAST HEALTH MESSAGE", ""))
-    yield _standing(node, name, state, health, last, None)
+    if state:
+        yield _standing(node, name, state, health, last, None)
     for line in str(item.get("EVENTS", "")).split("\n"):
         match = _HAPPENED.match(line)
         if match:
-            sense = service(name, match[1], match[2])
+            message = _AGO.sub("", match[2]).rstrip()
+            sense = service(name, match[1], message)
             fields = {**sense.fields, "ago": _ago(line)}
             yield LogRecord(
-                f"{name} {match[1]}: {match[2]}", None, sense.level, "talos", node, sense.kind, fields
+                f"{name} is {match[1]}: {match[2]}", None, sense.level, "talos", node, sense.kind, fields
             )
 
 
@@ -71,6 +73,8 @@ def _standing(node: str, name: str, state: str, health: str, last: str, ago: flo
     """Gives how a service stands. `ago` counts from the moment of the call, which nobody wrote down."""
     kind = {"OK": "healthy", "Fail": "unhealthy"}.get(health, "state")
     fields = {"service": name, "state": state, "health": health, "last": last, "ago": ago}
+    healthy = state in ("Finished", "Skipped") or (state == "Running" and health != "Fail")
+    fields |= captured("service", name, healthy, "Unhealthy" if state == "Running" and not healthy else state)
     if last.endswith(LEARNS):
         fields["learner"] = True
     text = f"{name} is {state}, health {health}" + (f": {last}" if last else "")

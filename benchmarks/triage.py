@@ -1,0 +1,135 @@
+"""The whole `meshlab triage` command on generated support bundles, beside grep. Prints one JSON line.
+
+Budget: 10 CPU seconds and 500 MiB for 364,000 lines, and at most twelve times as long for ten times the lines.
+
+One node has the proportions of a real bundle of 364,000 lines: 34,000 log lines, 24,000 lines of status objects, and
+306,000 lines of manifests and file contents, which triage skips. Ten times the size is ten such nodes. The third case
+has 364,000 lines of logs alone. Each has one etcd disk stall, which triage must find. CPU time includes start-up and
+worker processes; memory is that of the largest process. `--small`: one case at a hundredth of the size.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import subprocess
+import sys
+import tempfile
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+from common import Document, Row, options, said
+
+START = datetime(2026, 3, 2, tzinfo=UTC)
+DURATION_S = 2 * 86_400
+LOGS = {
+    "controller-runtime.log": (
+        7_500,
+        '%(ms)s DEBUG reconciled {"component": "controller-runtime", "controller": "k8s.Nodes", "size": %(n)d}',
+    ),
+    "dmesg.log": (1_300, "kern:    info: [%(iso)s]: veth%(id).7s: entered promiscuous mode"),
+    "service-logs/auditd.log": (6_100, "type=BPF msg=audit(%(unix).3f:%(n)d): prog-id=%(n)d op=LOAD"),
+    "service-logs/machined.log": (
+        6_200,
+        "%(go)s machined/authz/authorizer authorized ([os:admin] includes [os:admin])",
+        "%(go)s machined OK [/machine.MachineService/Memory] 1.%(n)dms unary Success (:authority=localhost)",
+    ),
+    "service-logs/etcd.log": (
+        3_000,
+        '{"level":"info","ts":"%(iso)s","caller":"mvcc/index.go:214","msg":"compact tree index","revision":%(n)d}',
+    ),
+    "service-logs/cri.log": (1_100, '{"level":"info","msg":"StopPodSandbox for %(id)s","time":"%(iso)s"}'),
+    "service-logs/kubelet.log": (
+        500,
+        '{"ts":%(unix).0f000.5,"caller":"kubelet/kubelet.go:90","msg":"RemoveContainer","v":0,"id":"%(id)s"}',
+    ),
+    "kubernetes-logs/kube-system/cilium-agent.log": (
+        4_900,
+        '%(iso)s stderr F time="%(iso)s" level=info msg="Endpoint updated" containerID=%(id)s endpointID=%(n)d',
+    ),
+    "kubernetes-logs/kube-system/kube-controller-manager.log": (
+        3_400,
+        '%(iso)s stderr F I%(klog)s       1 replica_set.go:67] "Finished syncing" key="shop/web-%(id).9s"',
+        '%(iso)s stderr F E%(klog)s       1 horizontal.go:27] "Sync failed" err="no metrics for web-%(id).9s"',
+    ),
+}
+"""The number of lines in each log of one node, and their formats."""
+STALL = '{"level":"warn","ts":"%(iso)s","caller":"wal/wal.go:805","msg":"slow fdatasync","took":"4.%(n)ds"}'
+POD = """- metadata:
+    name: agent-{node}-{number}
+  status:
+    phase: Running
+    containerStatuses:
+    - {{name: agent, ready: true}}
+  spec:
+    containers:
+    - name: agent
+      env:
+""" + "".join(f"      - name: SETTING_{n}\n        value: v{n}\n" for n in range(195))
+
+
+def line(form: str, seconds: float, rng: random.Random) -> str:
+    time = START + timedelta(seconds=seconds + rng.random() / 100)
+    iso = f"{time:%Y-%m-%dT%H:%M:%S.%f}"
+    stamps = {"iso": f"{iso}Z", "ms": f"{iso[:-3]}Z", "go": iso.replace("-", "/").replace("T", " ")}
+    values = {"unix": time.timestamp(), "n": rng.randrange(1, 99_999), "id": rng.randbytes(32).hex()}
+    return form % {**stamps, **values, "klog": f"{time:%m%d} {iso[11:]}"} + "\n"
+
+
+def write_bundle(folder: Path, nodes: int, logs: float, resources: float) -> int:
+    """Write a bundle whose logs and resources are scaled by these factors, and return its number of lines."""
+    rng, total = random.Random(0), 0
+    for node in range(1, nodes + 1):
+        files = {}
+        for name, (count, *forms) in LOGS.items():
+            size = round(count * logs)
+            events = [(n * DURATION_S / size, forms[n % len(forms)]) for n in range(size)]
+            if node == 1 and "etcd" in name:
+                events = sorted(events + [(DURATION_S / 2 + 5 * n, STALL) for n in range(60)])
+            files[f"10.0.0.{node}/{name}"] = "".join(line(form, seconds, rng) for seconds, form in events)
+        if resources:
+            pods = (POD.format(node=node, number=n) for n in range(round(60 * resources)))
+            files["kubernetesResources/systemPods.yaml"] = "items:\n" * (node == 1) + "".join(pods)
+            contents = "spec:\n    contents:\n" + "        - 104\n" * round(306_000 * resources)
+            files[f"10.0.0.{node}/resources/etcfilespecs.files.talos.dev.yaml"] = contents
+        for name, text in files.items():
+            (folder / name).parent.mkdir(parents=True, exist_ok=True)
+            with (folder / name).open("a", encoding="utf-8") as file:
+                file.write(text)
+            total += text.count("\n")
+    return total
+
+
+def run(command: list[str], folder: Path) -> tuple[float, float, bytes]:
+    """Return the CPU seconds, the peak memory in MiB and the output of a command."""
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.PIPE) as process:
+        assert process.stdout is not None
+        output = process.stdout.read()
+        usage = os.wait4(process.pid, 0)[2]
+    return (
+        usage.ru_utime + usage.ru_stime,
+        usage.ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10),
+        output,
+    )
+
+
+def measure(small: bool) -> list[Document]:
+    cases = {"one node": (1, 1.0, 1.0), "ten nodes": (10, 1.0, 1.0), "logs only": (1, 364 / 34, 0.0)}
+    rows, memory = [], {}
+    for name, size in ({"one node": (1, 0.01, 0.01)} if small else cases).items():
+        with tempfile.TemporaryDirectory() as place:
+            folder = Path(place)
+            lines = write_bundle(folder / "support", *size)
+            ours, peak, output = run([sys.executable, "-m", "meshlab", "triage", "support", "--json"], folder)
+            if b"slow-disk" not in json.dumps(json.loads(output)["causes"][:1]).encode():
+                raise SystemExit(f"{name}: triage did not rank the slow disk first")
+            grep, _, matches = run(["grep", "-riE", "error|fail|warn", "support"], folder)
+        memory[name] = round(peak)
+        note = f"grep -riE 'error|fail|warn', which prints {len(matches.splitlines()):,} lines"
+        rows.append(Row(f"triage of {lines:,} lines, {name}", ours, grep, "s", note=note))
+    return [{"benchmark": "triage", "peak_memory_mib": memory, "rows": rows}]
+
+
+if __name__ == "__main__":
+    said(measure(options().small), "orjson", "pyarrow")

@@ -1,0 +1,13 @@
+"""Formatting of Unix times."""
+
+from __future__ import annotations
+
+import math
+from datetime import UTC, datetime
+
+
+def rfc3339(seconds: float) -> str | None:
+    """Return a Unix time in RFC 3339 format with microseconds, or None if it is not finite."""
+    if not math.isfinite(seconds):
+        return None
+    return datetime.fromtimestamp(seconds, UTC).isoformat(timespec="microseconds").replace("+00:00", "Z")

@@ -1,0 +1,52 @@
+"""Lines that no parser accepts. Their text is kept, with whatever time, level and failure can be recognized."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.incident.parse.parsers.failures import FAILURES
+from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.timestamps import full
+
+MAX_TEXT = 8_000
+"""Characters of a line that are stored. The copy of the file has the rest."""
+_TIME = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-)')
+_LEVEL = re.compile(
+    r"\b(TRACE|DEBUG|INFO|NOTICE|WARN|ERR|FATAL|CRIT|PANIC)(?:ING|OR?|ICAL)?\b"
+    r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|panic)'
+)
+_LEVELS = {"trace": "debug", "warn": "warning", "err": "error"} | dict.fromkeys(
+    ("fatal", "crit", "panic"), "critical"
+)
+_ERROR = re.compile(
+    r"(?<![\w/.-])(?<!no )(?<!\b0 )(?<!without )(?:error|fail(?:ed|ure)|fatal|panic(?:ked)?|cannot|can't"
+    r"|could(?: not|n't)|unable to|denied|refused|timed out|no such|no space left|out of memory|unreachable"
+    r"|corrupt(?:ed|ion)?|segfault|exception|x509|deadline exceeded|i/o timeout|too many open)"
+    r'(?![\w/-]|"?[=:] ?(?:0\b|""|null|<nil>|false))'
+)
+
+
+def guess_level(text: str) -> str:
+    """Return the level that a line names, ``error`` if its words describe a failure, or an empty string.
+
+    Examples
+    --------
+    >>> guess_level("exec /app: no such file or directory"), guess_level("12 passed, 0 failed")
+    ('error', '')
+    """
+    if named := _LEVEL.search(text, 0, 120):
+        level = (named[1] or named[2]).lower()
+        return _LEVELS.get(level, level)
+    return "error" if _ERROR.search(text.lower()) else ""
+
+
+def unparsed(text: str) -> LogRecord:
+    """Return a record for a line of an unknown format."""
+    if len(text) > MAX_TEXT:
+        text = f"{text[: MAX_TEXT // 2]} … {text[-MAX_TEXT // 2 :]}"
+    time, level = _TIME.match(text), guess_level(text)
+    stamp = full(text, time.end()) if time else None
+    if level not in ("warning", "error", "critical"):
+        return LogRecord(text, stamp, level)
+    failure = FAILURES.of(text)
+    return LogRecord(text, stamp, failure.severity or level, kind=failure.kind, fields=failure.fields)

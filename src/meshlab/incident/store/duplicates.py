@@ -1,0 +1,50 @@
+"""Find events that one machine wrote to several logs.
+
+Talos repeats a message in dmesg, the logs ``kernel``, ``machined`` and ``controller-runtime``, its event stream and
+the history of a service, each with its own timestamp.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+
+TOLERANCE_S = 5.0
+HISTORY_TOLERANCE_S = 120.0
+"""Ages in a ``.state`` file count from the moment that file was collected, and a bundle takes a while to collect."""
+_DIFFERS = re.compile(r" \(\S+ ago\)$|, asked for by \S+$|(?<= was called) from \S+(?=:)")
+_COMPARED = 400
+"""Characters that are compared: the kernel log truncates long messages."""
+
+
+class Duplicates:
+    """Collects events, and pairs them one to one across files, so that true repetitions keep their count."""
+
+    def __init__(self) -> None:
+        self._events: dict[tuple[str, str], dict[str, list[tuple[float, int]]]] = defaultdict(dict)
+
+    def add(self, row: int, node: str, file: str, text: str, time: float) -> None:
+        """Record an event by its row number in the store."""
+        key = node, _DIFFERS.sub("", text)[:_COMPARED].rstrip(": ")
+        self._events[key].setdefault(file, []).append((time, row))
+
+    def rows(self) -> list[int]:
+        """Return the sorted row numbers of the copies. The original is in the log that has the event most often."""
+        copies = []
+        for files in self._events.values():
+            kept: list[float] = []
+            for file in sorted(
+                files, key=lambda name: (name.endswith((".state", ".json")), -len(files[name]), name)
+            ):
+                tolerance = HISTORY_TOLERANCE_S if file.endswith(".state") else TOLERANCE_S
+                index, added = 0, []
+                for time, row in sorted(files[file]):
+                    while index < len(kept) and kept[index] < time - tolerance:
+                        index += 1
+                    if index < len(kept) and kept[index] <= time + tolerance:
+                        copies.append(row)
+                        index += 1
+                    else:
+                        added.append(time)
+                kept = sorted(kept + added)
+        return sorted(copies)

@@ -1,0 +1,100 @@
+"""The original text of a line, for quoting. Secrets were masked when the file was copied."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from meshlab.incident.collect.files.names import safe
+from meshlab.incident.collect.files.store import SOURCES
+from meshlab.incident.parse.blocks import ANSI, blocks, clean
+from meshlab.incident.parse.records import OBJECT
+from meshlab.incident.store.store import FILE, columns
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+MAX_QUOTE = 4_000
+SEVERITY = {"warning": 1, "error": 2, "critical": 3}
+_CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
+_ESCAPES = (
+    (ANSI.pattern, ""),
+    (r'(?:\\x5c|\\)+"', '"'),
+    (r"\\u003e", ">"),
+    (r"\\u003c", "<"),
+    (r"\\u0026", "&"),
+)
+
+
+def shorten(text: str, width: int) -> str:
+    """Cut the middle out of a long text. Two thirds of `width` go to its end, where a wrapped error has its reason.
+
+    Examples
+    --------
+    >>> shorten("sync failed: get node: dial tcp: connection refused", 30)
+    'sync fail … connection refused'
+    """
+    if len(text) <= width:
+        return text
+    head = max(1, (width - 3) // 3)
+    return f"{text[:head]} … {text[-max(1, width - 3 - head) :]}"
+
+
+def unescape(lines: pa.Array) -> pa.Array:
+    """Remove colours and the escapes of JSON and the kernel log from raw lines."""
+    import pyarrow.compute as compute
+
+    for pattern, replacement in _ESCAPES:
+        lines = compute.replace_substring_regex(lines, pattern, replacement)
+    return lines
+
+
+def original_lines(folder: Path, places: Iterable[str]) -> dict[str, str]:
+    """Return the text at each ``file:line`` of an evidence store, without colours and control characters.
+
+    For a JSON or YAML object, whose first line is not informative, this is the summary of its most severe
+    conditions. Places that do not exist are left out.
+    """
+    wanted: dict[str, set[int]] = defaultdict(set)
+    for place in places:
+        file, _, number = place.rpartition(":")
+        if number.isdecimal() and file == safe(file) and (folder / SOURCES / file).is_file():
+            wanted[file].add(int(number))
+    found = {}
+    for file, numbers in wanted.items():
+        left = sorted(numbers - {0}, reverse=True)
+        with (folder / SOURCES / file).open("rb") as stream:
+            for block in blocks(stream):
+                while left and left[-1] < block.number + block.count:
+                    line = block.line(left.pop() - block.number)
+                    found[f"{file}:{line.number}"] = clean(line.text, line.number).strip()
+                if not left:
+                    break
+    if found:
+        found |= _summaries(folder, found)
+    return {place: _CONTROL.sub(" ", shorten(text, MAX_QUOTE)) for place, text in found.items()}
+
+
+def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
+    """Return the text of the records that span more than the given line, or only a part of it."""
+    import pyarrow as pa
+    import pyarrow.compute as compute
+
+    numbers = pa.array({int(place.rpartition(":")[2]) for place in lines}, pa.int64())
+    texts: dict[str, dict[int, list[str]]] = defaultdict(dict)
+    for batch in columns(folder / FILE, ("file", "line", "lines", "form", "level", "text")):
+        some = compute.or_(compute.greater(batch["lines"], 1), compute.equal(batch["form"], OBJECT))
+        for row in batch.filter(compute.and_(some, compute.is_in(batch["line"], numbers))).to_pylist():
+            place = f"{row['file']}:{row['line']}"
+            line = lines.get(place)
+            if line is None:
+                continue
+            is_object = row["form"] == OBJECT and (row["lines"] > 1 or line.startswith(("{", "[{")))
+            if is_object or line in ("{", "metadata:"):  # stores of earlier releases have no form
+                texts[place].setdefault(SEVERITY.get(row["level"], 0), []).append(row["text"])
+            elif line.endswith((":", "=", "=<")):  # the error is on the following lines
+                texts[place][0] = [f"{line} {row['text']}"]
+    return {place: "; ".join(dict.fromkeys(levels[max(levels)])) for place, levels in texts.items()}

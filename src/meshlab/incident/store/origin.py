@@ -1,0 +1,38 @@
+"""Who wrote the lines of a file, or of one section of a cluster dump."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from meshlab.incident.parse.names import Names
+
+_PROGRAMS = {"cri": "containerd", "machined": "talos", "controller-runtime": "talos", "dmesg": "kernel"}
+
+
+class Origin(NamedTuple):
+    """What is assumed about a line that does not state it. Each field is empty if it is unknown."""
+
+    subject: str = ""
+    """The machine or pod that the line is about."""
+    writer: str = ""
+    """The machine that wrote it, or the pod if its node is unknown."""
+    clock: str = ""
+    program: str = ""
+
+
+def file_origin(about: Mapping[str, str]) -> Origin:
+    """Return the origin that follows from the path of a file (`Source.about`)."""
+    machine, program = about.get("machine", ""), about.get("container", "")
+    if not program and about.get("command", "").startswith("talosctl logs"):
+        program = about.get("program", "")
+    subject = machine or about.get("pod", "")
+    return Origin(subject, subject, machine, _PROGRAMS.get(program, program))
+
+
+def section_origin(marker: Mapping[str, str], names: Names) -> Origin:
+    """Return the origin of a container's log in a cluster dump."""
+    pod, container = marker["pod"], marker["container"]
+    subject = (marker["namespace"] == "kube-system" and names.static_pod_node(pod)) or pod
+    # Each container is its own stream of timestamps; otherwise time would run backwards at every marker.
+    return Origin(subject, names.pod_nodes.get(pod, subject), f"{container}/{subject}", container)

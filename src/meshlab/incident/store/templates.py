@@ -1,0 +1,149 @@
+"""Message templates: log lines grouped by their text with the variable parts masked.
+
+Masking never merges messages that differ in a word. Clustering by similarity (Drain) does, and so hides a new reason
+at the end of a familiar error.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+import re
+from array import array
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+from meshlab.incident.parse.names import program_of
+from meshlab.incident.parse.parsers.fallback import guess_level
+from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.records import OBJECT, SECTION, again
+from meshlab.incident.store.events import SourceFiles
+from meshlab.incident.store.lines import SEVERITY, shorten
+from meshlab.incident.store.store import joined
+
+if TYPE_CHECKING:
+    import numpy as np
+
+MAX_TEXT = 600
+_MAX_CACHED = 100_000
+_VARIABLE = re.compile(
+    r"\{'name': '[^']*'(?:, 'namespace': '[^']*')?\}"  # an object reference
+    r"|(?<![\w./@%+~?&-])(?!x509\b|[iI]/[oO]\b|input/output)"
+    r"(?:[a-zA-Z_.@%+~?&-]*+[\d/][\w./@%+~?&=-]*+"  # a word with a digit or a slash
+    r"|(?:[a-z]++-)+[bcdfghjklmnpqrstvwxz]{5}\b"  # a generated pod name without a digit
+    r"|[a-f]{2}(?=:[\da-f]{2}\b)|(?<=:)[a-f]{2}\b)"  # a byte of a MAC address
+)
+_REPEATED = re.compile(r"<\*>(?:[\s,:;]++<\*>)+")
+_ZEROS = bytes.maketrans(b"123456789abcdef", b"0" * 15)
+"""Messages that differ only in hexadecimal digits are masked once."""
+_STORED = ("file", "line", "offset", "length", "program", "level", "kind", "text", "reader")
+
+
+@dataclass(frozen=True, eq=False)
+class Template:
+    """The lines of one file, program and node that share a template.
+
+    Parameters
+    ----------
+    id
+        Digest of `text`, and so the same across files and nodes.
+    text, example
+        The message with ``<*>`` for its variable parts, and the first message itself.
+    level
+        As logged, or else guessed from the words.
+    component
+        The node that wrote the lines if it is known, or else what they are about.
+    times, lines
+        Unix seconds and line numbers. A line without a timestamp has that of the line before it, or NaN.
+    """
+
+    id: str
+    text: str
+    level: str
+    program: str
+    file: str
+    component: str
+    times: np.ndarray
+    lines: np.ndarray
+    kind: str = ""
+    example: str = ""
+
+
+def template_of(message: str) -> str:
+    """Mask the numbers, addresses, paths and generated names in a message.
+
+    Examples
+    --------
+    >>> template_of("pod web-5d9c: dial tcp 10.0.0.7:2379: i/o timeout")
+    'pod <*>: dial tcp <*>: i/o timeout'
+    """
+    masked = _REPEATED.sub("<*>", _VARIABLE.sub("<*>", shorten(message, 10 * MAX_TEXT)))
+    return shorten(" ".join(masked.split()), MAX_TEXT)
+
+
+def templates(folder: Path) -> list[Template]:
+    """Return the templates of an evidence store in order of first appearance.
+
+    They cover parsed and unparsed lines above debug level, and the warnings and errors in Kubernetes objects and
+    Talos resources. An event that is in several logs of a machine is counted once.
+    """
+    import numpy as np
+
+    readers = {reader.name: reader for reader in READERS}
+    groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
+    cache: dict[bytes, str] = {}
+    with SourceFiles(folder) as sources:
+        for file, line, offset, length, program, level, kind, text, reader, node, time in _lines(folder):
+            data = sources.record(file, offset, length) if reader else text.encode()
+            shape = data.translate(_ZEROS)
+            if (masked := cache.get(shape)) is None:
+                if len(cache) >= _MAX_CACHED:
+                    cache.clear()
+                text = again(readers[reader], data, line).text if reader else text
+                masked = cache[shape] = template_of(text)
+            key = masked, level, program, file, node, kind
+            if (group := groups.get(key)) is None:
+                text = text or (again(readers[reader], data, line).text if reader else "")
+                group = groups[key] = shorten(text, MAX_TEXT), array("d"), array("q")
+            group[1].append(time)
+            group[2].append(line)
+    return [
+        Template(
+            hashlib.sha256(masked.encode()).hexdigest()[:12],
+            masked,
+            level or guess_level(example) or "info",
+            program or program_of(file),
+            file,
+            node,
+            np.asarray(times),
+            np.asarray(lines),
+            kind,
+            example,
+        )
+        for (masked, level, program, file, node, kind), (example, times, lines) in groups.items()
+    ]
+
+
+def _lines(folder: Path) -> Iterator[tuple[Any, ...]]:
+    """Yield the stored columns, the node and the time of each record that belongs to a template."""
+    file, previous = "", math.nan
+    for batch in joined(folder, (*_STORED, "form", "took")):
+        values = {name: batch[name].to_numpy(zero_copy_only=False).tolist() for name in batch.schema.names}
+        stored = zip(*(values[name] for name in _STORED), strict=True)
+        others = (
+            values[name] for name in ("form", "earliest", "latest", "took", "node", "component", "duplicate")
+        )
+        for row, form, earliest, latest, took, node, component, duplicate in zip(
+            stored, *others, strict=True
+        ):
+            time, level, kind = (earliest + latest) / 2 + took, row[5], row[6]
+            if row[0] != file or form in (OBJECT, SECTION):
+                file, previous = row[0], math.nan
+            if math.isfinite(time):
+                previous = time
+            if duplicate or form == SECTION or (level == "debug" and not kind):
+                continue
+            if form != OBJECT or (level in SEVERITY and kind != "state"):
+                yield *row, node or component, previous
