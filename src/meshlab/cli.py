@@ -22,7 +22,7 @@ from meshlab.commands.bringup import credentials as secrets
 from meshlab.commands.bringup import export, holding, journals, media
 from meshlab.commands.bringup import plans as bringup
 from meshlab.commands.bringup import status as standing
-from meshlab.commands.capacity import availability, explore, planning, report, site
+from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
 from meshlab.commands.failures import meant_for_a_person
 from meshlab.commands.helptext import Command, Group
 from meshlab.commands.incidents import advising, watching
@@ -53,8 +53,8 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
     "Capacity": {
         "availability": availability.availability,
         "latency": planning.latency,
-        "capacity": planning.capacity,
-        "cost": planning.cost,
+        "capacity": forecast.capacity,
+        "cost": cost.cost,
         "explore": explore.explore,
         "report": report.report,
         "site": site.site,

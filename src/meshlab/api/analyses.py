@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from meshlab.api.result import Result, Table
     from meshlab.model import Component, Topology
     from meshlab.parameters import Parameters
+    from meshlab.planning.inputs import TableSource, UsageSource
     from meshlab.simulate import Scenario
 
 
@@ -246,23 +247,71 @@ class Analyses(Design):
         state = self.fail(*down)
         return advice(self._valid, state.down, state.stopped, state.notes)
 
+    def with_inputs(
+        self,
+        *,
+        prices: TableSource | None = None,
+        growth: TableSource | None = None,
+        requirements: TableSource | None = None,
+        usage: UsageSource | None = None,
+        prometheus: str | None = None,
+        history: Duration = "30d",
+    ) -> Self:
+        """Return the cluster with your tables and measurements, for `capacity`, `cost`, `explore` and `report`.
+
+        They override the tables in and beside the spec. Edits keep them; `save` does not write them.
+
+        Parameters
+        ----------
+        prices, growth, requirements
+            A CSV file, a DataFrame or a list of dicts.
+        usage
+            Prometheus range results (JSON), Grafana or plain CSV files, or DataFrames.
+        prometheus, history
+            The URL of a Prometheus server, and the period to read from it.
+
+        Raises
+        ------
+        InputError
+            A cell is invalid, or no series matches the spec.
+        LiveError
+            Prometheus cannot be queried.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.reference().with_inputs(prices=[{"item": "omni", "price": "1200 USD/year"}])
+        >>> round(cluster.cost(samples=200).to_frame().loc["Omni subscription", "usd_per_month"])
+        100
+        """
+        from meshlab.planning.inputs import with_inputs
+
+        past = arguments.seconds("history", history)
+        given = with_inputs(self, prices=prices, growth=growth, requirements=requirements)
+        return with_inputs(given, usage=usage, prometheus=prometheus, history=past)
+
     def capacity(
         self,
         *,
         horizon: Duration = "24mo",
-        growth: float = 1.0,
+        growth: float | TableSource = 1.0,
+        usage: UsageSource | None = None,
+        prometheus: str | None = None,
+        requirements: TableSource | None = None,
         on: date | str | None = None,
         samples: int = 20_000,
         seed: int = 0,
     ) -> Capacity:
-        """Check that the workloads fit, and forecast in how many days each resource runs out.
+        """Forecast when the cluster stops surviving the loss of a node or zone, and when each resource runs out.
 
         Parameters
         ----------
         horizon
             How long the cluster has to last.
         growth
-            Factor applied to the bundled growth rates.
+            A factor applied to all growth rates, or your growth table.
+        usage, prometheus, requirements
+            Measurements and minimum requirements; see `with_inputs`.
         on
             The date to start from; by default today.
         samples, seed
@@ -271,7 +320,9 @@ class Analyses(Design):
         Raises
         ------
         InputError
-            An argument is invalid.
+            An argument or a table is invalid.
+        LiveError
+            Prometheus cannot be queried.
 
         Examples
         --------
@@ -279,23 +330,42 @@ class Analyses(Design):
         >>> meshlab.reference().update("worker-1", memory="64GiB").capacity(samples=200).fits
         False
         """
+        from numbers import Real
+
         from meshlab.api.analysis.capacity import Capacity
+        from meshlab.planning.inputs import with_inputs
 
-        ahead, growth = arguments.seconds("horizon", horizon), arguments.number("growth", growth)
-        return Capacity(self._valid, ahead, growth, arguments.day(on), **arguments.sampling(samples, seed))
+        ahead, day = arguments.seconds("horizon", horizon), arguments.day(on)
+        table: Any = None if isinstance(growth, Real) else growth
+        factor = arguments.number("growth", growth) if table is None else 1.0
+        design = with_inputs(self._valid, growth=table, requirements=requirements)
+        design = with_inputs(design, usage=usage, prometheus=prometheus, day=day if on else None)
+        return Capacity(design, ahead, factor, day, **arguments.sampling(samples, seed))
 
-    def cost(self, *, samples: int = 20_000, seed: int = 0) -> Cost:
-        """Estimate the monthly bill in USD from the bundled price list. An unknown price is NaN.
+    def cost(
+        self,
+        *,
+        prices: TableSource | None = None,
+        live_prices: bool = True,
+        samples: int = 20_000,
+        seed: int = 0,
+    ) -> Cost:
+        """Estimate the monthly bill in USD. An unknown price is NaN.
 
         Parameters
         ----------
+        prices
+            Your prices, which override all others; see `with_inputs`.
+        live_prices
+            Whether a cluster that is bound to AWS uses the Pricing API. If that fails, a note says so and the
+            bundled prices apply.
         samples, seed
             Number of Monte Carlo samples, and the random seed.
 
         Raises
         ------
         InputError
-            An argument is invalid.
+            An argument or a table is invalid.
 
         Examples
         --------
@@ -304,8 +374,14 @@ class Analyses(Design):
         True
         """
         from meshlab.api.analysis.capacity import Cost
+        from meshlab.planning.inputs import with_inputs
 
-        return Cost(self._valid, **arguments.sampling(samples, seed))
+        design, aws = with_inputs(self._valid, prices=prices), None
+        if live_prices and (binding := getattr(self, "binding", None)):
+            from meshlab.live.aws.prices import pricing_session
+
+            aws = pricing_session(binding.target)
+        return Cost(design, aws=aws, required=False, **arguments.sampling(samples, seed))
 
     def explore(
         self,

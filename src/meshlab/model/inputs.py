@@ -44,7 +44,8 @@ class Measurement:
 
     `part` names a volume or mount point, and `claim` a PersistentVolumeClaim. A workload's CPU and memory are totals
     over its pods, except for `peak`: the highest value of one pod in the last week. `limit` is the last measured
-    capacity (0: not measured). `times` and `values` are the history, thinned for plotting.
+    capacity (0: not measured), and `stated_limit` that of the spec when the series was read.
+    `times` and `values` are the history, thinned for plotting.
     """
 
     subject: str
@@ -54,6 +55,8 @@ class Measurement:
     trend: Trend
     peak: float
     limit: float
+    stated_limit: float
+    in_spec: bool
     source: str
     times: tuple[float, ...] = field(default=(), repr=False, compare=False)
     values: tuple[float, ...] = field(default=(), repr=False, compare=False)

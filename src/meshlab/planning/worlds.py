@@ -72,6 +72,15 @@ class Worlds:
             self._summed[asked] = sum(more, start=first)
         return self._summed[asked]
 
+    def daily(self, kind: Kind, quantity: str, base: float) -> NDArray[np.float64]:
+        """Return samples of the absolute growth per day; relative rates apply to `base`."""
+        import numpy as np
+
+        rates = (
+            self._draw(k) * (base if row.unit == RELATIVE else 1) for k, row in self.rows(kind, quantity)
+        )
+        return sum(rates, start=np.zeros(self.count))
+
     def _today(self, kind: Kind, key: Key, row: Row) -> NDArray[np.float64]:
         """A size with what its part has grown since; any other quantity as it is."""
         days = (self.day - row.day).days if row.day else 0

@@ -3,29 +3,44 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from dataclasses import asdict
 from datetime import date
+from functools import cached_property
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
-from meshlab.api.result import Result, frame_of, plotted
+from meshlab.api.result import Result, frame_of, listed, plotted
 from meshlab.model import Topology
-from meshlab.planning.capacity import fits, recoveries, room
-from meshlab.planning.cost import borrowed, monthly_cost
+from meshlab.model.errors import LiveError
+from meshlab.model.scheduling import n_plus_one
+from meshlab.model.topology import UnknownComponent
+from meshlab.planning.capacity import fits, nodes, recoveries, room
+from meshlab.planning.capacity.forecast import each_prospect
+from meshlab.planning.capacity.projection import Headroom, n_plus_one_date, projected
+from meshlab.planning.cost import monthly_cost
+from meshlab.planning.cost.borrowed import bill_notes
+from meshlab.planning.inputs import input_notes
 from meshlab.planning.report import words
-from meshlab.planning.report.dates import runouts
+from meshlab.planning.report.dates import Runout
 from meshlab.planning.report.words import DAYS, MOST_YEARS, years
+from meshlab.planning.usage.limits import ETCD_QUOTA
+from meshlab.planning.usage.summary import NEARLY_FULL, usage_notes, usage_rows, usage_warnings
+from meshlab.planning.whatif.growth import grown_from, sooner
 
 if TYPE_CHECKING:
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
 
+    from meshlab.live.aws.session import AwsSession
+    from meshlab.model.scheduling.redundancy import Loss
+    from meshlab.planning.tables import Row
     from meshlab.views.panels.whatif import WhatIfPanel
 
 
 class Capacity(Result):
-    """Whether the workloads fit, and when each resource runs out. Returned by `Cluster.capacity`."""
+    """Until when N+1 holds, whether the workloads fit, and when each resource runs out. Returned by `Cluster.capacity`."""
 
     def __init__(
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int
@@ -33,8 +48,26 @@ class Capacity(Result):
         self._topology, self._horizon, self._growth = topology, horizon, growth
         self._samples, self._seed = samples, seed
         self._fits = fits(topology, day)
-        self._runouts = runouts(topology, horizon=horizon, growth=growth, samples=samples, seed=seed, day=day)
-        self._room = room(self._fits, (one.resource for one in self._runouts))
+        self._day, self._usage = day, usage_rows(topology)
+        found = [
+            Runout(
+                grown_from(one, horizon=horizon, growth=growth),
+                *(sooner(days, growth) for days in one.quantiles(0.1, 0.5, 0.9)),
+            )
+            for one in each_prospect(topology, samples, seed, day)
+        ]
+        self._resources = [one.resource for one in found]
+        self._runouts = sorted(found, key=lambda one: (one.p50, one.resource.subject, one.resource.resource))
+        self._room = room(self._fits, self._resources)
+
+    @cached_property
+    def headroom(self) -> Headroom:
+        """The date on which the cluster stops surviving the loss of a node, host or zone."""
+        return n_plus_one_date(self._topology, horizon=self._horizon, day=self._day, growth=self._growth)
+
+    @cached_property
+    def _losses(self) -> tuple[Loss, ...]:
+        return n_plus_one(projected(self._topology, self._day, day=self._day))
 
     @property
     def fits(self) -> bool | None:
@@ -44,8 +77,8 @@ class Capacity(Result):
     @property
     def title(self) -> str:
         if self._room.short:
-            return f"Does not fit: {self._room.short[0]}"
-        today = (
+            return f"Does not fit: {self._room.short[0]}. {self.headroom.summary}"
+        today = f"{self.headroom.summary}. " + (
             "Everything in the spec fits today"
             if self.fits
             else "Fit is unknown: some sizes are not specified"
@@ -61,10 +94,83 @@ class Capacity(Result):
         return (
             *(f"Does not fit: {text}" for text in self._room.short[1:]),
             *(f"Unknown: {text}" for text in self._room.unknown),
+            *(f"Warning: {text}" for text in self._warnings()),
+            *self._notes(),
             *(f"Below the recommendation: {text}" for text in self._room.scarce),
-            "Usage and growth come from the bundled tables, not from measurements of this cluster. "
             f"Resources that last over {MOST_YEARS:.0f} years are only in .to_frame().",
         )
+
+    def _warnings(self) -> list[str]:
+        full = {g.name: g.database_size / (g.quota or ETCD_QUOTA) for g in self._topology.raft_groups}
+        quotas = [
+            f"{name} is at {share:.0%} of its quota" for name, share in full.items() if share > NEARLY_FULL
+        ]
+        return [*quotas, *usage_warnings(self._usage)]
+
+    def _notes(self) -> list[str]:
+        notes = [self.headroom.nodes.summary] if self.headroom.nodes else []
+        notes += [*input_notes(self._topology), *usage_notes(self._usage, self._day, self._horizon / 86_400)]
+        if "measured on nodes" in self.headroom.basis:
+            notes.append("requests are assumed to grow at the rate measured on the nodes")
+        if self.headroom.basis and self.headroom.without_growth:
+            notes.append(
+                f"no CPU or memory growth data, held constant: {listed(self.headroom.without_growth)}"
+            )
+        if not self._usage:
+            notes.append(
+                "growth comes from tables, not from measurements of this cluster; see the usage and prometheus options"
+            )
+        return notes
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the JSON document of ``meshlab capacity``."""
+        at_risk = self.headroom.date or self.headroom.quorum_lost
+        recovery = recoveries(self._topology, samples=self._samples, seed=self._seed)
+        return {
+            "day": self._day.isoformat(),
+            "horizon_s": self._horizon,
+            "worlds": self._samples,
+            "seed": self._seed,
+            "headroom": self.headroom.to_dict(),
+            "verdict": self._room.verdict,
+            "does_not_fit": [asdict(fit) for fit in self._fits if not fit.fits],
+            "shortages": list(self._room.short),
+            "not_known": list(self._room.unknown),
+            "to_look_at": [
+                *([self.headroom.summary] if at_risk else []),
+                *self._warnings(),
+                *self._room.scarce,
+            ],
+            "notes": self._notes(),
+            "n_plus_one": [loss.to_dict() for loss in self._losses],
+            "usage": [row.to_dict() for row in self._usage],
+            "needs": [node.to_dict() for node in nodes(self._topology, self._day)],
+            "resources": [resource.to_dict() for resource in self._resources],
+            "recoveries": [one.to_dict() for one in recovery],
+        }
+
+    def n_plus_one(self) -> pd.DataFrame:
+        """Return, for the loss of each node, host and zone today, how many pods move or stay Pending, and why."""
+        rows = (
+            (
+                x.domain,
+                x.name,
+                x.survives,
+                x.moved,
+                *(sum(p.pods for p in pods) for pods in (x.pending, x.pinned)),
+                x.reason,
+            )
+            for x in self._losses
+        )
+        counts = dict.fromkeys(("moved_pods", "pending_pods", "pinned_pods"), int)
+        return frame_of(rows, {"domain": str, "lost": str, "survives": "boolean", **counts, "detail": str}, 2)
+
+    def usage(self) -> pd.DataFrame:
+        """Return requests beside the last week's measured peak (both per pod for a workload), in ``unit``."""
+        numeric = dict.fromkeys(("requested", "peak", "limit", "growth_per_day", "history_days"), float)
+        columns = {"component": str, "resource": str, "unit": str, **numeric, "pattern": str}
+        rows = (row.to_dict() for row in self._usage)
+        return frame_of(([row[name] for name in columns] for row in rows), columns, 2)
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per growing resource, soonest first. ``used`` and ``limit`` are in ``unit``."""
@@ -107,10 +213,19 @@ class Capacity(Result):
             rows, {"workload": str, "after": str, "p50_s": float, "p95_s": float, "method": str}, 2
         )
 
-    def plot(self, ax: Axes | None = None) -> Figure | Axes:
-        """Draw when each resource runs out, on `ax` or on a new figure."""
-        from meshlab.views.plots.plan_figures import plot_runouts
+    def plot(self, ax: Axes | None = None, *, component: str | None = None) -> Figure | Axes:
+        """Draw measured history, forecast interval and limit, optionally of one `component`.
 
+        Without measurements, draw when each resource runs out.
+        """
+        from meshlab.views.plots.plan_figures import plot_runouts
+        from meshlab.views.plots.usage import plot_usage
+
+        if rows := [row for row in self._usage if component in (None, row.measurement.subject)]:
+            return plotted(plot_usage(rows, self._horizon, self._growth, ax), ax)
+        if component is not None:
+            known = dict.fromkeys(row.measurement.subject for row in self._usage)
+            raise UnknownComponent(str(component), known, "measured component")
         return plotted(plot_runouts(self._runouts, self._horizon, ax), ax)
 
     def widget(self, folder: str | Path = ".") -> WhatIfPanel:
@@ -123,12 +238,50 @@ class Capacity(Result):
         return panel
 
 
+def _live_prices(
+    topology: Topology, aws: AwsSession, required: bool
+) -> tuple[dict[str, Row], tuple[str, ...]]:
+    from meshlab.live.aws.prices import design_prices
+
+    try:
+        return design_prices(aws, topology)
+    except LiveError as error:
+        if required:
+            raise
+        return {}, (f"bundled prices are used because the AWS Pricing API failed: {error}",)
+    finally:
+        aws.close()
+
+
 class Cost(Result):
     """The monthly bill, item by item. Returned by `Cluster.cost`."""
 
-    def __init__(self, topology: Topology, *, samples: int, seed: int) -> None:
-        self._topology = topology
-        *self._items, self._total = monthly_cost(topology, samples=samples, seed=seed)
+    def __init__(
+        self,
+        topology: Topology,
+        *,
+        samples: int,
+        seed: int,
+        aws: AwsSession | None = None,
+        required: bool = True,
+    ) -> None:
+        live, notes = _live_prices(topology, aws, required) if aws else ({}, ())
+        *self._items, self._total = monthly_cost(topology, samples=samples, seed=seed, live_prices=live)
+        self._notes = (*notes, *bill_notes(topology, live))
+        self._samples, self._seed = samples, seed
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the JSON document of ``meshlab cost``."""
+        return {
+            "currency": "USD",
+            "worlds": self._samples,
+            "seed": self._seed,
+            "items": [item.to_dict() for item in self._items],
+            "total": asdict(self._total.monthly),
+            "total_is_at_least": bool(self._total.missing),
+            "not_in_it": list(self._total.missing),
+            "notes": list(self._notes),
+        }
 
     @property
     def total_usd_per_month(self) -> float:
@@ -137,12 +290,14 @@ class Cost(Result):
 
     @property
     def title(self) -> str:
+        if all(item.missing for item in self._items):
+            return "The cost is unknown: nothing in the spec has a price"
         total, bound = self._total.monthly, "At least " if self._total.missing else ""
         return f"{bound}{total.mid:,.0f} USD per month (90 % interval: {total.low:,.0f} to {total.high:,.0f})"
 
     @property
     def notes(self) -> Sequence[str]:
-        return (*(f"Excludes {text}" for text in self._total.missing), *borrowed(self._topology))
+        return (*(f"Excludes {text}" for text in self._total.missing), *self._notes)
 
     def to_frame(self) -> pd.DataFrame:
         """Return the median and the 90 % interval of each item in USD per month; NaN without a price."""

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Any
 
 from meshlab.live.aws.session import AwsSession
+from meshlab.live.target import Target
 from meshlab.model.errors import LiveError
 from meshlab.model.topology import Topology
 from meshlab.planning.cost.line import EBS, paid_at, region_of
@@ -19,6 +21,12 @@ PRICING_REGION = "us-east-1"
 
 class NoPrice(LiveError):
     """The Pricing API has no single price for an item."""
+
+
+def pricing_session(target: Target) -> AwsSession | None:
+    """Return a session for the Pricing API, or None if the target has no real AWS account."""
+    has_aws = "aws" in target.clients.systems if target.clients is not None else target.real
+    return AwsSession.to(replace(target, region=PRICING_REGION), attempts=2) if has_aws else None
 
 
 def design_prices(session: AwsSession, topology: Topology) -> tuple[dict[str, Row], tuple[str, ...]]:

@@ -4,13 +4,17 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.model import Disk, Machine, Topology
+from meshlab.model import Disk, Machine, RaftGroup, Topology, Workload
+from meshlab.model.inputs import Measurement
+from meshlab.model.review.interface import stated
 from meshlab.planning.capacity.fits import data_disk, disk_of_data
 from meshlab.planning.capacity.needs import ETCD, Needs
 from meshlab.planning.clients import Kind, kind_of
 from meshlab.planning.tables import traffic
+from meshlab.planning.usage.limits import ETCD_QUOTA, component_of, limit_of, measurements, resource_name
+from meshlab.planning.usage.sampling import line_at, sampled
 from meshlab.planning.worlds import Worlds
 
 if TYPE_CHECKING:
@@ -22,8 +26,13 @@ if TYPE_CHECKING:
     Samples = NDArray[np.float64]
 
 DAY = 86_400.0
-ETCD_QUOTA = 2_147_483_648.0
-"""Bytes; etcd's default --quota-backend-bytes."""
+_NOSPACE = "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it"
+_VOLUME_FULL = "writes to the volume fail"
+_NODE_FULL = {
+    "cores": "pods compete for CPU",
+    "memory": "pods are evicted or OOM-killed",
+    "storage": "writes fail; on the system disk, evictions start at 90 %",
+}
 WIREGUARD_RATE = 3e9
 """Bits per second of one kernel WireGuard tunnel on one core (estimate; range 1.5 to 5 Gbit/s)."""
 
@@ -45,6 +54,23 @@ class Claim:
     users: tuple[str, ...]
     source: str
     growth_sources: tuple[str, ...]
+    measured: bool = False
+
+
+class _Use(NamedTuple):
+    """Samples of an amount and its daily growth, with their sources."""
+
+    used: Samples
+    daily: Samples
+    source: str
+    growth_sources: tuple[str, ...]
+    measured: bool = False
+
+    def claim(
+        self, subject: str, resource: str, limit: float, consequence: str, users: Sequence[str] = ()
+    ) -> Claim:
+        unit, who = "cores" if resource == "cores" else "B", tuple(users) or (subject,)
+        return Claim(subject, resource, unit, self.used, self.daily, limit, consequence, who, *self[2:])
 
 
 @dataclass(frozen=True)
@@ -63,14 +89,21 @@ def claims(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]:
     sent
         What the control plane itself sends, in as many worlds of the same seed.
     """
-    needs = Needs(topology, worlds.day)
-    runs = {w.name: Runs(w.name, kind_of(w, topology)) for w in topology.workloads}
+    from meshlab.model.scheduling import place
+
+    needs, placement = Needs(topology, worlds.day), place(topology)
+    runs = {w.name: Runs(w.name, kind_of(w, topology)) for w in topology.all_workloads}
+    measured: dict[tuple[str, str], list[Measurement]] = {}
+    for found in measurements(topology):
+        measured.setdefault((found.subject, found.resource), []).append(found)
+        yield from _measured(topology, found, worlds)
     for machine in topology.machines:
-        here = [w for w in topology.workloads if machine.name in w.machines[: w.replicas] and not w.group]
-        loads = [runs[w.name] for w in here]
-        grown = [w for w in loads if worlds.knows(w.kind, "size")]
-        if grown and machine.disks:
-            yield _disk(machine, grown, worlds)
+        pods = [
+            topology.workload(name) for name, n in placement.pods_on(machine.name).items() for _ in range(n)
+        ]
+        loads = [runs[w.name] for w in pods if not w.group]
+        local = [runs[w.name] for w in pods if not w.group and w.volume == "local"]
+        yield from _disk(machine, local, worlds, measured)
         worn = [w for w in loads if worlds.knows(w.kind, "writes")]
         disk = disk_of_data(machine)
         if worn and disk is not None and disk.endurance:
@@ -78,25 +111,87 @@ def claims(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]:
         busy = [w for w in loads if worlds.knows(w.kind, "traffic")]
         if busy and machine.network_rate:
             yield _traffic(machine.name, "network", machine.network_rate, busy, worlds)
-        yield from _taken(topology, machine, worlds, runs, needs)
+        for resource in ("cores", "memory"):
+            if not any(found.trend.fitted for found in measured.get((machine.name, resource), ())):
+                growing = [
+                    w for w in pods if not any(m.trend.fitted for m in measured.get((w.name, resource), ()))
+                ]
+                yield from _requests(
+                    machine, resource, pods, {w.name: runs[w.name] for w in growing}, worlds, needs
+                )
     yield from _uplinks(topology, worlds, runs)
     yield from _tunnels(topology, worlds, sent)
-    yield from _databases(topology, worlds, runs)
+    for claim in _databases(topology, worlds, runs):
+        if not any(found.part in ("", "data") for found in measured.get((claim.subject, "storage"), ())):
+            yield claim
 
 
-def _disk(machine: Machine, loads: Sequence[Runs], worlds: Worlds) -> Claim:
-    return Claim(
-        machine.name,
-        "disk space",
-        "B",
-        _sum(worlds, loads, "size"),
-        _sum(worlds, loads, "growth"),
-        data_disk(machine),
-        "the chain node stops and must be resynced on a larger disk",
-        tuple(w.name for w in loads),
-        "; ".join(worlds.source(w.kind, "size") for w in loads),
-        _sources(worlds, loads, "growth"),
-    )
+def _use(kind: Kind, worlds: Worlds, found: Measurement | None = None) -> _Use | None:
+    """Return a measured or tabulated data size and its growth.
+
+    A history that is too short is only extended with a growth rate that the user has stated.
+    """
+    import numpy as np
+
+    if found and found.trend.fitted:
+        return _Use(*sampled(found, worlds), found.source, (found.source,), measured=True)
+    rows, sources = worlds.rows(kind, "growth"), worlds.sources(kind, "growth")
+    if found:
+        if found.resource != "storage" or not any(row.origin for _, row in rows):
+            return None
+        level = found.trend.level
+        return _Use(np.full(worlds.count, level), worlds.daily(kind, "growth", level), found.source, sources)
+    if not worlds.knows(kind, "size"):
+        return None
+    daily = worlds(kind, "growth") if rows else np.zeros(worlds.count)
+    return _Use(worlds(kind, "size"), daily, worlds.source(kind, "size"), sources)
+
+
+def _measured(topology: Topology, found: Measurement, worlds: Worlds) -> Iterator[Claim]:
+    limit, component = limit_of(topology, found), component_of(topology, found.subject)
+    use = _use(Kind(found.subject), worlds, found) if limit else None
+    if use is None:
+        return
+    if line_at(found.trend, worlds.day)[0] <= limit:  # a wide interval is not a present shortage
+        use = use._replace(used=use.used.clip(max=limit))
+    effect = _NOSPACE if isinstance(component, RaftGroup) else _VOLUME_FULL
+    effect = _NODE_FULL[found.resource] if isinstance(component, Machine) else effect
+    yield use.claim(found.subject, resource_name(topology, found), limit, effect)
+
+
+def _disk(
+    machine: Machine,
+    loads: Sequence[Runs],
+    worlds: Worlds,
+    measured: Mapping[tuple[str, str], list[Measurement]],
+) -> Iterator[Claim]:
+    """Yield the data disk unless it is measured: from the machine's own rows, or as the sum of its local volumes."""
+    disk = disk_of_data(machine)
+    if disk is None or not disk.size or not stated(machine, "disks"):
+        return
+    if any(disk.system or m.part not in ("/", "/var") for m in measured.get((machine.name, "storage"), ())):
+        return
+    uses = []
+    for load in loads:
+        largest = max(measured.get((load.name, "storage"), ()), key=lambda m: m.trend.level, default=None)
+        if use := _use(load.kind, worlds, largest):
+            uses.append((load.name, use))
+    if own := _use(Kind(machine.name, user_rows_only=True), worlds):
+        uses = [(machine.name, own)]
+    if uses:
+        first, *rest = parts = [use for _, use in uses]
+        total = _Use(
+            sum((use.used for use in rest), start=first.used),
+            sum((use.daily for use in rest), start=first.daily),
+            "; ".join(use.source for use in parts),
+            tuple(dict.fromkeys(text for use in parts for text in use.growth_sources)),
+            all(use.measured for use in parts),
+        )
+        chain = any(load.kind.role for load in loads)
+        effect = (
+            "the chain node stops and must be resynced on a larger disk" if chain else _NODE_FULL["storage"]
+        )
+        yield total.claim(machine.name, "disk space", data_disk(machine), effect, list(dict(uses)))
 
 
 def _endurance(machine: Machine, disk: Disk, loads: Sequence[Runs], worlds: Worlds) -> Claim:
@@ -116,41 +211,36 @@ def _endurance(machine: Machine, disk: Disk, loads: Sequence[Runs], worlds: Worl
     )
 
 
-def _taken(
-    topology: Topology, machine: Machine, worlds: Worlds, runs: Mapping[str, Runs], needs: Needs
+def _requests(
+    machine: Machine,
+    resource: str,
+    pods: Sequence[Workload],
+    runs: Mapping[str, Runs],
+    worlds: Worlds,
+    needs: Needs,
 ) -> Iterator[Claim]:
-    """Cores and memory: what is asked for or needed, and the share by which that has to grow with the chains."""
+    """Yield the CPU or memory that a machine's pods request or need, if a table has growth for any of `runs`."""
     import numpy as np
 
-    here = [w for w in topology.workloads if machine.name in w.machines[: w.replicas]]
-    for resource, quantity, consequence in (
-        ("cores", "cores-growth", "the chain node falls behind"),
-        ("memory", "memory-growth", "the chain node is OOM-killed and must catch up"),
-    ):
-        limit = float(getattr(machine, resource))
-        taken = {w.name: needs.of(w, resource) for w in here}
-        grown = [runs[w.name] for w in here if not w.group and worlds.knows(runs[w.name].kind, quantity)]
-        grown = [one for one in grown if taken[one.name].takes]
-        if not grown or not limit:
-            continue
-        used = needs.system(machine, resource).takes + sum(one.takes for one in taken.values())
-        daily = np.zeros(worlds.count)
-        for one in grown:
-            daily = daily + worlds(one.kind, quantity) * taken[one.name].takes
-        needed = [text for one in taken.values() if one.least > one.asked for text in one.sources]
-        growing = [worlds.source(one.kind, quantity) for one in grown]
-        yield Claim(
-            machine.name,
-            resource,
-            "B" if resource == "memory" else "cores",
-            np.full(worlds.count, used),
-            daily,
-            limit,
-            consequence,
-            tuple(w.name for w in here),
-            "; ".join(dict.fromkeys([*needed, *growing])),
-            _sources(worlds, grown, quantity),
-        )
+    quantity, limit = f"{resource}-growth", float(getattr(machine, resource))
+    grown = [runs[w.name] for w in pods if w.name in runs and worlds.knows(runs[w.name].kind, quantity)]
+    if not grown or not limit or not stated(machine, resource):
+        return
+    taken = {w.name: needs.of(w, resource) for w in pods}
+    used = needs.system(machine, resource).takes + sum(taken[w.name].takes for w in pods)
+    rates = (worlds.daily(one.kind, quantity, taken[one.name].takes) for one in grown)
+    needed = [text for one in taken.values() if one.least > one.asked for text in one.sources]
+    sources = _sources(worlds, grown, quantity)
+    chain = {
+        "cores": "the chain node falls behind",
+        "memory": "the chain node is OOM-killed and must catch up",
+    }
+    is_chain = any(w.role and not w.group for w in pods)
+    effect = chain[resource] if is_chain else "pods move to another node or stay Pending"
+    daily, source = sum(rates, start=np.zeros(worlds.count)), "; ".join(dict.fromkeys([*needed, *sources]))
+    yield _Use(np.full(worlds.count, used), daily, source, sources).claim(
+        machine.name, resource, limit, effect, list(taken)
+    )
 
 
 def _traffic(subject: str, what: str, limit: float, loads: Sequence[Runs], worlds: Worlds) -> Claim:
@@ -167,7 +257,7 @@ def _traffic(subject: str, what: str, limit: float, loads: Sequence[Runs], world
         _sum(worlds, loads, "traffic"),
         daily,
         limit,
-        "the chain nodes fall behind",
+        "the chain nodes fall behind" if any(w.kind.role for w in loads) else "the link is saturated",
         tuple(dict.fromkeys(w.name for w in loads)),
         "; ".join(worlds.source(w.kind, "traffic") for w in loads),
         # What is added in a year is a share of the traffic: both are in the date.
@@ -222,36 +312,23 @@ def _tunnels(topology: Topology, worlds: Worlds, sent: Draws) -> Iterator[Claim]
 
 
 def _databases(topology: Topology, worlds: Worlds, runs: Mapping[str, Runs]) -> Iterator[Claim]:
+    import numpy as np
+
     for group in topology.raft_groups:
-        if group.engine == "etcd" and worlds.knows(ETCD, "size"):
-            yield Claim(
-                group.name,
-                "database quota",
-                "B",
-                worlds(ETCD, "size"),
-                worlds(ETCD, "growth"),
-                group.quota or ETCD_QUOTA,
-                "etcd raises NOSPACE and allows only reads and deletes until you compact, defragment and disarm it",
-                (group.name,),
-                f"{worlds.source(ETCD, 'size')}; "
-                + ("configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"),
-                worlds.sources(ETCD, "growth"),
-            )
-    for workload in topology.workloads:
-        name = runs[workload.name].kind
-        if workload.group and workload.storage and worlds.knows(name, "size"):
-            yield Claim(
-                workload.name,
-                "volume",
-                "B",
-                worlds(name, "size"),
-                worlds(name, "growth"),
-                workload.storage,
-                "writes fail because Raft cannot append to its log",
-                (workload.name,),
-                worlds.source(name, "size"),
-                worlds.sources(name, "growth"),
-            )
+        if group.engine == "etcd" and (use := _use(ETCD, worlds)):
+            if size := group.database_size:
+                daily = worlds.daily(ETCD, "growth", size)
+                use = _Use(np.full(worlds.count, size), daily, "`database-size` [T]", use.growth_sources)
+            quota = "configured quota [T]" if group.quota else "A.etcd quota_backend_bytes_default [S]"
+            use = use._replace(source=f"{use.source}; {quota}")
+            yield use.claim(group.name, "database quota", group.quota or ETCD_QUOTA, _NOSPACE)
+    for workload in topology.all_workloads:
+        # A chain node's local volume can fill its whole disk, which `_disk` covers.
+        bounded = workload.group or not workload.role or workload.volume != "local"
+        limit = workload.claims[0].size if workload.claims else 0.0
+        if bounded and limit and (use := _use(runs[workload.name].kind, worlds)):
+            effect = "writes fail because Raft cannot append to its log" if workload.group else _VOLUME_FULL
+            yield use.claim(workload.name, "volume", limit, effect)
 
 
 def _sum(worlds: Worlds, loads: Sequence[Runs], quantity: str) -> Samples:

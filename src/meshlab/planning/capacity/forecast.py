@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from dataclasses import asdict, dataclass
 from datetime import date
 from typing import TYPE_CHECKING, Any
@@ -114,7 +114,7 @@ class Prospect:
             claim.users,
             claim.source,
             "; ".join(claim.growth_sources),
-            rests_on(claim.growth_sources),
+            "measured" if claim.measured else rests_on(claim.growth_sources),
         )
 
 
@@ -126,7 +126,7 @@ def forecast(
     seed: int = 0,
     day: date | None = None,
 ) -> tuple[Resource, ...]:
-    """Forecast when each limited resource runs out, from the sizes and rates in ``data/growth.csv``.
+    """Forecast when each limited resource runs out, from measurements, the user's rows and ``data/growth.csv``.
 
     Growth is linear in each sample: intervals reflect uncertainty in the rate, not daily noise.
 
@@ -139,16 +139,22 @@ def forecast(
     day
         Date to which data sizes are projected (default: today).
     """
-    return tuple(one.resource(horizon) for one in prospects(topology, samples=samples, seed=seed, day=day))
+    return tuple(one.resource(horizon) for one in each_prospect(topology, samples, seed, day))
 
 
 def prospects(
     topology: Topology, *, samples: int = WORLDS, seed: int = 0, day: date | None = None
 ) -> tuple[Prospect, ...]:
     """Gives every limited resource in all its worlds, for those who ask about more than one horizon."""
+    return tuple(each_prospect(topology, samples, seed, day))
+
+
+def each_prospect(topology: Topology, samples: int, seed: int, day: date | None) -> Iterator[Prospect]:
+    """Yield the `prospects` one at a time, so that their samples need not all be in memory."""
     from meshlab.planning.cost.draws import Draws
 
-    return prospects_in(topology, Worlds(growth(), samples, seed, day), Draws(samples, seed))
+    for claim in claims(topology, Worlds(growth(topology), samples, seed, day), Draws(samples, seed)):
+        yield _prospect(claim, f"{samples} samples, seed {seed}")
 
 
 def prospects_in(

@@ -98,7 +98,7 @@ def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> I
     """
     import numpy as np
 
-    worlds = Worlds(growth(), samples, seed)
+    worlds = Worlds(growth(topology), samples, seed)
     for group in topology.raft_groups:
         kinds = (
             [ETCD]
@@ -113,7 +113,7 @@ def _voters(topology: Topology, known: Parameters, samples: int, seed: int) -> I
         rates = [voter.network_rate, link.bandwidth if link else 0.0, WIREGUARD_RATE]
         rng = np.random.default_rng([seed, *f"{group.name}/disk".encode()])
         boot = np.asarray(known.distribution(f"machine.{voter.name}.boot").sample(rng, samples))
-        copied = 8 * worlds(sized[0], "size") / min(rate for rate in rates if rate)
+        copied = 8 * (group.database_size or worlds(sized[0], "size")) / min(rate for rate in rates if rate)
         yield Recovery(
             group.name,
             "a lost disk of one voter",

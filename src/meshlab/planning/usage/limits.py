@@ -1,8 +1,9 @@
-"""The limits that a spec states for measured resources."""
+"""Names and limits of measured resources."""
 
 from __future__ import annotations
 
-from meshlab.model import Machine, RaftGroup, Topology, Workload
+from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
+from meshlab.model.inputs import Measurement
 from meshlab.model.review.interface import stated
 
 ETCD_QUOTA = 2_147_483_648.0
@@ -11,7 +12,7 @@ ETCD_QUOTA = 2_147_483_648.0
 
 def stated_limit(topology: Topology, subject: str, resource: str, part: str = "") -> float:
     """Return the size of a machine, disk, volume or etcd quota, in cores or bytes; 0 if it is unknown."""
-    component = topology[subject] if subject in topology else None  # noqa: SIM401
+    component = component_of(topology, subject)
     if isinstance(component, RaftGroup):
         return component.quota or ETCD_QUOTA
     if isinstance(component, Workload) and resource == "storage":
@@ -24,3 +25,33 @@ def stated_limit(topology: Topology, subject: str, resource: str, part: str = ""
     if not disks and part in ("", "/", "/var"):
         disks = list(component.disks)
     return disks[0].size if len(disks) == 1 else 0.0
+
+
+def limit_of(topology: Topology, found: Measurement) -> float:
+    """Return the measured capacity, unless there is none or the design has been resized since."""
+    size = stated_limit(topology, found.subject, found.resource, found.part)
+    return found.limit if found.limit and size == found.stated_limit else size
+
+
+def measurements(topology: Topology) -> list[Measurement]:
+    """Return the measurements, except those of components that have been removed from the design."""
+    return [one for one in topology.inputs.measurements if one.subject in topology or not one.in_spec]
+
+
+def resource_name(topology: Topology, found: Measurement) -> str:
+    """Return the name that forecasts use for a measured resource."""
+    component = component_of(topology, found.subject)
+    if found.resource != "storage":
+        return found.resource
+    if isinstance(component, RaftGroup):
+        return "database quota"
+    if isinstance(component, Machine):
+        return f"disk space on {found.part}" if found.part else "disk space"
+    return f"volume {found.claim or ('' if found.part == 'data' else found.part)}".strip()
+
+
+def component_of(topology: Topology, name: str) -> Component | None:
+    """Return a component, or None for a measured volume that the spec does not have."""
+    if name not in topology:
+        return None
+    return topology[name]

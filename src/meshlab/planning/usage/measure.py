@@ -11,7 +11,7 @@ import numpy as np
 from meshlab.model import Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.planning.progress import Progress, Steps
-from meshlab.planning.usage.limits import stated_limit
+from meshlab.planning.usage.limits import component_of, stated_limit
 from meshlab.planning.usage.matching import Match, Matcher, Target, Unmatched
 from meshlab.planning.usage.series import Series
 from meshlab.planning.usage.trend import Values, fit_trend
@@ -106,7 +106,7 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
     if not len(times):
         raise Unmatched("a counter needs at least two samples")
     peak = max(float(v[t >= times[-1] - _WEEK].max(initial=0.0)) for t, v in each)
-    component = topology[target.subject] if target.subject in topology else None  # noqa: SIM401
+    component = component_of(topology, target.subject)
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)
     file = usable[0][1].file
@@ -116,6 +116,8 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
         trend=fit_trend(times, values),
         peak=peak,
         limit=float(capacity[1][-1]) if limits else 0.0,
+        stated_limit=stated,
+        in_spec=component is not None,
         source=f"{file if '://' in file else Path(file).name} [M]",
         times=tuple(times[starts].tolist()),
         values=tuple(np.maximum.reduceat(values, starts).tolist()),

@@ -1,0 +1,181 @@
+"""The capacity command."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import date, timedelta
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from meshlab.commands.capacity.inputs import Growth, Prometheus, Requirements, Usage
+from meshlab.commands.capacity.search import On, ahead
+from meshlab.commands.output import (
+    Json,
+    Samples,
+    Seed,
+    Spec,
+    answer,
+    progress_bar,
+    ready,
+    span,
+    table,
+    topology_of,
+    working,
+    writing,
+)
+from meshlab.model.errors import InputError
+from meshlab.model.units import duration, size
+
+MAX_ROWS = 20
+Document = Mapping[str, Any]
+
+
+def capacity(
+    spec: Spec,
+    more: Annotated[
+        list[Path] | None, typer.Argument(metavar="[FILE]...", help="further files for --usage")
+    ] = None,
+    horizon: Annotated[str, typer.Option("--horizon", help="forecast period, such as 24mo or 3y")] = "24mo",
+    on: On = "",
+    usage: Usage = None,
+    prometheus: Prometheus = None,
+    history: Annotated[str, typer.Option("--history", help="period to read from Prometheus")] = "30d",
+    growth: Growth = None,
+    requirements: Requirements = None,
+    plot: Annotated[
+        Path | None, typer.Option("--plot", metavar="FILE", help="save the forecast as PNG, SVG or PDF")
+    ] = None,
+    samples: Samples = 20_000,
+    seed: Seed = 0,
+    as_json: Json = False,
+    verbose: Annotated[bool, typer.Option("--verbose", "-v", help="show every row of each table")] = False,
+) -> None:
+    """Forecast when N+1 ends and resources run out. Example: `meshlab capacity cluster.yaml --horizon 24mo`"""
+    from meshlab.api.analysis.capacity import Capacity
+    from meshlab.planning.day import day_of, today
+    from meshlab.planning.inputs import with_inputs
+
+    if more and not usage:
+        raise InputError.single(
+            more[0], "unexpected extra argument", "put --usage before files of measurements"
+        )
+    if plot and plot.suffix.lower() not in (".png", ".svg", ".pdf"):
+        raise InputError.single(plot, "unknown image format", "use .png, .svg or .pdf")
+    ready(plot)
+    topology, day, seconds = topology_of(spec), day_of("--on", on), ahead(horizon)
+    past, start = span("--history", history, "for example 90d"), time.perf_counter()
+    topology = with_inputs(topology, growth=growth, requirements=requirements)
+    if usage or prometheus:
+        with progress_bar("reading usage") as progress:
+            files = [*(usage or ()), *(more or ())]
+            topology = with_inputs(
+                topology, usage=files, prometheus=prometheus, history=past, day=day, progress=progress
+            )
+    with working("forecasting"):
+        result = Capacity(topology, seconds, 1.0, day or today(), samples=samples, seed=seed)
+        document = result.to_dict() | {"elapsed_s": time.perf_counter() - start}
+    if plot:
+        figure: Any = result.plot()
+        with writing(plot):
+            figure.savefig(plot, dpi=150)
+    answer(document, as_json, "" if as_json else "\n".join(_lines(document, horizon, verbose)))
+
+
+def _lines(found: Document, horizon: str, verbose: bool) -> Iterator[str]:
+    from meshlab.planning.report.words import DAYS, MOST_YEARS
+
+    def section(title: str, columns: list[str], rows: list[list[str]]) -> Iterator[str]:
+        if rows:
+            yield "\n" + table(title, columns, rows if verbose else rows[:MAX_ROWS])
+        if len(rows) > MAX_ROWS and not verbose:
+            yield f"{len(rows) - MAX_ROWS} more rows: --verbose shows them"
+
+    headline, cutoff = found["headroom"]["summary"], max(MOST_YEARS * DAYS, found["horizon_s"] / 86_400)
+    resources = sorted(found["resources"], key=lambda r: (_days(r)[1], r["subject"], r["resource"]))
+    soon = [r for r in resources if verbose or _days(r)[0] <= cutoff]
+    yield headline
+    yield from [f"does not fit: {problem}" for problem in found["shortages"]] or [found["verdict"]]
+    if soon and (days := _days(soon[0])[1]) <= min(
+        cutoff, (date.max - date.fromisoformat(found["day"])).days
+    ):
+        when = date.fromisoformat(found["day"]) + timedelta(days)
+        yield f"first to run out: {soon[0]['resource']} of {soon[0]['subject']}, {_period(soon[0])}, around {when}"
+    for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
+        yield from (f"{label}: {text}" for text in found[key] if text != headline)
+    columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]
+    rows = [
+        [
+            r["subject"],
+            r["resource"],
+            _period(r),
+            f"{r['within_horizon']:.1%}",
+            r["rests_on"],
+            r["consequence"],
+        ]
+        for r in soon
+    ]
+    yield from section("", columns, rows)
+    if hidden := len(resources) - len(soon):
+        yield f"{hidden} more resources last over {cutoff / DAYS:.0f} years: --verbose shows them"
+    losses = [x for x in found["n_plus_one"] if verbose or x["survives"] is False or x["unavailable"]]
+    rows = [
+        [f"{x['domain']} {x['name']}", str(x["moved"]), x["reason"] or "recovers"]
+        for x in sorted(losses, key=lambda x: x["survives"] is not False)
+    ]
+    yield from section("single losses today", ["lost", "pods moved", "result"], rows)
+    columns = ["component", "resource", "requested", "7-day peak", "limit", "total growth per day", "history"]
+    yield from section(
+        "measured use (requests and peaks of workloads are per pod)",
+        columns,
+        list(map(_usage, found["usage"])),
+    )
+    columns = ["workload", "client", "cores", "memory", f"storage on {found['day']}", "source"]
+    yield from section("minimum requirements", columns, list(map(_requirement, found["needs"])))
+    rows = [[r["workload"], r["after"], _interval(r["seconds"]), r["way"]] for r in found["recoveries"]]
+    yield from section("recovery time", ["workload", "after", "caught up in (90 %)", "method"], rows)
+
+
+def _usage(row: Document) -> list[str]:
+    values = (row[key] for key in ("requested", "peak", "limit", "growth_per_day"))
+    cells = [
+        "-" if v is None else size(round(v)) if row["unit"] == "B" else f"{round(v, 4):.3g}" for v in values
+    ]
+    return [row["component"], row["resource"], *cells, f"{row['history_days']:.0f} d, {row['pattern']}"]
+
+
+def _requirement(node: Document) -> list[str]:
+    cores, *sizes = (node[resource]["least"] for resource in ("cores", "memory", "storage"))
+    amounts = [f"{cores:g}" if cores else "unknown", *(size(one) if one else "unknown" for one in sizes)]
+    return [node["workload"], node["runs"], *amounts, "; ".join(dict.fromkeys(_citations(node["sources"])))]
+
+
+def _citations(sources: Sequence[str]) -> Iterator[str]:
+    from meshlab.planning.provenance import describe, pieces
+
+    for source in sources:
+        if titles := [piece.title for piece in pieces(source) if not isinstance(piece, str)]:
+            yield f"{titles[0]} ({source.rpartition(', ')[2]})"
+        else:
+            yield describe(source) if "[T]" in source or source.endswith("[M]") else "meshlab estimate"
+
+
+def _interval(seconds: Document) -> str:
+    return f"{duration(seconds['mid'])} ({duration(seconds['low'])} to {duration(seconds['high'])})"
+
+
+def _days(resource: Document) -> list[float]:
+    values = (resource["days_left"][key] for key in ("low", "mid", "high"))
+    return [float("inf") if value is None else value for value in values]
+
+
+def _period(resource: Document) -> str:
+    def text(days: float) -> str:
+        if days < 365:
+            return f"{days:.0f} d" if days else "now"
+        return "never" if days == float("inf") else f"{days / 365.25:.1f} y" if days < 36_525 else "> 100 y"
+
+    low, mid, high = map(text, _days(resource))
+    return low if low in (high, "> 100 y") else f"{mid} ({low} to {high})"

@@ -1,0 +1,261 @@
+"""Project the workloads' demand to a date, and find the date on which the cluster loses N+1."""
+
+from __future__ import annotations
+
+import math
+from bisect import bisect_left
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import date as Date
+from datetime import timedelta
+from functools import cache
+from typing import Any, NamedTuple
+
+from meshlab.model import Topology, Workload
+from meshlab.planning import tables
+from meshlab.planning.capacity.needs import Needs
+from meshlab.planning.clients import kind_of
+from meshlab.planning.day import today
+from meshlab.planning.figures import RELATIVE, SCALE
+from meshlab.planning.usage.sampling import line_at, score
+from meshlab.planning.worlds import triangle
+
+MAX_DAYS = 36_525
+DOMAINS = ("node", "host", "zone")
+
+
+class Demand(NamedTuple):
+    """A workload's ``replicas``, or its ``cores`` or ``memory`` per pod: today's level and the growth per day."""
+
+    workload: str
+    resource: str
+    level: float
+    daily: float
+    basis: str
+
+
+@dataclass(frozen=True)
+class Headroom:
+    """Until when the pods of any one lost node, host or zone fit on the remaining nodes.
+
+    Attributes
+    ----------
+    status
+        ``lost`` (already today), ``ends`` (on `date`), ``holds`` (until the horizon), ``no-growth-data`` (holds
+        today) or ``unknown``.
+    date, earliest, latest
+        The first day without N+1 with every growth rate at its median, 95th and 5th percentile; None if that is
+        beyond the horizon. `days` counts from the start to `date`, or is infinite.
+    domain, pending
+        The loss that fails first (empty if pods are Pending without any loss), and the workloads left Pending.
+    quorum_lost, unavailable
+        Problems that spare capacity does not solve: domains whose loss breaks etcd's quorum, and workloads that a
+        single loss takes down today.
+    basis, without_growth
+        The kinds of growth data used, and the workloads that have none and are held constant.
+    nodes
+        The same answer for single nodes, if only the loss of a host or zone fails today.
+    """
+
+    status: str
+    summary: str
+    date: Date | None = None
+    earliest: Date | None = None
+    latest: Date | None = None
+    days: float = math.inf
+    domain: str = ""
+    pending: tuple[str, ...] = ()
+    quorum_lost: tuple[str, ...] = ()
+    unavailable: tuple[str, ...] = ()
+    basis: tuple[str, ...] = ()
+    without_growth: tuple[str, ...] = ()
+    nodes: Headroom | None = None
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data, with ISO dates and None for infinite days."""
+        data = {
+            key: str(value) if isinstance(value, Date) else list(value) if isinstance(value, tuple) else value
+            for key, value in vars(self).items()
+        }
+        return data | {"days": self.days if self.date else None, "nodes": self.nodes and self.nodes.to_dict()}
+
+
+def demands(topology: Topology, day: Date, quantile: float = 0.5) -> Iterator[Demand]:
+    """Yield what grows. Precedence: a workload's measurements, the user's rows, node measurements, bundled rows."""
+    import numpy as np
+
+    from meshlab.model.scheduling import place
+
+    table, needs, z = tables.growth(topology), Needs(topology, day), score(quantile)
+    measured = {(m.subject, m.resource): m for m in topology.inputs.measurements if m.trend.fitted}
+    overall = {}
+    for resource in ("cores", "memory"):
+        machines = topology.machines if topology.settings.allow_scheduling else topology.workers
+        trends = [measured[m.name, resource].trend for m in machines if (m.name, resource) in measured]
+        total = sum(trend.level for trend in trends)
+        if total and not any((w.name, resource) in measured for w in topology.all_workloads):
+            overall[resource] = sum(line_at(trend, day, z)[1] for trend in trends) / total
+    for workload in topology.all_workloads:
+        name, kind = workload.name, kind_of(workload, topology)
+        scalable = workload.controller in ("deployment", "statefulset") and not workload.role
+        for resource in ("cores", "memory", *(("replicas",) if scalable else ())):
+            rows = [row for _, row in kind.rows(table, f"{resource}-growth")]
+            stated = any(row.origin for row in rows)
+            level = workload.replicas if resource == "replicas" else needs.of(workload, resource).takes
+            if found := measured.get((name, resource)):
+                per_node = workload.controller == "daemonset"
+                pods = max(len(place(topology).nodes[name] if per_node else workload.bound), 1)
+                used, daily = line_at(found.trend, day, z)
+                yield Demand(name, resource, used / pods, daily / pods, "measured")
+            elif level and resource in overall and not stated:
+                yield Demand(name, resource, level, level * overall[resource], "measured on nodes")
+            elif rows and (level or rows[0].unit != RELATIVE):
+                daily = sum(
+                    float(triangle(np.array(quantile), row.low, row.mid, row.high))
+                    * SCALE[row.unit]
+                    * (level if row.unit == RELATIVE else 1)
+                    for row in rows
+                )
+                yield Demand(name, resource, level, daily, "stated" if stated else "bundled")
+
+
+def projected(
+    topology: Topology, on: Date, *, day: Date | None = None, quantile: float = 0.5, growth: float = 1.0
+) -> Topology:
+    """Return the topology with requests and replicas grown linearly from `day` (default: today) to `on`.
+
+    A measured workload keeps its request until its peak use per pod exceeds it. Nothing shrinks. Every rate is
+    taken at `quantile` of its distribution and multiplied by `growth`.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> later = projected(reference(), Date(2028, 1, 1), day=Date(2027, 1, 1))
+    >>> later.workload("solana").memory > reference().workload("solana").memory
+    True
+    """
+    day = day or today()
+    return _grown(topology, tuple(demands(topology, day, quantile)), growth * (on - day).days)
+
+
+def _grown(topology: Topology, found: Sequence[Demand], days: float) -> Topology:
+    changed: dict[str, Workload] = {}
+    slots = sum(machine.max_pods for machine in topology.machines)
+    for name, resource, level, daily, _ in found:
+        workload, value = changed.get(name) or topology.workload(name), level + max(daily, 0.0) * days
+        if value <= getattr(workload, resource):
+            continue
+        fields: dict[str, Any] = {resource: value}
+        if resource == "replicas":
+            more = min(math.floor(value + 1e-9) - workload.replicas, slots)
+            fields = {"replicas": workload.replicas + more, "unscheduled": workload.unscheduled + more}
+        changed[name] = replace(workload, **fields)
+    return (
+        replace(topology, components=tuple(changed.get(c.name, c) for c in topology)) if changed else topology
+    )
+
+
+def n_plus_one_date(
+    topology: Topology,
+    *,
+    horizon: float,
+    day: Date | None = None,
+    growth: float = 1.0,
+    domains: Sequence[str] = DOMAINS,
+) -> Headroom:
+    """Find the first day within `horizon` seconds on which a single loss leaves pods Pending for lack of capacity.
+
+    The day is found by bisection over `projected` topologies, which assumes that more demand never fits better.
+    """
+    from meshlab.model.scheduling.redundancy import first_few, n_plus_one
+
+    day = day or today()
+    median = tuple(demands(topology, day))
+    now = n_plus_one(_grown(topology, median, 0), domains)
+    kinds = " or ".join(dict.fromkeys(loss.domain for loss in now))
+    holds = f"N+1 capacity for the loss of any one {kinds} holds"
+    requesting = [w.name for w in topology.all_workloads if w.cores or w.memory]
+    unknown = tuple(dict.fromkeys(text for loss in now for text in loss.unknown))
+    failed = [loss for loss in now if loss.has_capacity is False]
+    if failed:
+        domain, pending, why = _cause(_grown(topology, median, 0), domains)
+        raised = any(
+            d.basis == "measured" and d.level > getattr(topology[d.workload], d.resource) for d in median
+        )
+        summary = f"No N+1 capacity today{' at measured use' if raised else ''}: {why}"
+        found = Headroom("lost", summary, day, day, day, 0.0, domain, pending)
+        if all(loss.domain != "node" for loss in failed):
+            found = replace(
+                found,
+                nodes=n_plus_one_date(topology, horizon=horizon, day=day, growth=growth, domains=("node",)),
+            )
+    elif unknown or not (requesting or median):
+        missing = first_few(unknown) or "workloads with CPU or memory requests"
+        found = Headroom("unknown", f"N+1 capacity is unknown: the spec lacks {missing}")
+    elif not median:
+        found = Headroom(
+            "no-growth-data", f"{holds} today; there is no CPU or memory growth data to date its end"
+        )
+    else:
+        last = min(int(horizon / 86_400), MAX_DAYS, (Date.max - day).days)
+        found = _search(topology, day, last, growth, domains, holds)
+    quorum_lost = tuple(loss.name for loss in now if not loss.quorum)
+    unavailable = tuple(
+        sorted({name for loss in now if loss.has_capacity is not False for name in loss.unavailable})
+    )
+    sentences = [f"etcd does not survive the loss of {first_few(quorum_lost)}"] if quorum_lost else []
+    sentences.append(found.summary)
+    if unavailable:
+        sentences.append(f"Regardless of capacity, a single loss takes down {first_few(unavailable)}")
+    growing = {demand.workload for demand in median}
+    return replace(
+        found,
+        summary=". ".join(sentences),
+        quorum_lost=quorum_lost,
+        unavailable=unavailable,
+        basis=tuple(sorted({demand.basis for demand in median})),
+        without_growth=tuple(name for name in requesting if name not in growing),
+    )
+
+
+def _search(
+    topology: Topology, day: Date, last: int, growth: float, domains: Sequence[str], holds: str
+) -> Headroom:
+    from meshlab.model.scheduling import survives
+
+    @cache
+    def fails(found: tuple[Demand, ...], days: int) -> bool:
+        return survives(_grown(topology, found, growth * days), domains, capacity_only=True) is False
+
+    def first(quantile: float) -> Date | None:
+        found = tuple(demands(topology, day, quantile))
+        if not fails(found, last):
+            return None
+        return day + timedelta(bisect_left(range(last), True, key=lambda days: fails(found, days)))
+
+    end, earliest = day + timedelta(last), first(0.95)
+    date = first(0.5)
+    if date is None:
+        risk = f" (until {earliest} if growth is at the top of its range)" if earliest else ""
+        return Headroom("holds", f"{holds} through {end}{risk}", earliest=earliest)
+    latest = first(0.05)
+    earliest, latest = min(earliest or date, date), latest and max(latest, date)
+    domain, pending, why = _cause(projected(topology, date, day=day, growth=growth), domains)
+    spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {end}'})"
+    summary = f"N+1 capacity ends on {date}{spread}: {why}"
+    return Headroom("ends", summary, date, earliest, latest, float((date - day).days), domain, pending)
+
+
+def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, ...], str]:
+    """Return the first failing domain, its Pending workloads and a description."""
+    from meshlab.model.scheduling import place
+    from meshlab.model.scheduling.redundancy import first_few, losses
+
+    loss = next(loss for loss in losses(topology, domains) if loss.has_capacity is False)
+    short = [one for one in loss.pending if one.insufficient or one.workload in loss.unavailable]
+    already = [one for one in place(topology, reschedule=True).pending if one in short]
+    names = tuple(dict.fromkeys(one.workload for one in already or short))
+    lacking = " and ".join(dict.fromkeys(r for one in already or short for r in one.insufficient))
+    when = "even with every node up" if already else f"if {loss.domain} {loss.name} is lost"
+    why = f"insufficient {lacking}" if lacking else "no eligible node"
+    return "" if already else loss.name, names, f"pods of {first_few(names)} stay Pending {when} ({why})"

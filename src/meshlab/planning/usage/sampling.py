@@ -1,0 +1,43 @@
+"""Turn a fitted trend into the level and daily growth that a forecast starts from."""
+
+from __future__ import annotations
+
+from datetime import UTC, date, datetime
+from statistics import NormalDist
+from typing import TYPE_CHECKING, Any
+
+from meshlab.model.inputs import Measurement, Trend
+
+if TYPE_CHECKING:
+    import numpy as np
+    from numpy.typing import NDArray
+
+    from meshlab.planning.worlds import Worlds
+
+_Z95 = NormalDist().inv_cdf(0.95)
+
+
+def last_day(trend: Trend) -> date:
+    """Return the date of the last sample."""
+    return datetime.fromtimestamp(trend.end, UTC).date()
+
+
+def score(quantile: float) -> float:
+    """Return a quantile as a multiple of a trend's margins: -1 for 0.05 and 1 for 0.95."""
+    return NormalDist().inv_cdf(quantile) / _Z95
+
+
+def line_at(trend: Trend, day: date, scores: Any = 0.0) -> tuple[Any, Any]:
+    """Return the level on `day` and the daily growth, for one `score` or an array of them."""
+    daily = trend.slope + scores * trend.slope_margin
+    return trend.level + scores * trend.level_margin + daily * (day - last_day(trend)).days, daily
+
+
+def sampled(found: Measurement, worlds: Worlds) -> tuple[NDArray[np.float64], NDArray[np.float64]]:
+    """Return Monte Carlo samples of a measurement's level and daily growth."""
+    import numpy as np
+
+    stream = f"{found.subject}/{found.resource}/{found.part}/{found.claim}".encode()
+    scores = np.random.default_rng([worlds.seed, *stream]).standard_normal(worlds.count) / _Z95
+    used, daily = line_at(found.trend, worlds.day, scores)
+    return used.clip(min=0.0), daily

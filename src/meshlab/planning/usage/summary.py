@@ -1,0 +1,106 @@
+"""Measured use beside requests and limits, and the caveats of a forecast from measurements."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass
+from datetime import date
+from typing import Any
+
+from meshlab.model import Machine, Topology, Workload
+from meshlab.model.inputs import Measurement
+from meshlab.model.scheduling import place
+from meshlab.model.scheduling.redundancy import first_few
+from meshlab.planning.usage.limits import component_of, limit_of, measurements, resource_name
+from meshlab.planning.usage.sampling import last_day
+from meshlab.planning.usage.trend import MIN_DAYS, MIN_PEAKS
+
+NEARLY_FULL = 0.85
+
+
+@dataclass(frozen=True)
+class UsageRow:
+    """A measurement with its request (per pod for a workload) and its limit; None where there is none."""
+
+    measurement: Measurement
+    resource: str
+    requested: float | None
+    limit: float | None
+
+    @property
+    def label(self) -> str:
+        """The resource and its component."""
+        return f"{self.resource} of {self.measurement.subject}"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data in cores or bytes. Growth is None if the history is too short."""
+        found = self.measurement
+        trend = asdict(found.trend)
+        return {
+            "component": found.subject,
+            "resource": self.resource,
+            "unit": "cores" if found.resource == "cores" else "B",
+            "requested": self.requested,
+            "peak": found.peak,
+            "limit": self.limit,
+            "growth_per_day": found.trend.slope if found.trend.fitted else None,
+            **{key: trend[key] for key in ("history_days", "pattern", "steps")},
+            "last_sample": str(last_day(found.trend)),
+            "source": found.source.removesuffix(" [M]"),
+        }
+
+
+def usage_rows(topology: Topology) -> tuple[UsageRow, ...]:
+    """Return one row per measurement."""
+    rows = []
+    for found in measurements(topology):
+        component, requested = component_of(topology, found.subject), None
+        if isinstance(component, Workload):
+            sizes = {volume.name: volume.size for volume in component.claims}
+            requested = sizes.get(found.part) if found.part else getattr(component, found.resource)
+        elif isinstance(component, Machine):
+            requested = place(topology).requested(component.name).get(found.resource)
+        rows.append(
+            UsageRow(found, resource_name(topology, found), requested, limit_of(topology, found) or None)
+        )
+    return tuple(rows)
+
+
+def usage_warnings(rows: Sequence[UsageRow]) -> Iterator[str]:
+    """Yield the resources that are nearly full, and the workloads that use more than they request."""
+    for row in rows:
+        if row.limit and row.measurement.peak > NEARLY_FULL * row.limit:
+            yield f"{row.label} peaked at {row.measurement.peak / row.limit:.0%} of its limit"
+    if over := [
+        r.label for r in rows if not r.limit and r.requested is not None and r.measurement.peak > r.requested
+    ]:
+        yield f"measured use exceeds the request: {first_few(over)}"
+
+
+def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Iterator[str]:
+    """Yield what a reader needs to know before trusting the measured forecasts."""
+    notes: dict[str, list[str]] = {}
+    for row in rows:
+        trend = row.measurement.trend
+        for applies, text in (
+            (
+                not trend.fitted,
+                f"too little history to measure growth (needs {MIN_DAYS} days, with samples on {MIN_PEAKS})",
+            ),
+            (
+                row.measurement.resource == "storage" and not row.limit,
+                "no forecast because the capacity is unknown",
+            ),
+            (
+                abs(day - last_day(trend)).days > 7,
+                f"the last sample is from {last_day(trend)}, not near {day}",
+            ),
+            (trend.steps > 0, "a one-off jump was not counted as growth and is assumed not to recur"),
+            (trend.pattern == "sawtooth", "regular pruning is assumed to continue"),
+        ):
+            if applies:
+                notes.setdefault(text, []).append(row.label)
+    yield from (f"{text}: {first_few(labels)}" for text, labels in notes.items())
+    spans = [row.measurement.trend.history_days for row in rows if row.measurement.trend.fitted]
+    if spans and horizon_days > 3 * min(spans):
+        yield f"the shortest history is {min(spans):.0f} days; dates much further ahead assume that its trend continues"

@@ -1,0 +1,91 @@
+"""Plot measured history with its forecast interval and its limit."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import UTC, datetime, timedelta
+from typing import TYPE_CHECKING, cast
+
+from meshlab.views import style
+
+if TYPE_CHECKING:
+    from matplotlib.axes import Axes
+    from matplotlib.figure import Figure
+
+    from meshlab.planning.usage.summary import UsageRow
+
+MAX_PANELS = 6
+
+
+def plot_usage(
+    rows: Sequence[UsageRow], horizon: float, growth: float = 1.0, ax: Axes | None = None
+) -> Figure:
+    """Draw the resources that reach their limits first, or only the first on `ax`. `horizon` is in seconds."""
+    from matplotlib.figure import Figure
+
+    shown = sorted(rows, key=lambda row: (_days_left(row, growth), not row.limit))[: 1 if ax else MAX_PANELS]
+    if ax is not None:
+        figure, axes = cast("Figure", ax.figure), [ax]
+    else:
+        columns = min(len(shown), 2)
+        lines = -(-len(shown) // columns)
+        figure = Figure(figsize=(10, 0.8 + 2.7 * lines), layout="constrained")
+        axes = [figure.add_subplot(lines, columns, index + 1) for index in range(len(shown))]
+        if len(rows) > len(shown):
+            figure.suptitle(f"The {len(shown)} most urgent of {len(rows)} measured resources", fontsize=11)
+    for row, panel in zip(shown, axes, strict=True):
+        _draw(panel, row, horizon / 86_400, growth)
+    axes[0].legend(fontsize=8, frameon=False, loc="lower right", ncols=2)
+    return figure
+
+
+def _days_left(row: UsageRow, growth: float) -> float:
+    trend = row.measurement.trend
+    if row.limit and trend.level >= row.limit:
+        return 0.0
+    return (
+        (row.limit - trend.level) / (trend.slope * growth)
+        if row.limit and trend.slope * growth > 0
+        else float("inf")
+    )
+
+
+def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
+    import numpy as np
+    from matplotlib import dates
+
+    found, trend, left = row.measurement, row.measurement.trend, _days_left(row, growth)
+    top = max(row.limit or 0.0, *found.values)
+    sizes = ("TiB", 2**40) if top >= 2**41 else ("GiB", 2**30) if top >= 2**30 else ("MiB", 2**20)
+    unit, scale = ("cores", 1) if found.resource == "cores" else sizes
+    times = np.array(found.times).astype("datetime64[s]")
+    marker = "." if len(times) < 40 else ""
+    ax.plot(times, np.array(found.values) / scale, color=style.INK, lw=0.9, marker=marker, label="measured")
+    answer = "too little history to forecast"
+    if trend.fitted:
+        ahead = (
+            max(1.2 * left, trend.history_days / 2)
+            if left <= horizon
+            else min(horizon, 3 * trend.history_days)
+        )
+        days = np.linspace(0, min(ahead, 36_525), 50)
+        low, mid, high = np.array([trend.interval(day * growth) for day in days]).T / scale
+        future = (trend.end + days * 86_400).astype("datetime64[s]")
+        ax.plot(future, mid, color="#35618f", ls="--", label="forecast peak")
+        ax.fill_between(future, low, high, color="#c5d6e6", lw=0, label="90 % interval")
+        answer = (
+            "lasts beyond the horizon"
+            if row.limit
+            else f"{trend.slope * growth * 30.4 / scale:+.2g} {unit} per month"
+        )
+        if left <= min(horizon, 36_525):
+            answer = f"full on {(datetime.fromtimestamp(trend.end, UTC) + timedelta(left)).date()}"
+    if row.limit:
+        ax.axhline(row.limit / scale, color="#b3261e", lw=1.4, label="limit")
+    ax.set_ylim(0, 1.15 * top / scale if row.limit else None)
+    ax.set_ylabel(unit)
+    ax.set_title(f"{row.label[:60]}\n{answer}", loc="left", fontsize=10, parse_math=False)
+    locator = dates.AutoDateLocator(minticks=3, maxticks=8)  # type: ignore[no-untyped-call]
+    ax.xaxis.set_major_locator(locator)
+    ax.xaxis.set_major_formatter(dates.ConciseDateFormatter(locator))  # type: ignore[no-untyped-call]
+    ax.spines[["top", "right"]].set_visible(False)
