@@ -47,6 +47,7 @@ MOVED = {
     "meshlab.incident.observed": "meshlab.incident.observe.observed",
     "meshlab.incident.observer": "meshlab.incident.observe.observer",
     "meshlab.incident.replay": "meshlab.incident.explain.replay",
+    "meshlab.incident.report.files.known": "meshlab.incident.report.files.summary",
     "meshlab.incident.samples": "meshlab.incident.observe.samples",
     "meshlab.parameters:Parameters.with_file": "meshlab.parameters.measured:with_file",
     "meshlab.planning.cost:PRICED_REGION": "meshlab.planning.tables:PRICED_REGION",

@@ -232,7 +232,7 @@ def test_an_incident_is_answered_in_its_first_lines(
     assert done.stderr == ""
     first, *rest = done.stdout.splitlines()
     assert re.match(
-        r"most likely: master-1 lost \((more than )?9\d % of the ranking; cannot be told from: ", first
+        r"most likely cause: master-1 lost \((more than )?9\d %; indistinguishable from: ", first
     )
     text = "\n".join(rest)
     assert "vault: away 8 s" in text and "; expected " in text

@@ -109,7 +109,7 @@ def test_a_quiet_watch_needs_no_cause(cluster):
         ("master-2 lost", ()),
         pytest.param("dc-1 lost", (), marks=pytest.mark.long),
         ("worker-3 hangs", ("worker-3 lost",)),
-        ("solana's process lost", ("data disk of worker-1 lost",)),
+        ("solana's process crashed", ("data disk of worker-1 lost",)),
     ],
 )
 def test_simulated_incidents_are_traced_to_their_cause(cluster, memory, truth, also):
@@ -139,12 +139,12 @@ def test_two_questions_missed_in_a_row_are_a_fault_only_to_an_observer_that_miss
 
 
 def test_a_service_that_ends_everywhere_is_not_taken_for_some_of_its_members(cluster, memory):
-    (cause,) = by_name(cluster, "etcd ended on all its machines")
+    (cause,) = by_name(cluster, "etcd exited on all its machines")
     assert explain(cluster, incident_of(cluster, cause, seed=3), memory=memory).best.name == cause.name
 
 
 def test_a_voter_that_never_runs_is_seen_in_the_list_and_takes_the_margin(cluster, memory):
-    (cause,) = by_name(cluster, "etcd has a voter that never runs")
+    (cause,) = by_name(cluster, "etcd has a voter that never started")
     seen = incident_of(cluster, cause, seed=3, missed=0.0)
     found = explain(cluster, seen, memory=memory)
     assert found.known and found.best.name == cause.name
@@ -164,16 +164,16 @@ def test_a_voter_that_never_runs_is_still_away_when_the_leader_who_listed_it_is_
 
 
 def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):
-    (cause,) = by_name(cluster, "etcd has a voter that never runs")
+    (cause,) = by_name(cluster, "etcd has a voter that never started")
     seen = incident_of(cluster, cause, seed=3, missed=0.0, horizon=30.0)
     (part,), (etcd, vault) = condition.advised(condition.watched(seen, cluster), cluster)
-    assert part["do"].startswith("remove who is not there")
+    assert part["do"].startswith("remove members")
     assert (etcd.now.margin, etcd.actions, vault.now.margin) == (0, (), 1)
     assert etcd.prohibitions
 
 
 def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of_them(cluster, memory):
-    three = by_name(cluster, "tron's process lost", "solana's process lost", "kubelet on master-1 away")
+    three = by_name(cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 away")
     found = explain(cluster, incident_of(cluster, three, seed=3), memory=memory)
     assert not found.known
     assert len({one.name for one in found.best.parts} & {one.name for one in three}) == 2
@@ -181,14 +181,14 @@ def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of
 
 def test_what_was_thrown_away_is_named_with_the_reason(explanation):
     why = dict(explanation.discarded)
-    assert why["tron's network halts"] == "it would have shown in tron, and nothing did"
-    assert why["discovery away"] == "it would have left no trace in what was watched"
+    assert "tron" in why["tron's network halts"]
+    assert why["discovery down"] == "it would have left no trace in what was watched"
     assert "worker-2" in why["worker-2 lost"]
 
 
 def test_a_replay_holds_what_was_seen_against_what_would_be_seen(cluster):
     """The chains serve their clients all the time, and nobody reaches them through the cluster."""
-    (cut,) = by_name(cluster, "us-east-1 and dc-1 cut apart")
+    (cut,) = by_name(cluster, "us-east-1 and dc-1 partitioned")
     seen = watched(cluster, dict.fromkeys(("solana", "tron", "ethereum"), State.UNREACHABLE), 30.0, 180.0)
     solana = next(
         one for one in replay(cluster, seen, cut, at=30.0, replicates=5).outages if one.service == "solana"

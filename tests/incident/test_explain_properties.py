@@ -7,10 +7,10 @@ from dataclasses import replace
 import pytest
 from staged import incident_of
 
+from meshlab.incident.advise.watched import document
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, explain
 from meshlab.incident.rank.simulation.reasons import Reasons
-from meshlab.incident.rank.watched import document
 from meshlab.incident.report.words import ALL_SILENT, answer_line
 from meshlab.model import Event, InputError, Interval, State, Timeline
 from meshlab.simulate import Fault, Scenario
@@ -53,7 +53,7 @@ def test_an_outage_of_more_than_half_a_minute_is_never_nothing(cluster, memory, 
 
     The candidates are those that leave no trace, which is the same as nothing.
     """
-    few = named(cluster, "slow path us-east-1 to dc-1", "discovery away")
+    few = named(cluster, "slow path us-east-1 to dc-1", "discovery down")
     for name in ("master-1", "worker-1", *cluster.service_names):
         state = SILENT if name in ("master-1", "worker-1") else State.DOWN
         watch = seen(cluster, lasted + 60, (name, state, 30.0, 30.0 + lasted))
@@ -93,7 +93,7 @@ def test_masters_that_take_writes_live_though_they_are_silent_for_a_while(
     watch = seen(cluster, 70.0, *away, ("kubernetes-api", api, 19.0, 21.0 + lasted))
     found = explain(cluster, watch, among=named(cluster, "us-east-1 lost"), memory=memory)
     assert (found.known and found.best.fault is None) is doubted
-    assert any("are left out" in note for note in found.notes) is doubted
+    assert any(note.startswith("ignored") for note in found.notes) is doubted
 
 
 def within(watch, horizon):
@@ -144,10 +144,10 @@ def test_a_site_of_which_one_machine_answers_is_not_lost(cluster, memory, two, s
 
 
 def test_two_faults_at_once_are_one_cause_with_two_parts(cluster, memory):
-    pair = named(cluster, "master-2 lost", "omni away")
+    pair = named(cluster, "master-2 lost", "omni down")
     found = explain(cluster, incident_of(cluster, pair, seed=3), among=failures(cluster), memory=memory)
-    assert found.best.name == "master-2 lost and omni away"
-    assert [one.name for one in found.best.parts] == ["master-2 lost", "omni away"]
+    assert found.best.name == "master-2 lost and omni down"
+    assert [one.name for one in found.best.parts] == ["master-2 lost", "omni down"]
     assert [fault.targets for fault in found.best.scenario.faults] == [("master-2",), ("omni",)]
     first = document(found, incident_of(cluster, pair, seed=3), cluster)["causes"][0]
     assert first["kinds"] == ["machine-lost", "provider-away"]
@@ -180,13 +180,13 @@ def two_masters_lost(cluster):
 
 
 def test_two_lost_masters_are_not_blamed_on_the_one_that_is_left(cluster, memory):
-    among = named(cluster, "master-1 lost", "master-3 lost", "master-2 cut off", "etcd on master-2 ended")
+    among = named(cluster, "master-1 lost", "master-3 lost", "master-2 disconnected", "etcd on master-2 exited")
     found = explain(cluster, two_masters_lost(cluster), among=among, memory=memory)
     assert found.known and found.best.name == "master-1 lost and master-3 lost"
 
 
 def test_a_silent_machine_is_not_explained_by_what_would_only_have_left_it_unready(cluster, memory):
-    among = named(cluster, "master-1 lost", "master-2 cut off", "etcd on master-2 ended")
+    among = named(cluster, "master-1 lost", "master-2 disconnected", "etcd on master-2 exited")
     assert explain(cluster, two_masters_lost(cluster), among=among, memory=memory).none_of_these > 0.9
 
 
@@ -200,7 +200,7 @@ def test_pods_of_two_machines_that_are_silent_together_for_a_moment_are_no_fault
 def test_the_second_of_two_faults_came_when_its_own_trouble_began(cluster, memory):
     """Alone it would fit best where the first one's trouble began."""
     pair = named(cluster, "us-east-1a lost", "master-3 restarted")
-    among = [*pair, *named(cluster, "master-1 lost", "master-3 lost", "etcd on master-3 ended")]
+    among = [*pair, *named(cluster, "master-1 lost", "master-3 lost", "etcd on master-3 exited")]
     found = explain(cluster, incident_of(cluster, pair, seed=9), among=among, memory=memory)
     assert "us-east-1a lost and master-3 restarted" in (found.best.name, *found.best.alike)
 
@@ -222,7 +222,7 @@ def test_a_second_fault_on_the_same_machine_follows_from_the_first(cluster):
 
 def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
     """It was silent for 40 s, which is short for a restart; the boot id decides all the same."""
-    among = named(cluster, "master-2 hangs", "master-2 restarted", "master-2 cut off")
+    among = named(cluster, "master-2 hangs", "master-2 restarted", "master-2 disconnected")
     watch = seen(cluster, 200.0, ("master-2", SILENT, 30.0, 70.0)).only(["master-1", "master-2"])
     for then, name in ((State.UP, "master-2 hangs"), (State.BOOTING, "master-2 restarted")):
         boots = (
@@ -235,7 +235,7 @@ def test_a_machine_with_another_boot_id_did_not_hang(cluster, memory):
 @pytest.mark.parametrize(
     ("truth", "rival"),
     [
-        ("data disk of worker-2 lost", "ethereum's process lost"),
+        ("data disk of worker-2 lost", "ethereum's process crashed"),
         (
             "large packets lost between us-east-1 and dc-1",
             "large packets lost between us-east-1 and worker-1",
@@ -254,7 +254,7 @@ def test_which_disks_are_listed_and_where_large_questions_are_lost_decides(clust
 
 def test_a_watch_of_nothing_is_refused(cluster):
     for nothing in (Timeline("observed", 60.0), seen(cluster, 0.0)):
-        with pytest.raises(InputError, match="no component was watched"):
+        with pytest.raises(InputError, match="is empty"):
             explain(cluster, nothing)
 
 

@@ -104,7 +104,7 @@ def test_a_ranking_that_moves_is_not_said_to_be_the_cause() -> None:
     moving = {**RANKING, "causes": [{"name": "master-1 lost", "probability": 0.97, "alike": []}]}
     assert "not known yet" in next(cause(moving))
     assert next(cause({**moving, "settled": True})) == "master-1 lost (97 %)"
-    assert "none of what I know" in " ".join(cause(RANKING))
+    assert "unknown cause" in " ".join(cause(RANKING))
 
 
 def test_a_program_gets_each_change_once(cluster: Topology) -> None:

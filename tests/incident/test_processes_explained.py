@@ -7,11 +7,11 @@ from dataclasses import replace
 import pytest
 from staged import incident_of
 
+from meshlab.incident.advise.watched import document
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import explain
-from meshlab.incident.rank.watched import document
 from meshlab.model import Interval, State
 from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Scenario
@@ -37,13 +37,13 @@ def test_every_candidate_is_a_scenario_of_its_own(cluster):
 @pytest.mark.parametrize(
     ("truth", "seed", "kind"),
     [
-        ("etcd on master-2 ended", 6, "ended"),
-        ("vault on master-3 ended", 5, "ended"),
-        ("kubernetes-api on master-2 ended", 5, "api-away"),
+        ("etcd on master-2 exited", 6, "ended"),
+        ("vault on master-3 exited", 5, "ended"),
+        ("kubernetes-api on master-2 exited", 5, "api-away"),
         ("etcd on master-3 hangs", 5, "stalled"),
         ("Node object of master-2 deleted", 5, "deleted"),
-        ("disks of master-1 stall", 6, "slow-disk"),
-        ("kubelet on master-2 away", 6, "kubelet-away"),
+        ("disks of master-1 stalled", 6, "slow-disk"),
+        ("kubelet on master-2 down", 6, "kubelet-away"),
     ],
 )
 def test_what_ended_on_a_machine_that_lives_is_named_in_the_words_of_the_vocabulary(

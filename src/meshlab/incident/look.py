@@ -89,13 +89,13 @@ def _unlisted(samples: Samples, topology: Topology) -> list[str]:
 def _doubts(seen: Timeline, topology: Topology) -> Iterator[str]:
     end = seen.horizon - 1e-6
     if all(seen.state_at(one.name, end) in (None, State.UNREACHABLE) for one in topology.machines):
-        yield "no machine answered: what follows holds only if the way from here to them works"
+        yield "no machine responded; this advice applies only if this host's connection to the cluster works"
     living = so_at_the_end(seen, "talos-away", "talos-back")
     unasked = (one.name for one in topology.machines if seen.state_at(one.name, end) is None)
     if names := ", ".join(name for name in unasked if name not in living):
-        yield f"{names} could not be asked: counted as there, which is not known"
+        yield f"{names} could not be probed; assumed to be up"
     for name in living:
-        yield f"the Talos API of {name} is silent, and its pods answer: it counts as there, its etcd was not asked"
+        yield f"the Talos API of {name} is unresponsive but its pods respond; assumed to be up, etcd not probed"
     for group in topology.raft_groups:
         if seen.state_at(group.name, end) is None:
-            yield f"{group.name} could not be asked: what follows of it goes by its machines alone"
+            yield f"{group.name} could not be probed; its state is inferred from its machines"

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from meshlab.incident.advise.watched import document
 from meshlab.incident.pipeline import read_incident
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.rank.simulation.hypotheses import Progress
 from meshlab.incident.rank.simulation.replay import Replay, replay
-from meshlab.incident.rank.watched import document
 from meshlab.incident.record import Incident
 from meshlab.incident.report.document import Report, build_report
 from meshlab.model import InputError
@@ -68,8 +68,8 @@ def post_mortem(
     watched = found.watched
     if watched is None:
         where = found.folder or found.name
-        what = "was read from files: only what somebody watched can be held against a simulation"
-        raise InputError.single(where, what, f"what its lines say of the cause: meshlab incident {where}")
+        what = "was imported from logs; ranking by simulation needs a recording"
+        raise InputError.single(where, what, f"rank the causes in its logs with: meshlab incident {where}")
     if parameters is None and found.about.get("profile") == "embedded":
         parameters = Parameters.embedded()
     explanation = explained(found, parameters=parameters, seed=seed, progress=progress)

@@ -27,7 +27,9 @@ BEFORE_S = 3600.0
 """So long before a watch its evidence begins: why it breaks is often what was changed before."""
 CALM_WITHIN_S = 30.0
 """A watch that should begin calm is begun anew for so long at most."""
-NOT_CALM = "The watch itself found parts silent before anything was broken: its host may have been too busy."
+NOT_CALM = (
+    "Some probes timed out before the fault was injected; the observer's host may have been overloaded."
+)
 
 
 class _NotCalm(Exception):

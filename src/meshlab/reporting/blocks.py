@@ -78,6 +78,18 @@ class Fact:
 
 
 @dataclass(frozen=True)
+class Code:
+    """Preformatted `text`, or without one the log line that `evidence` cites."""
+
+    text: str = ""
+    evidence: tuple[str, ...] = ()
+
+    def content(self, quotes: Mapping[str, str]) -> str:
+        """Return the text to show."""
+        return self.text or "\n".join(quotes.get(place, "") for place in self.evidence)
+
+
+@dataclass(frozen=True)
 class Table:
     """A table whose first column names the rows. `evidence` has citations per row, `source` for the whole table."""
 
@@ -111,7 +123,7 @@ class Definitions:
     entries: tuple[tuple[str, str, Text], ...]
 
 
-Block = Sentence | Statement | Fact | Table | Figure | Heading | Definitions
+Block = Sentence | Statement | Fact | Code | Table | Figure | Heading | Definitions
 
 
 @dataclass(frozen=True)

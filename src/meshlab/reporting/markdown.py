@@ -48,6 +48,10 @@ class _Writer:
                 head = f"- **{block.number}** {_escape(block.head)}: {_escape(block.text)}{self.cite(block.evidence)}"
                 excerpts = block.excerpts(self.document.quotes).values()
                 return head + "".join(f"\n  > {_escape(text)}\n" for text in excerpts)
+            case blocks.Code():
+                text = plain_text.plain(block.content(self.document.quotes))
+                fence = "```" + max(re.findall("`+", text), key=len, default="")
+                return f"{fence}\n{text}\n{fence}" + self.cite(block.evidence, "\n{}")
             case blocks.Definitions():
                 return "\n\n".join(
                     f'<a id="{quote(anchor)}"></a>**{_escape(term)}.** {self.line(text)}'

@@ -12,7 +12,7 @@ import pytest
 import needs
 from meshlab.incident.pipeline import gather, gathered_in
 from meshlab.incident.record import Incident
-from meshlab.incident.report.files.facts import Facts, facts_page
+from meshlab.incident.report.files.page import LogReport, log_report
 from meshlab.incident.report.html import html
 from meshlab.incident.report.lines import MOST_LINES, lines
 from meshlab.incident.report.markdown import markdown
@@ -30,14 +30,14 @@ def folder(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 
 @pytest.fixture(scope="module")
-def facts(folder: Path) -> Facts:
+def facts(folder: Path) -> LogReport:
     known = gathered_in(folder)
     assert known is not None
-    return facts_page(Incident.load(folder), known)
+    return log_report(Incident.load(folder), known)
 
 
 @pytest.fixture(scope="module")
-def page(facts: Facts, folder: Path) -> str:
+def page(facts: LogReport, folder: Path) -> str:
     return html(facts, {"lanes": lanes_drawn(facts.lanes), "lines": closer(lines(folder))}, script())
 
 
@@ -51,7 +51,7 @@ def test_the_report_names_no_person_and_the_line_that_it_cites_does(tmp_path: Pa
     )
     (tmp_path / "audit.log").write_text("".join(f"{json.dumps(one)}\n" for one in entries))
     read = gather([tmp_path / "audit.log"], tmp_path / "incident")
-    page = facts_page(read.incident, read.known)
+    page = log_report(read.incident, read.known)
     assert "worker-1 was deleted by account 1" in str(page.sections)
     assert "worker-2 was deleted by system:kube-controller-manager" in str(page.sections)
     assert "ada@" not in str(page.sections) and "ada@" in str(page.quotes)
@@ -70,7 +70,7 @@ def test_every_mark_and_every_link_leads_somewhere_in_the_page(page: str) -> Non
     assert [link for link in links if link[:1] != "#" or link[1:] not in there] == []
 
 
-def test_of_a_machine_that_no_line_tells_of_nothing_is_drawn(facts: Facts, page: str) -> None:
+def test_of_a_machine_that_no_line_tells_of_nothing_is_drawn(facts: LogReport, page: str) -> None:
     (silent,) = [lane for lane in facts.lanes if lane.name == "cp-1"]
     assert (silent.heard, silent.marks) == (None, ())
     lane = page.partition(">cp-1</text>")[2].partition('class="edge"')[0]
@@ -91,7 +91,7 @@ def test_a_line_that_nobody_understood_is_shown_as_text(page: str) -> None:
 
 
 def test_links_of_the_markdown_lead_from_where_it_stands_to_the_copies(
-    facts: Facts, folder: Path, tmp_path: Path
+    facts: LogReport, folder: Path, tmp_path: Path
 ) -> None:
     for place in (tmp_path, folder, folder.parent):
         links = re.findall(r"(?<!\\)\]\(([^)#]+)#L\d+\)", markdown(facts, at=place))
@@ -108,7 +108,7 @@ def test_a_record_of_several_lines_is_quoted_whole(tmp_path: Path) -> None:
     gather([tmp_path / "pods.json"], tmp_path / "incident")
     known = gathered_in(tmp_path / "incident")
     assert known is not None
-    quotes = facts_page(Incident.load(tmp_path / "incident"), known).quotes
+    quotes = log_report(Incident.load(tmp_path / "incident"), known).quotes
     assert "Stopping container vault" in quotes["pods.json:1"]
 
 

@@ -9,17 +9,17 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
+from meshlab.incident.catalogue.played import PLAYED
 
 from meshlab.incident.cases import Truth, keep
-from meshlab.incident.catalogue.played import PLAYED
 from meshlab.incident.detect.interface import Finding
 from meshlab.incident.pipeline import Gathered, gather
 from meshlab.incident.rank.scenario import NotPlayedError, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.files.costs import shorter
-from meshlab.incident.report.files.facts import facts_page
 from meshlab.incident.report.files.impact import Impact, impacts
+from meshlab.incident.report.files.page import log_report
 from meshlab.incident.report.files.simulated import simulated
 from meshlab.incident.report.html import html
 from meshlab.incident.report.markdown import markdown
@@ -69,7 +69,7 @@ def hit(incident: Incident) -> dict[str, Impact]:
 
 
 def said(read: Gathered) -> dict[str, tuple[str, ...]]:
-    blocks = (block for one in facts_page(read.incident, read.known).sections for block in one.blocks)
+    blocks = (block for one in log_report(read.incident, read.known).sections for block in one.blocks)
     return {one.text: one.evidence for one in blocks if isinstance(one, Statement)}
 
 
@@ -201,7 +201,7 @@ def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_s
     read, cluster
 ) -> None:
     night = read(FULL, cluster)
-    page = facts_page(night.incident, night.known)
+    page = log_report(night.incident, night.known)
     of = {one.title: one.blocks for one in page.sections}
     assert of["Impact"][2].rows[0] == ("etcd", "20 min", "20 min", "took no writes for at least 20 min")
     (later,) = of["What to do later"]

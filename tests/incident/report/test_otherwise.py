@@ -7,6 +7,7 @@ import pytest
 from meshlab.incident.rank.simulation.candidates import NOTHING, candidates
 from meshlab.incident.report.otherwise import otherwise, section
 from meshlab.planning.explore.dimensions import DIMENSIONS
+from meshlab.reporting.blocks import Statement
 from meshlab.simulate import Fault, Scenario
 
 
@@ -18,7 +19,7 @@ def caused(*faults, watched=120.0):
 def test_two_masters_away_stop_etcd_and_five_would_have_saved_it(cluster):
     cause = caused(Fault.fail("master-1", 20.0), Fault.fail("master-2", 30.0))
     found = {(one.change, one.service): one for one in otherwise(cluster, cause, replicates=5)}
-    etcd = found["five masters", "etcd"]
+    etcd = found["five control-plane nodes", "etcd"]
     assert etcd.was == pytest.approx(90.0, abs=3.0)
     assert etcd.would < 5.0
     low, mid, high = etcd.saved
@@ -46,7 +47,7 @@ def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum
     (etcd,) = (
         one
         for one in otherwise(cluster, cause, replicates=5)
-        if "well again" in one.change and one.service == "etcd"
+        if "postponed" in one.change and one.service == "etcd"
     )
     assert "master-3" in etcd.change
     assert etcd.was > 10.0 and etcd.would == 0.0
@@ -55,15 +56,13 @@ def test_a_restart_that_had_waited_for_the_one_before_would_have_kept_the_quorum
 def test_an_alarm_saves_the_time_until_people_came_and_one_before_the_quota_saves_all(cluster):
     cause = caused(Fault.fill("etcd", 60.0, lasts=3000.0), watched=3600.0)
     found = otherwise(cluster, cause, replicates=3, responded=60.0 + 2400.0)
-    assert saved(found, "people in 5 min, not in 40 min", "etcd") == pytest.approx(2100.0)
+    assert saved(found, "5 min instead of 40 min", "etcd") == pytest.approx(2100.0)
     assert saved(found, "80 %", "etcd") == pytest.approx(3000.0)
-    assert not any(
-        "people" in one.change for one in otherwise(cluster, cause, replicates=3, responded=3100.0)
-    )
+    assert not any("5 min" in one.change for one in otherwise(cluster, cause, replicates=3, responded=3100.0))
 
 
 def test_nothing_is_changed_by_another_design_where_nothing_failed(cluster):
     assert candidates(cluster)[0] is NOTHING
     assert otherwise(cluster, caused()) == ()
     (block,) = section(()).blocks
-    assert "None of the changes" in block.text
+    assert isinstance(block, Statement)

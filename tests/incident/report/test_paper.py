@@ -16,7 +16,7 @@ from meshlab.incident.pipeline import gather, gathered_in, of_watch
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
-from meshlab.views.plots.facts_page import facts_written
+from meshlab.views.plots.log_report import render_log_report
 from meshlab.views.plots.report_figures import write_report
 from own_time import PATIENCE_S
 from saved_night import saved
@@ -61,7 +61,9 @@ def report(
     gather([saved(place / "saved")], place / "incident")
     known = gathered_in(place / "incident")
     assert known is not None
-    (place / "report.html").write_text(facts_written(place / "incident", known, place)[0], encoding="utf-8")
+    (place / "report.html").write_text(
+        render_log_report(place / "incident", known, place)[0], encoding="utf-8"
+    )
     return place / "report.html"
 
 

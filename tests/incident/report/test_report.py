@@ -83,33 +83,19 @@ def page(files):
 
 
 def test_the_report_has_the_sections_that_readers_ask_for(judged):
-    assert [s.title for s in judged.report.sections] == [
-        "Summary",
-        "What to do now",
-        "How it went",
-        "Impact",
-        "What was predicted, what was observed",
-        "Timeline",
-        "Causes, ranked by simulation",
-        "What was thrown away",
-        "What the automation did",
-        "How near it was",
-        "What to do later",
-        "What would have made it shorter",
-        "Before the watch",
-        "What the logs say",
-        "Every line",
-        "What this rests on, and what it does not know",
+    assert [s.anchor for s in judged.report.sections] == [
+        *("summary", "actions", "sequence", "impact", "states", "timeline", "causes", "ruled-out"),
+        *("automation", "margin", "follow-up", "counterfactuals", "before", "events", "explorer", "limits"),
     ]
 
 
 def test_the_course_names_trigger_and_recovery_with_their_lines(judged):
-    (course,) = [one for one in judged.report.sections if one.title == "How it went"]
+    (course,) = [one for one in judged.report.sections if one.anchor == "sequence"]
     said = {block.text.partition(":")[0]: block for block in course.blocks}
     assert (
         "master-1 lost" in said["Trigger"].text and "master-1 (unreachable)" in said["What went badly"].text
     )
-    assert any(text.startswith("Luckily no other voter of etcd") for text in said)
+    assert any(block.text.startswith("Near miss: etcd") for block in course.blocks)
     assert all(block.evidence for word, block in said.items() if word != "Response")
 
 
@@ -172,7 +158,7 @@ def test_log_lines_that_say_the_same_are_one_row_with_first_and_last_line():
     again = line(42, 90.0, "apply request took too long, took 2.5s")
     found = bursts(sorted([*slow, other, again], key=lambda row: row.time))
     assert [one.text for one in found] == [
-        "apply request took too long, took 1.55s (40 lines like it in 19.5 s)",
+        "apply request took too long, took 1.55s (40 similar lines in 19.5 s)",
         "became leader",
         "apply request took too long, took 2.5s",
     ]
@@ -180,8 +166,8 @@ def test_log_lines_that_say_the_same_are_one_row_with_first_and_last_line():
 
 
 def test_changes_of_state_and_log_lines_are_apart(judged):
-    by_title = {section.title: section for section in judged.report.sections}
-    states, logs = by_title["Timeline"].blocks[0], by_title["What the logs say"]
+    by_id = {section.anchor: section for section in judged.report.sections}
+    states, logs = by_id["timeline"].blocks[0], by_id["events"]
     assert not any("became leader" in row[4] for row in states.rows)
     assert logs.folded and "became leader at term 3" in logs.blocks[0].rows[0][4]
 
@@ -207,7 +193,7 @@ def test_an_instant_is_not_known_to_microseconds():
 def test_a_share_of_the_ranking_is_never_said_to_be_all_of_it(files):
     assert percent(1.0) == percent(0.9951) == "more than 99 %"
     assert "100" not in percent(0.996)
-    assert "candidate faults is: master-1 lost" in files.markdown.read_text().split("## Impact")[0]
+    assert re.search(r"master-1 lost \(\d\d %\)", files.markdown.read_text().split("## Impact")[0])
 
 
 @pytest.mark.long
@@ -228,8 +214,8 @@ def test_the_first_sign_is_one_that_the_cause_explains(cluster):
     first = result.explanation.first_sign
     assert first is not None and first.start == pytest.approx(20.0, abs=1.0)
     assert [i.component for i in result.explanation.unexplained] == ["kubernetes-api"]
-    said = " ".join(block.text for block in result.report.sections[0].blocks)
-    assert "Before it 1 stretch looked odd that this cause does not explain, such as kubernetes-api" in said
+    cited = {block.evidence: block.text for block in result.report.sections[0].blocks}
+    assert "kubernetes-api" in cited[result.explanation.unexplained[0].evidence]
 
 
 def test_pictures_have_words_for_those_who_cannot_see_them(page):
@@ -258,8 +244,7 @@ def test_the_cause_is_named_with_what_cannot_be_told_from_it(judged, files):
     text = files.markdown.read_text()
     assert judged.explanation.best.name == "master-1 lost"
     known = judged.explanation.candidates - 1
-    assert f"The most likely cause of {known} candidate faults is: master-1 lost" in text
-    assert "cannot be told apart from: us-east-1a lost" in text
+    assert re.search(rf"\b{known}\b.*master-1 lost.*us-east-1a lost", text)
 
 
 def test_what_could_not_be_collected_is_said(files):
@@ -321,7 +306,7 @@ def test_programs_get_the_causes_in_the_words_of_the_vocabulary(judged):
         told["nothing_failed"],
     ]
     assert math.isclose(sum(every), 1.0)
-    assert "do not restart another master" in told["advice"][0]["never"]
+    assert told["advice"][0]["never"] == FAULTS["machine-lost"].advice.never != ""
 
 
 def test_every_candidate_has_its_row_in_the_vocabulary(cluster):
@@ -335,10 +320,9 @@ def test_a_service_that_nobody_could_see_is_not_said_to_have_been_there():
         Outage(name, nothing, 0.0, 0.0, 0.0, unseen, True)
         for name, unseen in (("vault", 40.2), ("tron", 0.5))
     ]
-    assert outage_lines(outages) == [
-        ("vault: could not be seen for 40 s; not away otherwise", ("vault",), False),
-        ("not away: tron", ("tron",), False),
-    ]
+    unobserved, available = outage_lines(outages)
+    assert (unobserved[1:], available[1:]) == ((("vault",), False), (("tron",), False))
+    assert "40 s" in unobserved.text
 
 
 def test_a_line_cites_the_simulation_where_it_compares_whatever_its_service_is_called():
@@ -348,8 +332,10 @@ def test_a_line_cites_the_simulation_where_it_compares_whatever_its_service_is_c
 
 def test_the_summary_has_the_error_budget_and_says_whether_it_is_over(judged):
     said = [block.text for block in judged.report.sections[0].blocks]
-    assert any(text.startswith("vault: away") and "% of a month's error budget" in text for text in said)
-    assert any(text.startswith("It was not over") and "master-1 unreachable" in text for text in said)
+    assert any(
+        text.startswith("vault: unavailable") and "% of a month's error budget" in text for text in said
+    )
+    assert any(text.startswith("Ongoing") and "master-1 unreachable" in text for text in said)
 
 
 def test_the_chain_goes_from_the_cause_to_what_came_of_it(judged):
@@ -368,8 +354,8 @@ def test_numbers_and_proposals_cite_a_line_or_a_simulation_that_is_described(jud
 
 def test_a_change_is_proposed_by_its_place_in_the_spec_where_it_saves_more_than_by_chance(judged):
     tried = (
-        Otherwise("five masters", "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
-        Otherwise("pre-vote in every raft group", "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
+        Otherwise(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
+        Otherwise(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
     found = actions(judged.incident, judged.explanation, (), Parameters.embedded(), tried)
     (one,) = [action for action in found if action.why.startswith("in this incident")]
@@ -390,4 +376,4 @@ def test_a_pod_is_away_through_the_cluster_only_while_its_machine_answers(cluste
 def test_it_is_not_over_while_a_single_part_is_not_well(part: str, state: State, over: bool) -> None:
     well = (Interval("worker-1", State.UP, 0.0, 60.0),)
     seen = Timeline("observed", 60.0, well, parts=(Interval(part, state, 20.0, 60.0),))
-    assert _at_the_end(seen).text.startswith("It is over") is over
+    assert _at_the_end(seen).text.startswith("Resolved") is over

@@ -8,33 +8,74 @@ from typing import TYPE_CHECKING, Any
 
 import pandas as pd
 
-from meshlab.incident.report.files.known import parted
+from meshlab.incident.report.files.content import Step, citation, quotes
+from meshlab.incident.report.files.summary import numbers, seconds, selected
 
 if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
     from meshlab.incident.report.files.impact import Impact
+    from meshlab.incident.report.otherwise import Otherwise
 
 TIME, TEXT, NUMBER = "datetime64[us, UTC]", "string", "float64"
 UNKNOWN, NO_FAULT = "unknown", "no-fault"
+_SPAN = {"start": TIME, "end": TIME, "duration_s": NUMBER}
 _PREDICTED = dict.fromkeys(("predicted_p05_s", "predicted_p50_s", "predicted_p95_s"), NUMBER)
 
 
 def findings(summary: Mapping[str, Any]) -> pd.DataFrame:
     """Return one row per finding, numbered as in the report of saved logs."""
-    rows = []
-    for one in numbered(summary).values():
-        start, end = _time(one["began"]), _time(one["ended"])
-        seconds = (end - start).total_seconds() if start and end else None
-        evidence = ", ".join(one["proof"])
-        rows.append((start, end, seconds, one["component"], one["kind"], one["state"], one["text"], evidence))
+    episode = {index: n for n, one in enumerate(summary["episodes"], 1) for index in one["findings"]}
+    rows = [
+        (
+            *_span(one["began"], one["ended"]),
+            *_fields(one, "component", "kind", "state", "text"),
+            episode.get(index),
+        )
+        for index in numbers(summary)
+        for one in [summary["findings"][index]]
+    ]
     columns = dict.fromkeys(("component", "kind", "state", "description", "evidence"), TEXT)
-    return _from_one(_frame(rows, start=TIME, end=TIME, duration_s=NUMBER, **columns), "finding")
+    return _from_one(_frame(rows, **_SPAN, **columns, episode="Int64"), "finding")
 
 
-def numbered(summary: Mapping[str, Any]) -> dict[int, Mapping[str, Any]]:
-    """Return the findings by number: symptoms first, then changes."""
-    symptoms, changes = parted(summary["findings"])
-    return dict(enumerate([*symptoms, *changes], 1))
+def state(summary: Mapping[str, Any]) -> pd.DataFrame:
+    """Return one row per check of the state at capture, failing ones first."""
+    checks = sorted(summary["capture"]["checks"], key=lambda one: one["healthy"] is not False)
+    rows = [
+        (*_fields(one, "kind", "name", "node", "healthy", "status"), _time(one["since"])) for one in checks
+    ]
+    return _frame(
+        rows, kind=TEXT, name=TEXT, node=TEXT, healthy="boolean", status=TEXT, evidence=TEXT, since=TIME
+    )
+
+
+def episodes(summary: Mapping[str, Any]) -> pd.DataFrame:
+    """Return one row per episode, in time order."""
+    rows = [
+        (
+            *_span(one["from"], one["to"]),
+            *(one["resolved"], one["title"], ", ".join(one["components"]), index == summary["episode"]),
+        )
+        for index, one in enumerate(summary["episodes"])
+    ]
+    frame = _frame(rows, **_SPAN, resolved="boolean", title=TEXT, components=TEXT, selected="bool")
+    return _from_one(frame, "episode")
+
+
+def anomalies(summary: Mapping[str, Any]) -> pd.DataFrame:
+    """Return one row per unusual message template of the selected episode."""
+    rows = [
+        (_time(one["at"]), *_fields(one, "reason", "count", "component", "template", "raw"))
+        for one in selected(summary).get("anomalies", ())
+    ]
+    columns = dict.fromkeys(("component", "template", "text", "evidence"), TEXT)
+    return _from_one(_frame(rows, time=TIME, reason=TEXT, count="int64", **columns), "rank")
+
+
+def changes(summary: Mapping[str, Any]) -> pd.DataFrame:
+    """Return one row per change just before the selected episode."""
+    rows = [(_time(one["at"]), *_fields(one, "text")) for one in selected(summary).get("changes", ())]
+    return _frame(rows, time=TIME, description=TEXT, evidence=TEXT)
 
 
 def ranked(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
@@ -44,6 +85,10 @@ def ranked(ranking: Mapping[str, Any]) -> list[Mapping[str, Any]]:
         {**blank, "name": "unknown cause", "kind": UNKNOWN, "probability": ranking["none_of_these"]},
         {**blank, "name": "no fault", "kind": NO_FAULT, "probability": ranking["nothing_failed"]},
     ]
+    if any(
+        cause.get("confidence") for cause in ranking["causes"]
+    ):  # Keep the ranks of the screen and the report.
+        return [*ranking["causes"], *others]
     return sorted([*ranking["causes"], *others], key=lambda cause: -cause["probability"])
 
 
@@ -56,12 +101,22 @@ def causes(ranking: Mapping[str, Any]) -> pd.DataFrame:
             one["kind"],
             ", ".join(one["components"]),
             _time(one["at"]),
-            ", ".join(dict.fromkeys(map(_citation, one["for"]))),
+            ", ".join(dict.fromkeys(map(citation, one["for"]))),
             ", ".join(one["alike"]),
+            *(one.get("role"), one.get("confidence"), "; ".join(one.get("confidence_evidence", ()))),
+            next((quote.text for quote in quotes(one)), None),
+            one.get("resolved"),
         )
         for one in ranked(ranking)
     ]
     columns = {"kind": TEXT, "components": TEXT, "time": TIME, "evidence": TEXT, "tied_with": TEXT}
+    columns |= {
+        "role": TEXT,
+        "confidence": TEXT,
+        "confidence_evidence": TEXT,
+        "quote": TEXT,
+        "resolved": "boolean",
+    }
     return _from_one(_frame(rows, cause=TEXT, probability=NUMBER, **columns), "rank")
 
 
@@ -99,12 +154,12 @@ def recorded_outages(outages: Iterable[Outage]) -> pd.DataFrame:
     return frame.set_index("service")
 
 
-def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any]) -> pd.DataFrame:
+def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any], resolved: bool) -> pd.DataFrame:
     """Return the lower bound on downtime that logs prove, beside the prediction if there is one."""
     predicted = simulation.get("predicted_s", {})
     rows = [
         (
-            *(one.service, one.least, one.goes_on if one.spells else None),
+            *(one.service, one.least, one.goes_on and not resolved if one.spells else None),
             *(predicted.get(one.service, {}).get(quantile) for quantile in ("p05", "p50", "p95")),
         )
         for one in impacts
@@ -113,9 +168,18 @@ def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any]) -> 
     return frame.set_index("service")
 
 
-def actions(rows: Iterable[tuple[str, str, str]]) -> pd.DataFrame:
-    """Return recommended actions from (kind, action, reason) rows."""
-    return _from_one(_frame(list(rows), kind=TEXT, action=TEXT, reason=TEXT), "priority")
+def counterfactuals(tried: Iterable[Otherwise]) -> pd.DataFrame:
+    """Return the downtime that each change would have saved, the largest saving first."""
+    ordered = sorted(tried, key=lambda one: -one.saved[1])
+    rows = [(one.change, one.service, one.was, one.would, *one.saved) for one in ordered]
+    columns = dict.fromkeys(("without_s", "with_s", "saved_p05_s", "saved_p50_s", "saved_p95_s"), NUMBER)
+    return _frame(rows, change=TEXT, service=TEXT, **columns).set_index(["change", "service"])
+
+
+def actions(steps: Iterable[Step]) -> pd.DataFrame:
+    """Return one row per recommended action."""
+    rows = [(one.kind, one.text, one.reason, "\n".join(one.commands)) for one in steps]
+    return _from_one(_frame(rows, kind=TEXT, action=TEXT, reason=TEXT, commands=TEXT), "priority")
 
 
 def _frame(rows: Sequence[Sequence[Any]], **dtypes: Any) -> pd.DataFrame:
@@ -133,5 +197,10 @@ def _time(text: str | None) -> datetime | None:
     return datetime.fromisoformat(text) if text else None
 
 
-def _citation(line: Mapping[str, Any]) -> str:
-    return f"{line['file']}:{line['line']}" if line["line"] else str(line["file"])
+def _span(start: str | None, end: str | None) -> tuple[datetime | None, datetime | None, float | None]:
+    return _time(start), _time(end), round(seconds(end) - seconds(start), 6) if start and end else None
+
+
+def _fields(item: Mapping[str, Any], *keys: str) -> tuple[Any, ...]:
+    """Return some values of an item, followed by its evidence."""
+    return *(item.get(key) for key in keys), ", ".join(item["proof"])

@@ -14,26 +14,35 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from meshlab.api.arguments import integer, require_widgets
 from meshlab.api.incidents import frames
-from meshlab.api.incidents.inputs import PathArgument, TimeArgument, source_paths, time_range
+from meshlab.api.incidents.inputs import PathArgument, TimeArgument, source_paths, time_range, timestamp
 from meshlab.api.incidents.logs import LogTable
+from meshlab.api.incidents.outputs import output_file, write
 from meshlab.api.result import Result, Table, listed, plotted
 from meshlab.incident import record
 from meshlab.incident.detect.words import counted
+from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import asked_within
-from meshlab.incident.rank.scenario import designed
-from meshlab.incident.report.files.known import WORTH, clock_lines, covered
+from meshlab.incident.rank.scenario import NO_DESIGN, designed, modelled
+from meshlab.incident.report.files import content
+from meshlab.incident.report.files.summary import (
+    MIN_PROBABILITY,
+    clock_lines,
+    covered,
+    numbered,
+    numbers,
+    period,
+    selected,
+)
 from meshlab.incident.report.words import ALL_SILENT, percent, unasked_line
 from meshlab.incident.store.events import insist_unchanged
+from meshlab.incident.store.topology import assumptions
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
 from meshlab.views.bar import Bar
-from meshlab.views.links import link_html
 
 if TYPE_CHECKING:
-    from pathlib import Path as _ConcretePath
-
     import pandas as pd
     from matplotlib.axes import Axes
     from matplotlib.figure import Figure
@@ -42,10 +51,14 @@ if TYPE_CHECKING:
     from meshlab.incident.report.files.simulated import NotSimulated, Simulated
     from meshlab.views.panels.incident import IncidentPanel
     from meshlab.views.panels.parts.panel import Panel
-else:
-    _ConcretePath = type(Path())  # Path itself cannot be subclassed before Python 3.12.
 
-_ARGUMENTS = {"--since, --until": "since, until", "--zone": "timezone", "--year": "year", "--map": "aliases"}
+_ARGUMENTS = {
+    "--since, --until": "since, until",
+    "--zone": "timezone",
+    "--year": "year",
+    "--map": "aliases",
+    "--rules": "rules",
+}
 """The argument of `load_incident` for each command-line option that an error can name."""
 
 
@@ -53,11 +66,13 @@ def load_incident(
     source: PathArgument | Iterable[PathArgument],
     cluster: Topology | PathArgument | None = None,
     *,
+    at: TimeArgument = None,
     since: TimeArgument = None,
     until: TimeArgument = None,
     timezone: str | None = None,
     year: int | None = None,
     aliases: Mapping[str, str] | None = None,
+    rules: PathArgument | Iterable[PathArgument] | None = None,
     store: PathArgument | None = None,
     seed: int = 0,
 ) -> Incident:
@@ -70,8 +85,10 @@ def load_incident(
         a folder written by ``meshlab observe``, ``meshlab incident ingest`` or `store`; or ``"slow-disk"``, a
         bundled synthetic example. If only the subfolders tell which machine wrote a file, pass their parent folder.
     cluster
-        The cluster that wrote the logs, or the path of its spec. It resolves addresses to machine names and
-        allows the cause to be simulated. An incident folder remembers its cluster.
+        The cluster that wrote the logs, or the path of its spec. By default it is derived from the evidence.
+        An incident folder remembers its cluster.
+    at
+        Select the episode at or nearest to this time, instead of the ongoing or most severe one.
     since, until
         Diagnose only the log records in this period: a datetime or ISO 8601 text, UTC unless it has a zone.
         `Incident.logs` still returns all records.
@@ -79,6 +96,8 @@ def load_incident(
         For timestamps that have none, such as ``"Europe/Berlin"`` or ``"+02:00"``, and ``2026``.
     aliases
         Machine names that the logs do not reveal: ``{"i-0a1b2c3d4e5f60718": "master-2"}``.
+    rules
+        A folder or YAML file with your own fault rules, or a list of them.
     store
         A folder in which to keep the masked, parsed evidence; an incident already stored there is replaced.
         The default is a temporary folder that is deleted with the result.
@@ -106,6 +125,8 @@ def load_incident(
         "zone": timezone,
         "year": None if year is None else integer("year", year, 1970, 9998),
         "given": aliases,
+        "rules": None if rules is None else source_paths(rules, "rules"),
+        "at": None if at is None else timestamp("at", at),
     }
     with ExitStack() as cleanup, Bar("Reading logs") as bar:
         scratch = Path(mkdtemp(prefix="meshlab-"))
@@ -130,14 +151,17 @@ def load_incident(
 class Incident(Result):
     """The logs, findings and ranked causes of one incident. Create it with `load_incident`.
 
-    Causes in saved logs are ranked by rules. A recording also holds health probe results, so its causes are ranked by
-    simulating every candidate fault, once, when they are first needed.
+    Saved logs are split into episodes. Causes, outages, actions, the plot and the report describe the selected one;
+    see `select`. A recording also holds health probe results, so its causes are ranked by simulating every candidate
+    fault, once, when they are first needed.
     """
 
     def __init__(self, stored: record.Incident, summary: Mapping[str, Any], scratch: Path, seed: int) -> None:
         assert stored.folder is not None
         self._stored, self._summary, self._folder, self._seed = stored, summary, stored.folder, seed
-        self._temporary = stored.folder.is_relative_to(scratch)
+        self._scratch = scratch
+        self._parent: Incident | None = None
+        self._simulations: dict[int | None, Simulated | NotSimulated] = {}
 
     @property
     def recorded(self) -> bool:
@@ -145,26 +169,92 @@ class Incident(Result):
         return bool(self._stored.samples)
 
     @property
+    def ongoing(self) -> bool | None:
+        """Whether a fault was active when the evidence was captured; None if the evidence cannot tell."""
+        return None if self._summary["ongoing"] is None else bool(self._summary["ongoing"])
+
+    @property
+    def topology(self) -> Topology | None:
+        """The given or derived cluster; None if the nodes are unknown. `meshlab.load` makes it a `Cluster`."""
+        return self._stored.topology if self.recorded or modelled(self._stored) else None
+
+    @property
     def title(self) -> str:
         """The conclusion in one line."""
         if not self._anything_parsed:
             return "No diagnosis: no line is in a recognised log format"
+        if not self.recorded:
+            return str(self._summary["headline"])
         if self._ranking["quiet"]:
-            return (
-                "No fault observed in the recording"
-                if self.recorded
-                else "No known fault found in these logs"
-            )
+            return "No fault observed in the recording"
         best = self.causes().iloc[0]
         lead = {frames.UNKNOWN: "Cause not identified", frames.NO_FAULT: "Most likely nothing failed"}
         conclusion = lead.get(best["kind"], f"Most likely cause: {best['cause']}")
         tied = f"; tied with: {best['tied_with']}" if best["tied_with"] else ""
-        return f"{conclusion} ({percent(best['probability'])} of the ranking){tied}"
+        return f"{conclusion} ({percent(best['probability'])}){tied}"
 
     @property
     def notes(self) -> Sequence[str]:
         """What was read, what is missing, and the limits of the conclusion."""
         return (self._coverage(), *self._caveats())
+
+    def state(self) -> pd.DataFrame:
+        """Return the state of nodes, services, pods, etcd members, seals and tunnels at capture, failures first.
+
+        The columns are ``kind``, ``name``, ``node``, ``healthy``, ``status``, ``evidence`` and ``since``.
+        """
+        return frames.state(self._summary)
+
+    def episodes(self) -> pd.DataFrame:
+        """Return the episodes in time order, numbered from 1.
+
+        The columns are ``start``, ``end``, ``duration_s``, ``resolved`` (missing if unknown), ``title``,
+        ``components`` and ``selected``.
+        """
+        return frames.episodes(self._summary)
+
+    def select(self, episode: int | None = None, *, at: TimeArgument = None) -> Incident:
+        """Return a copy with another episode selected, without parsing the logs again.
+
+        Parameters
+        ----------
+        episode, at
+            A number in `episodes`, or a time in or near an episode (UTC unless it has a zone). With neither, the
+            ongoing or else the most severe episode is selected.
+
+        Raises
+        ------
+        MeshlabError
+            There is no such episode, both arguments are given, or the incident is a recording.
+
+        Examples
+        --------
+        >>> load_incident("slow-disk").select(at="2026-03-10 03:15").causes().loc[1, "kind"]
+        'slow-disk'
+        """
+        self._require_logs()
+        count = len(self._summary["episodes"])
+        if episode is not None and (at is not None or not count):
+            raise InputError.single(
+                "episode", "cannot be combined with at=" if count else "no episode was found"
+            )
+        index = None if episode is None else integer("episode", episode, 1, count) - 1
+        summary = select(self._summary, index=index, at=None if at is None else timestamp("at", at))
+        other = Incident(self._stored, summary, self._scratch, self._seed)
+        other._parent = self  # The temporary folder is deleted with the first incident.
+        return other
+
+    def anomalies(self) -> pd.DataFrame:
+        """Return the message templates that are new, surging or specific to one node in the selected episode.
+
+        The columns are ``time``, ``reason``, ``count``, ``component``, ``template``, ``text`` (an original line)
+        and ``evidence``.
+        """
+        return frames.anomalies(self._summary)
+
+    def changes(self) -> pd.DataFrame:
+        """Return ``time``, ``description`` and ``evidence`` of each change just before the selected episode."""
+        return frames.changes(self._summary)
 
     def logs(
         self,
@@ -238,7 +328,8 @@ class Incident(Result):
         pandas.DataFrame
             Indexed by rank from 1: ``cause``, ``probability``, ``kind``, ``components``, ``time``, ``evidence``
             (``file:line``) and ``tied_with``. The rows of kind ``unknown`` and ``no-fault`` complete the
-            probabilities to 1. These are relative weights, not measured accuracy.
+            probabilities to 1. These are relative weights, not measured accuracy. Causes in saved logs also have
+            ``role``, ``confidence``, ``confidence_evidence``, ``quote`` (the original line) and ``resolved``.
         """
         causes = frames.causes(self._ranking)
         return causes if self._anything_parsed else causes.head(0)
@@ -250,7 +341,7 @@ class Incident(Result):
         -------
         pandas.DataFrame
             ``start``, ``end`` (missing if none was seen), ``duration_s``, ``component``, ``kind``, ``state``,
-            ``description`` and ``evidence`` (``file:line``).
+            ``description``, ``evidence`` (``file:line``) and ``episode`` (missing for the background).
         """
         return frames.findings(self._summary)
 
@@ -264,6 +355,7 @@ class Incident(Result):
         simulated.
         """
         from meshlab.incident.report.files.impact import impacts
+        from meshlab.incident.report.files.simulated import episode_of
 
         if self.recorded:
             result = self._post_mortem
@@ -276,34 +368,38 @@ class Incident(Result):
             return Table(
                 "Observed and predicted downtime", frames.recorded_outages(result.replay.outages), notes
             )
-        simulation = self._simulation.to_dict()
-        notes = ["Logs give a lower bound on downtime. A missing service or value means unknown, not zero."]
-        if not designed(self._stored):
-            notes.append("Pass cluster= to load_incident to compare with a simulation.")
-        elif simulation["why_not"]:
-            notes.append(f"Not simulated: {simulation['why_not']}.")
+        logged, resolved = (
+            impacts(episode_of(self._stored, self._summary)),
+            selected(self._summary).get("resolved"),
+        )
+        note = "Logs give a lower bound on downtime. A missing service or value means unknown, not zero."
+        frame = frames.logged_outages(logged, self._simulation.to_dict(), bool(resolved))
+        return Table("Downtime shown by the logs", frame, [note, *self._simulation.notes])
+
+    def counterfactuals(self) -> Table:
+        """Return the downtime in seconds that other designs or earlier alerts would have saved, by simulation.
+
+        The index is ``change`` and ``service``. ``without_s`` and ``with_s`` are medians; ``saved_p05_s``,
+        ``saved_p50_s`` and ``saved_p95_s`` are quantiles of their difference. Effects under a second are omitted.
+        """
+        tried = self._post_mortem.report.tried if self.recorded else self._simulation.tried
+        title = (
+            "Downtime saved by each change" if tried else "No simulated change would have shortened an outage"
+        )
+        notes = () if self.recorded else self._simulation.notes
         return Table(
-            "Downtime shown by the logs", frames.logged_outages(impacts(self._stored), simulation), notes
+            "No counterfactuals" if tried is None else title, frames.counterfactuals(tried or ()), notes
         )
 
     def actions(self) -> Table:
-        """Return what to do and what to avoid, most urgent first: ``kind``, ``action`` and ``reason``."""
-        rows: list[tuple[str, str, str]]
+        """Return what to do and what to avoid, most urgent first: ``kind``, ``action``, ``reason``, ``commands``."""
+        title = "Recommended actions"
         if self.recorded:
-            rows = [(one.kind, one.text, one.why) for one in self._post_mortem.report.actions]
-            return Table("Recommended actions" if rows else "No action to recommend", frames.actions(rows))
-        ranking = self._ranking
-        rows = [
-            ("tell apart", one["command"], "distinguishes between: " + "; ".join(one["between"]))
-            for one in ranking["decide_by"]
-        ]
-        for advice in ranking["advice"]:
-            rows.append(("now", advice["do"], advice["why"]))
-            rows += [("never", advice["never"], "")] if advice["never"] else []
-        title = (
-            f"If the cause is confirmed: {ranking['causes'][0]['name']}" if rows else "No action to recommend"
-        )
-        return Table(title, frames.actions(rows))
+            steps = [content.Step(one.kind, one.text, one.why) for one in self._post_mortem.report.actions]
+        elif (steps := content.steps(self._ranking)) and self._ranking["causes"]:
+            best = self._ranking["causes"][0]
+            title = f"If this {'recurs' if best.get('resolved') else 'is confirmed'}: {best['name']}"
+        return Table(title if steps else "No action to recommend", frames.actions(steps))
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
         """Draw the findings and log activity over time; for a recording, predicted and observed states.
@@ -318,30 +414,37 @@ class Incident(Result):
 
         if self.recorded:
             return plotted(self._replay_panel().lanes(ax), ax)
-        best = next((cause["text"] for cause in self._ranking["causes"]), "")
-        findings, within = frames.numbered(self._summary), asked_within(self._stored)
+        findings, number = numbered(self._summary), numbers(self._summary)
+        best = [number[index] for cause in self._ranking["causes"][:1] for index in cause.get("findings", ())]
+        starts, ends = zip(asked_within(self._stored), period(self._summary, 300.0), strict=True)
+        within = max(starts), min(ends)
         figure = plot_findings(findings, lines(self._folder), within=within, highlight=best, ax=ax)
         return plotted(figure, ax, f"Timeline of findings and log activity. {self.title}")
 
-    def widget(self, view: Literal["logs", "replay"] | None = None) -> Panel:
+    def widget(self, view: Literal["logs", "episodes", "replay"] | None = None) -> Panel:
         """Return an interactive view for a notebook.
 
         Parameters
         ----------
         view
             ``"logs"`` is a timeline of log records with zoom and search. ``"replay"``, the default for a recording,
-            is a time slider over the observed and predicted states.
+            is a time slider over the observed and predicted states. ``"episodes"`` is a picker that changes the
+            selected episode of this incident.
 
         Raises
         ------
         MeshlabError
-            The ``lab`` extra is not installed, or ``"replay"`` was requested without a recording.
+            The ``lab`` extra is not installed, or the view is not available for this evidence.
         """
+        from meshlab.views.panels.episodes import EpisodePanel
         from meshlab.views.panels.lines import LinesPanel
 
-        if view not in (None, "logs", "replay"):
-            raise UnknownComponent(str(view), ("logs", "replay"), "view")
+        if view not in (None, "logs", "episodes", "replay"):
+            raise UnknownComponent(str(view), ("logs", "episodes", "replay"), "view")
         require_widgets()
+        if view == "episodes":
+            self._require_logs()
+            return EpisodePanel(self._summary, lambda summary: setattr(self, "_summary", summary))
         if view == "replay" or (view is None and self.recorded):
             return self._replay_panel()
         insist_unchanged(self._folder)
@@ -360,23 +463,23 @@ class Incident(Result):
         InputError
             The suffix is not supported, or the file cannot be written.
         """
-        file = _output_file(path, ".html", ".md")
+        file = output_file(path, ".html", ".md")
         with Bar("Writing the report"):
-            return _write(file, self._markdown(file.parent) if file.suffix.lower() == ".md" else self._html())
+            return write(file, self._markdown(file.parent) if file.suffix.lower() == ".md" else self._html())
 
     def export_replay(self, path: PathArgument) -> Path:
-        """Write the replay widget of a recording as an ``.html`` page that needs no kernel, and return its path.
+        """Write the replay widget as an ``.html`` page that needs no kernel, and return its path.
 
         Raises
         ------
         MeshlabError
-            The incident is not a recording, or the file cannot be written.
+            The logs have no dated episode or no node list, or the file cannot be written.
         """
         from meshlab.views.incident_page import incident_page
 
-        file = _output_file(path, ".html")
+        file = output_file(path, ".html")
         with Bar("Writing the replay"):
-            return _write(file, incident_page(self._replay_panel(), "What happened?", self.title))
+            return write(file, incident_page(self._replay_panel(), "What happened?", self.title))
 
     @cached_property
     def _log_table(self) -> LogTable:
@@ -389,20 +492,37 @@ class Incident(Result):
         with Bar("Simulating candidate faults") as bar:
             return post_mortem(self._stored, seed=self._seed, progress=bar.at)
 
-    @cached_property
+    @property
     def _simulation(self) -> Simulated | NotSimulated:
         from meshlab.incident.report.files.simulated import simulated
 
-        with Bar("Simulating the most likely cause"):
-            return simulated(self._stored, self._summary, self._seed)
+        summary = self._summary
+        if summary["episode"] not in self._simulations:
+            with Bar("Simulating the most likely cause"):
+                self._simulations[summary["episode"]] = simulated(self._stored, summary, self._seed)
+        return self._simulations[summary["episode"]]
 
     @cached_property
+    def _recorded_ranking(self) -> Mapping[str, Any]:
+        return self._post_mortem.to_dict()
+
+    @property
     def _ranking(self) -> Mapping[str, Any]:
-        return self._post_mortem.to_dict() if self.recorded else dict(self._summary["ranking"])
+        return self._recorded_ranking if self.recorded else dict(self._summary["ranking"])
 
     @property
     def _anything_parsed(self) -> bool:
-        return self.recorded or any(file["rows"] for file in self._summary["files"])
+        return (
+            self.recorded
+            or bool(self._summary["episodes"])
+            or any(file["rows"] for file in self._summary["files"])
+        )
+
+    def _require_logs(self) -> None:
+        if self.recorded:
+            raise MeshlabError(
+                "a recording is analysed as a whole; episodes can be selected only in saved logs"
+            )
 
     def _cited(self, rank: int) -> list[Mapping[str, Any]]:
         causes = frames.ranked(self._ranking)
@@ -411,38 +531,51 @@ class Incident(Result):
         return list(causes[rank - 1]["for"])
 
     def _replay_panel(self) -> IncidentPanel:
+        from meshlab.incident.report.files.simulated import replay
         from meshlab.views.panels.incident import IncidentPanel
 
         if not self.recorded:
-            raise MeshlabError(
-                "a replay needs a recording from `meshlab observe` or a drill; "
-                "for saved logs use plot(), widget() or report()"
-            )
+            if self.topology is None or not selected(self._summary).get("from"):
+                reason = NO_DESIGN if self.topology is None else "the logs have no dated episode"
+                raise MeshlabError(f"cannot replay this incident: {reason}")
+            return IncidentPanel(self.topology, *replay(self._stored, self._summary, self._simulation))
         result = self._post_mortem
         return IncidentPanel(self._stored.topology, result.report.observed, result.replay.predicted)
 
     def _html(self) -> str:
-        from meshlab.views.plots.facts_page import facts_written
+        from meshlab.views.plots.log_report import render_log_report
         from meshlab.views.plots.report_figures import report_figures, report_page
 
         if self.recorded:
             return report_page(self._post_mortem.report, report_figures(self._post_mortem.report))
-        return facts_written(self._folder, self._summary, self._folder, self._simulation)[0]
+        return render_log_report(self._folder, self._summary, self._folder, self._simulation)[0]
 
     def _markdown(self, folder: Path) -> str:
-        from meshlab.incident.report.files.facts import facts_page
+        from meshlab.incident.report.files.page import log_report
         from meshlab.incident.report.markdown import markdown
 
         page = (
             self._post_mortem.report
             if self.recorded
-            else facts_page(self._stored, self._summary, self._simulation)
+            else log_report(self._stored, self._summary, self._simulation)
         )
-        return markdown(page, at=folder, links=not self._temporary)
+        return markdown(page, at=folder, links=not self._folder.is_relative_to(self._scratch))
+
+    def _repr_html_(self) -> str:
+        from meshlab.views.diagnosis import diagnosis_html
+        from meshlab.views.tables import Prose
+
+        if self.recorded or not self._anything_parsed:
+            return super()._repr_html_()
+        return diagnosis_html(self._summary) + Prose(list(self.notes))._repr_html_()
 
     def _display_frame(self) -> pd.DataFrame:
         causes = self.causes()
-        shown = causes[causes["probability"] >= WORTH].head(0 if self._ranking["quiet"] else 5)
+        if not self.recorded:
+            return causes.head(min(5, len(self._ranking["causes"])))[
+                ["cause", "role", "confidence", "evidence"]
+            ]
+        shown = causes[causes["probability"] >= MIN_PROBABILITY].head(0 if self._ranking["quiet"] else 5)
         first_lines = [evidence.split(", ")[0] for evidence in shown["evidence"]]
         return shown[["cause"]].assign(probability=shown["probability"].map(percent), evidence=first_lines)
 
@@ -476,6 +609,9 @@ class Incident(Result):
             yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."
         elif self._anything_parsed:
             yield "This does not prove that the cluster was healthy: only known fault patterns are detected."
+        if modelled(stored) and not designed(stored):
+            count = len(assumptions(stored.topology))
+            yield f".topology is derived from the evidence, with {count} assumptions that the report lists."
         if summary["unexplained"]:
             yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
         if summary["unread"]:
@@ -483,34 +619,6 @@ class Incident(Result):
             yield f"Skipped or incomplete: {listed(names, 3)}. .files() gives the reasons."
         reported = {f"{one['path']} {one['why']}" for one in summary["unread"]}
         if missing := [text for text in stored.not_collected if text not in reported]:
-            yield f"Missing evidence: {listed(missing, 2)}.".replace("--spec", "cluster=")
-        if clocks := list(clock_lines(summary["clocks"])):
-            yield f"Clocks: {listed(clocks, 3)}.".replace("--zone and --year", "timezone= and year=")
-
-
-class _LinkedPath(_ConcretePath):
-    """A path that a notebook displays as a link."""
-
-    def __repr__(self) -> str:
-        return repr(Path(self))
-
-    def _repr_html_(self) -> str:
-        return link_html(self)
-
-
-def _output_file(path: PathArgument, *suffixes: str) -> Path:
-    file = Path(path).expanduser()
-    if file.suffix.lower() not in suffixes:
-        raise InputError.single(
-            file, "unsupported file type", f"use a name ending in {' or '.join(suffixes)}"
-        )
-    return file
-
-
-def _write(file: Path, text: str) -> Path:
-    try:
-        file.parent.mkdir(parents=True, exist_ok=True)
-        file.write_text(text, encoding="utf-8")
-    except OSError as error:
-        raise InputError.single(file, f"cannot be written: {error.strerror}", "choose another path") from None
-    return _LinkedPath(file)
+            yield f"Missing evidence: {listed(missing, 2)}."
+        if clocks := list(clock_lines(summary["clocks"], "timezone= and year=")):
+            yield f"Clocks: {listed(clocks, 3)}."

@@ -18,25 +18,25 @@ from meshlab.model.spec import data_file
 
 PathArgument = str | os.PathLike[str]
 TimeArgument = str | datetime | None
-_HINT = "pass the path of a log file, a folder or an archive, or a list of them"
+_HINT = "pass the path of a file or folder, or a list of them"
 
 
-def source_paths(source: PathArgument | Iterable[PathArgument]) -> list[Path]:
+def source_paths(source: PathArgument | Iterable[PathArgument], argument: str = "source") -> list[Path]:
     """Resolve paths, glob patterns and example names. Every one of them must exist."""
     several = isinstance(source, Iterable) and not isinstance(source, str | bytes | io.IOBase)
     items = list(cast("Iterable[object]", source)) if several else [source]
     if not items:
-        raise InputError.single("source", "the list of paths is empty", _HINT)
-    return [path for item in items for path in _resolve(item)]
+        raise InputError.single(argument, "the list of paths is empty", _HINT)
+    return [path for item in items for path in _resolve(item, argument)]
 
 
-def _resolve(item: object) -> Iterator[Path]:
+def _resolve(item: object, argument: str) -> Iterator[Path]:
     if not isinstance(item, str | os.PathLike):
-        raise InputError.single("source", f"expected a path, got {type(item).__name__}", _HINT)
+        raise InputError.single(argument, f"expected a path, got {type(item).__name__}", _HINT)
     text = os.path.expanduser(item)  # noqa: PTH111 - Path would turn an empty string into "."
     # Pasted log text may hold secrets, so it is not repeated in the error.
     if not text.strip() or "\n" in text:
-        raise InputError.single("source", "expected a path, got empty or multi-line text", _HINT)
+        raise InputError.single(argument, "expected a path, got empty or multi-line text", _HINT)
     examples = {path.name: path for path in data_file("examples").iterdir()}
     if os.path.exists(text):  # noqa: PTH110 - Path.exists raises on an overlong name
         yield Path(text)
@@ -52,14 +52,15 @@ def _resolve(item: object) -> Iterator[Path]:
 
 def time_range(since: TimeArgument, until: TimeArgument) -> tuple[float, float]:
     """Return a range in Unix seconds. A missing end is infinite, and a time without a zone is UTC."""
-    start = -math.inf if since is None else _timestamp("since", since)
-    end = math.inf if until is None else _timestamp("until", until)
+    start = -math.inf if since is None else timestamp("since", since)
+    end = math.inf if until is None else timestamp("until", until)
     if end < start:
         raise InputError.single("until", f"{until} is earlier than since={since}", "swap them")
     return start, end
 
 
-def _timestamp(argument: str, value: str | datetime) -> float:
+def timestamp(argument: str, value: str | datetime) -> float:
+    """Return the Unix time of an argument; a time without a zone is UTC."""
     try:
         time = value if isinstance(value, datetime) else datetime.fromisoformat(value)
         return (time if time.tzinfo else time.replace(tzinfo=UTC)).timestamp()

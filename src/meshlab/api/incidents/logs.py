@@ -45,7 +45,9 @@ class LogTable:
         insist_unchanged(folder)
         self._folder = folder
         index = _parsed(folder)
-        unparsed = pd.DataFrame(list(_unparsed(folder, summary)), columns=["file", "line", "text"])
+        # Stores of earlier releases hold only the parsed lines.
+        unstored = list(_unparsed(folder, summary)) if index["parsed"].all() else []
+        unparsed = pd.DataFrame(unstored, columns=["file", "line", "text"])
         self._unparsed = dict(enumerate(unparsed.pop("text"), len(index)))
         if len(unparsed):
             origins = [_origin(file, index) for file in unparsed["file"].unique()]
@@ -99,7 +101,7 @@ class LogTable:
     def _with_text(
         self, rows: pd.DataFrame, contains: str, progress: Callable[[int, int], None]
     ) -> pd.DataFrame:
-        records = said_at(self._folder, rows.index[rows["parsed"]].to_numpy())
+        records = said_at(self._folder, rows.index[~rows.index.isin(list(self._unparsed))].to_numpy())
         needle, kept, messages, texts = contains.lower(), [], [], []
         with closing(records):
             for number, position in enumerate(rows.index):
@@ -118,7 +120,9 @@ class LogTable:
 
 def _parsed(folder: Path) -> pd.DataFrame:
     """Return the stored records, indexed by their position in the store."""
-    rows: pd.DataFrame = table(folder / FILE, ("file", "line", "program", "level", "kind")).to_pandas()
+    rows: pd.DataFrame = table(
+        folder / FILE, ("file", "line", "program", "level", "kind", "form")
+    ).to_pandas()
     resolved = table(folder / CONCLUDED, Concluded._fields).to_pandas()
     earliest, latest = (resolved[end].where(np.isfinite(resolved[end])) for end in ("earliest", "latest"))
     by_file = rows["file"].map({name: program_of(name) for name in rows["file"].unique()})
@@ -127,7 +131,7 @@ def _parsed(folder: Path) -> pd.DataFrame:
         program=rows["program"].where(rows["program"] != "", by_file),
         seconds=(earliest + latest) / 2,
         time_error_s=(latest - earliest) / 2,
-        parsed=True,
+        parsed=rows["form"] != "unparsed",
     )
 
 

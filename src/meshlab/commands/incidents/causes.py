@@ -7,12 +7,14 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from meshlab.commands.incidents.evidence import At, Episode, episode_at, selection_time
 from meshlab.commands.incidents.told import Counting, found
 from meshlab.commands.output import Json, Seed, answer, ready, say, topology_of, working, write
+from meshlab.model import InputError
 
 if TYPE_CHECKING:
     from meshlab.incident.record import Incident
-    from meshlab.incident.report.files.known import Known
+    from meshlab.incident.report.files.summary import Summary
 
 
 def explain(
@@ -27,6 +29,8 @@ def explain(
     spec: Annotated[
         Path | None, typer.Option("--spec", help="cluster spec, if the directory contains only probe samples")
     ] = None,
+    at: At = "",
+    episode: Episode = None,
     as_json: Json = False,
 ) -> None:
     """Rank the likely causes of an incident. Example: `meshlab incident incident --report report.html`
@@ -47,8 +51,13 @@ def explain(
             say("--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC")
         known = gathered_in(folder)
         assert known is not None
-        _say_what_is_known(incident, known, report, seed, as_json)
+        known = episode_at(known, selection_time(at, episode), episode)
+        _explain_logs(incident, known, report, seed, as_json)
         return
+    if at or episode:
+        raise InputError.single(
+            "--at, --episode", "a recording is analysed as a whole", "use `meshlab triage FOLDER --at TIME`"
+        )
     with Counting("candidates") as count:
         result = post_mortem(incident, seed=seed, progress=count)
     if report:
@@ -61,27 +70,26 @@ def explain(
     answer(result.to_dict(), as_json, "" if as_json else found(result, every))
 
 
-def _say_what_is_known(
-    incident: Incident, known: Known, report: Path | None, seed: int, as_json: bool
-) -> None:
-    """Says the facts of an incident that was read from files, and which causes they name."""
-    from meshlab.commands.incidents.screen import document, screen
+def _explain_logs(incident: Incident, known: Summary, report: Path | None, seed: int, as_json: bool) -> None:
+    """Print the diagnosis of imported logs, and write their report."""
+    from meshlab.commands.incidents.screen import show
     from meshlab.incident.report.files.impact import impacts
-    from meshlab.incident.report.files.simulated import simulated
+    from meshlab.incident.report.files.simulated import episode_of, simulated
 
-    told = document(known)
+    more = {}
     if report or as_json:
-        played = simulated(incident, known, seed)
-        told |= {
-            "impact": {one.service: one.to_dict() for one in impacts(incident)},
+        with working("simulating the most likely cause"):
+            played = simulated(incident, known, seed)
+        more = {
+            "impact": {one.service: one.to_dict() for one in impacts(episode_of(incident, known))},
             "simulation": played.to_dict(),
         }
     if report:
-        from meshlab.views.plots.facts_page import facts_written
+        from meshlab.views.plots.log_report import render_log_report
 
         assert incident.folder is not None
-        _write(report, *facts_written(incident.folder, known, report.parent, played))
-    answer(told, as_json, "" if as_json else screen(known))
+        _write(report, *render_log_report(incident.folder, known, report.parent, played))
+    show(known, as_json, **more)
 
 
 def _write(file: Path, html: str, markdown: str) -> None:

@@ -5,20 +5,20 @@ from __future__ import annotations
 import signal
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from functools import partial
+from itertools import count
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.incidents.times import window
-from meshlab.commands.output import Json, answer, ready, say, topology_of
+from meshlab.commands.incidents.times import moment, window
+from meshlab.commands.output import Json, progress_bar, ready, say, topology_of
 from meshlab.model import InputError
 from meshlab.model.plain_text import plain
 
 if TYPE_CHECKING:
-    from meshlab.incident.pipeline import Gathered
+    from meshlab.incident.report.files.summary import Summary
 
 Folder = Annotated[Path, typer.Argument(metavar="FOLDER", help="incident directory")]
 Paths = Annotated[
@@ -37,10 +37,23 @@ Year = Annotated[
     int | None, typer.Option("--year", min=1970, max=9998, help="year for timestamps without one")
 ]
 Since = Annotated[
-    str, typer.Option("--since", metavar="TIME", help="ignore earlier lines: 2h or 2026-11-28T03:00:00Z")
+    str, typer.Option("--since", metavar="TIME", help="ignore earlier findings: 2h or 2026-11-28T03:00:00Z")
 ]
 Until = Annotated[
-    str, typer.Option("--until", metavar="TIME", help="ignore later lines; same format as --since")
+    str, typer.Option("--until", metavar="TIME", help="ignore later findings; same format as --since")
+]
+At = Annotated[
+    str,
+    typer.Option(
+        "--at", metavar="TIME", help="select the episode nearest to 2h (ago) or 2026-11-28T03:00:00Z"
+    ),
+]
+Episode = Annotated[
+    int | None, typer.Option("--episode", metavar="N", min=1, help="select an episode by number")
+]
+Rules = Annotated[
+    list[Path] | None,
+    typer.Option("--rules", metavar="DIR", help="your own fault rules in YAML (repeatable)"),
 ]
 
 
@@ -52,23 +65,61 @@ def triage(
     year: Year = None,
     since: Since = "",
     until: Until = "",
+    at: At = "",
+    episode: Episode = None,
+    rules: Rules = None,
     as_json: Json = False,
 ) -> None:
     """Diagnose an incident from saved logs, keeping no files. Example: `meshlab triage saved`
 
-    For an incident directory, shows the stored findings.
+    Shows the state at capture, then the ongoing or most severe episode. Also reads an incident directory.
     """
-    from meshlab.commands.incidents.screen import document, screen
+    from meshlab.commands.incidents.screen import show
+    from meshlab.incident.loading import open_incident
     from meshlab.incident.pipeline import gathered_in
 
-    folder = Path(paths[0])
-    alone = len(paths) == 1 and folder.is_dir()
-    known = gathered_in(folder) if alone and not (spec or given or zone or year or since or until) else None
-    if known is None:
-        read = _reading(spec, given, zone, year, since, until)
-        with _passing_folder() as made:
-            known = read(paths, made, name=folder.name).to_dict()
-    answer(document(known), as_json, "" if as_json else screen(known))
+    options = _options(spec, given, zone, year, since, until, rules)
+    time, first = selection_time(at, episode), Path(paths[0])
+    summary = gathered_in(first) if len(paths) == 1 and first.is_dir() and not options else None
+    if summary is None:
+        with _passing_folder() as made, _progress() as progress:
+            _, summary = open_incident(
+                list(map(Path, paths)), made, reuse=False, progress=progress, **options
+            )
+    show(episode_at(summary, time, episode), as_json)
+
+
+def selection_time(at: str, episode: int | None = None) -> float | None:
+    """Return the Unix time of ``--at``, if it was given."""
+    if at and episode:
+        raise InputError.single("--episode", "cannot be combined with --at", "use only one of them")
+    return moment("--at", at, logged=True) if at else None
+
+
+def episode_at(summary: Summary, time: float | None, number: int | None = None) -> Summary:
+    """Select an episode by Unix time or by number, with a notice if there is only a nearest one."""
+    from meshlab.incident.episodes.selection import select
+    from meshlab.incident.report.files.summary import period
+
+    if number:
+        if number > (found := len(summary["episodes"])):
+            raise InputError.single("--episode", f"there is no episode {number}", f"these logs have {found}")
+        return select(summary, index=number - 1)
+    if time is None:
+        return summary
+    summary = select(summary, at=time)
+    start, end = period(summary, 1.0)
+    if not start <= time <= end:
+        say("--at: showing a nearby episode, which does not include that time")
+    return summary
+
+
+@contextmanager
+def _progress() -> Iterator[Callable[[str], None]]:
+    """Count the files on one line of the terminal. Archives are streamed, so their total is unknown."""
+    files = count(1)
+    with progress_bar("reading files") as update:
+        yield lambda name: update(next(files), 0, plain(name[-40:], line=True))
 
 
 @contextmanager
@@ -99,16 +150,22 @@ def ingest(
     year: Year = None,
     since: Since = "",
     until: Until = "",
+    at: At = "",
+    rules: Rules = None,
     as_json: Json = False,
 ) -> None:
     """Import logs and support bundles into one timeline. Example: `meshlab incident ingest saved.zip`"""
-    from meshlab.commands.incidents.screen import document, screen
+    from meshlab.commands.incidents.screen import show
+    from meshlab.incident.pipeline import gather
 
-    read = _reading(spec, given, zone, year, since, until)
+    options = _options(spec, given, zone, year, since, until, rules)
+    time = selection_time(at)
     ready(output, folder=True)
-    known = read(paths, output).to_dict()
-    more = f"the incident is in {output}: meshlab incident {output}"
-    answer(document(known), as_json, "" if as_json else f"{screen(known)}\n\n{more}")
+    with _progress() as progress:
+        summary = gather(paths, output, at=time, progress=progress, **options).to_dict()
+    show(episode_at(summary, time), as_json)
+    if not as_json:
+        print(plain(f"\nthe incident is in {output}: meshlab incident {output}"))
 
 
 def events(
@@ -137,14 +194,25 @@ def events(
         )
 
 
-def _reading(
-    spec: Path | None, given: Sequence[str] | None, zone: str, year: int | None, since: str, until: str
-) -> Callable[..., Gathered]:
-    """Gives `gather` with what the options say; a mistake in them is told before anything is written."""
-    from meshlab.incident.pipeline import gather
-
-    names, within, topology = _named(given or ()), window(since, until), topology_of(spec) if spec else None
-    return partial(gather, topology=topology, given=names, zone=zone, year=year, within=within, progress=say)
+def _options(
+    spec: Path | None,
+    given: Sequence[str] | None,
+    zone: str,
+    year: int | None,
+    since: str,
+    until: str,
+    rules: Sequence[Path] | None,
+) -> dict[str, Any]:
+    """Validate the options before anything is written, and return those that were given as arguments of `gather`."""
+    options = {
+        "given": _named(given or ()),
+        "within": window(since, until) if since or until else None,
+        "topology": topology_of(spec) if spec else None,
+        "zone": zone,
+        "year": year,
+        "rules": rules,
+    }
+    return {name: value for name, value in options.items() if value}
 
 
 def _named(given: Sequence[str]) -> dict[str, str]:

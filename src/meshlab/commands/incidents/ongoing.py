@@ -121,8 +121,8 @@ def line(change: Known) -> str:
 
 def cause(ranking: Known | None) -> Iterator[str]:
     """Gives what is known of the cause; while the ranking moves that it is not known, and what is first so far."""
-    from meshlab.incident.report.files.known import WORTH, left_over
-    from meshlab.incident.report.words import percent
+    from meshlab.incident.report.files.summary import MIN_PROBABILITY
+    from meshlab.incident.report.words import UNKNOWN_CAUSE, percent
 
     if ranking is None:
         yield "unknown: not analysed yet"
@@ -137,10 +137,9 @@ def cause(ranking: Known | None) -> Iterator[str]:
             yield f"indistinguishable from: {', '.join(best['alike'])}"
         return
     yield "not known yet: the ranking may still change"
-    for one in ranking["causes"]:
-        if one["probability"] >= WORTH:
-            yield f"{percent(one['probability'])}  {one['name']}"
-    yield from left_over(ranking)
+    shares = [(one["probability"], one["name"]) for one in ranking["causes"]]
+    shares += [(ranking["none_of_these"], UNKNOWN_CAUSE), (ranking["nothing_failed"], "nothing failed")]
+    yield from (f"{percent(share)}  {name}" for share, name in shares if share >= MIN_PROBABILITY)
 
 
 def _silent(told: str) -> str:

@@ -1,138 +1,112 @@
-"""One screen of an incident made of files, for who was woken by it: what is known since when, and what is not."""
+"""The triage screen: state at capture, episodes, causes with their original lines, and next steps."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from textwrap import wrap
 from typing import Any
 
-from meshlab.commands.output import table
-from meshlab.incident.report.files.known import (
-    CHANGES,
-    Known,
+from meshlab.commands.output import answer
+from meshlab.incident.report.files import content
+from meshlab.incident.report.files.content import Entry, excerpt, limited
+from meshlab.incident.report.files.summary import (
+    STATUS,
+    Summary,
     Times,
-    brief,
-    cause_lines,
     clock_lines,
     covered,
-    first_sign,
-    group_line,
     lasted,
     missing,
-    parted,
+    numbered,
     read,
-    seal_line,
 )
-from meshlab.views.terminal import width
+from meshlab.model.plain_text import plain
+from meshlab.views.terminal import told, width
 
 MOST = 12
-"""Rows under one heading: more do not fit on a screen."""
-LONGEST = 400
-"""Characters of a text: some lines are pages."""
+"""Entries under one label."""
 LABEL = 12
-FEW = 3
-"""Rows of what is not explained, where there are facts above them."""
-COMPLAINTS, UNEXPLAINED = "errors in the logs", "other errors in the logs"
-NOTHING = f"{'found':{LABEL}}no known failure pattern; this does not rule out a failure"
-
-
 ELSEWHERE = "causes are ranked by `meshlab incident FOLDER`, which compares the recording with simulations"
 
 
-def document(known: Known) -> dict[str, Any]:
-    """Gives the same for programs: what is known, with the causes; or none, where they are ranked elsewhere."""
-    told = {name: part for name, part in known.items() if name != "ranking"}
-    return {
-        **told,
-        **({"causes": [], "why_no_causes": ELSEWHERE} if known.get("watched") else known["ranking"]),
-    }
+def show(summary: Summary, as_json: bool, **more: Any) -> None:
+    """Print the screen, or the JSON document with `more` keys."""
+    if as_json:
+        answer(document(summary) | more, as_json, "")
+    else:
+        print(screen(summary))
 
 
-def screen(known: Known) -> str:
-    """Gives the screen of what `Gathered.to_dict` gives."""
-    elsewhere = ELSEWHERE if known.get("watched") else ""
-    times = Times(known)
-    found, changed = parted(known["findings"])
-    first = first_sign(known)
-    began = f"{times.since(first)}  {_of(first)}{brief(first['text'])}" if first else ""
-    head = [
-        *([] if elsewhere else _causes(known["ranking"])),
-        *labelled("first sign", filter(None, [began])),
-        *labelled("read", [read(known), covered(known)]),
-        *labelled("clocks", [*clock_lines(known["clocks"]), *known.get("contradictions", ())]),
-    ]
-    left = known["unexplained"]
-    silent = ", ".join(known["silent"])
-    foot = [
-        *labelled("members", map(group_line, known["members"])),
-        *labelled("seals", (seal_line(one, times) for one in known["seals"])),
-        *labelled("no logs for", [f"{silent} (not in any timestamped line)"] if silent else []),
-        *labelled("missing", missing(known)),
-        *labelled("causes", [elsewhere.removeprefix("causes ")] if elsewhere else []),
-    ]
-    parts = [
-        "\n".join(head),
-        _found(found, times) if found else NOTHING,
-        _unexplained(left, times, bool(found)) if left else "",
-        _changed(changed, times) if changed else "",
-        "\n".join(foot),
-    ]
-    return "\n\n".join(filter(None, parts))
+def document(summary: Summary) -> dict[str, Any]:
+    """Return the summary with the selected episode's ranking at its top level."""
+    ranking = {"causes": [], "why_no_causes": ELSEWHERE} if summary.get("watched") else summary["ranking"]
+    return {**{name: part for name, part in summary.items() if name != "ranking"}, **ranking}
 
 
-def _causes(ranking: Known) -> list[str]:
-    """Gives the likeliest causes, and what to do about the first of them."""
-    advice = ranking["advice"]
-    return [
-        *labelled("causes", cause_lines(ranking)),
-        *labelled("to confirm", (one["command"] for one in ranking["decide_by"])),
-        *labelled("to do", (f"{one['do']} ({one['why']})" for one in advice)),
-        *labelled("never", (one["never"].removeprefix("do not ") for one in advice if one["never"])),
+def screen(summary: Summary) -> str:
+    """Return the screen, ready to print: wrapped, and without control characters."""
+    recorded = summary.get("watched")
+    causes = [Entry(ELSEWHERE)] if recorded else limited(content.causes(summary), 3)
+    unusual = limited(content.messages(summary, shown=causes), 4)
+    recent = limited(content.recent(summary, [*causes, *unusual]), 3)
+    background = content.messages(summary, background=True, shown=[*causes, *recent])
+    clocks = [*clock_lines(summary["clocks"]), *summary.get("contradictions", ())]
+    paragraphs = [
+        {
+            "state": limited(content.state(summary), 3),
+            "episode": [*content.current_episode(summary), *_episode_count(summary)],
+        },
+        {"causes": causes},
+        {"unusual": unusual, "changed": limited(content.changes(summary), 2), "recent": recent},
+        {"next steps": [] if recorded else content.actions(summary)},
+        {"episodes": limited(content.other_episodes(summary), 4)},
+        {
+            "findings": limited(list(_findings(summary)), 8),
+            "background": limited(background, 3 if causes else 6),
+        },
+        {
+            "members": limited(content.members(summary), MOST),
+            "read": [Entry(read(summary)), Entry(covered(summary))],
+            "clocks": limited([Entry(text) for text in clocks], 4),
+            "no logs for": [Entry(", ".join(summary["silent"]))] if summary["silent"] else [],
+            "missing": limited([Entry(text) for text in missing(summary)], 4),
+        },
     ]
+    blocks = (
+        "\n".join(line for label, entries in one.items() for line in _rendered(label, entries))
+        for one in paragraphs
+    )
+    return "\n\n".join(filter(None, [told(summary["headline"]), *blocks]))
 
 
 def labelled(label: str, texts: Iterable[str]) -> list[str]:
-    """Gives texts under one label, and how many there are more; long ones are broken beside it."""
-    said = list(texts)
-    room = max(width() - LABEL, LABEL)
-    lines = [
-        line for text in [*said[:MOST], *_more(said)] for line in wrap(text, room, break_on_hyphens=False)
-    ]
-    return [f"{'' if number else label:{LABEL}}{line}" for number, line in enumerate(lines)]
+    """Return texts wrapped beside one label."""
+    return _rendered(label, limited([Entry(text) for text in texts], MOST))
 
 
-def _of(finding: Known) -> str:
-    """Gives what a finding is of, where its text does not say it."""
-    return "" if finding["component"] in finding["text"] else f"{finding['component']}: "
+def _rendered(label: str, entries: Sequence[Entry]) -> list[str]:
+    """Only prose is wrapped, so that quotes can be searched for and commands pasted."""
+    room, lines = max(width() - LABEL, LABEL), []
+    for entry in entries:
+        text = plain(entry.text + "".join(f" [{place}]" for place in entry.evidence[:1]))
+        lines += wrap(text, room, subsequent_indent="  ", break_on_hyphens=False, break_long_words=False)
+        lines += [f"  | {quote.text}  [{quote.place}]" for quote in entry.quotes]
+        lines += [f"    {command}" for command in entry.commands]
+    return [f"{'' if number else label:{LABEL}}{plain(line, line=True)}" for number, line in enumerate(lines)]
 
 
-def _more(of: Sequence[object], most: int = MOST) -> list[str]:
-    return [f"and {len(of) - most} more: --json has all"] if len(of) > most else []
+def _episode_count(summary: Summary) -> Iterator[Entry]:
+    others = [one["resolved"] for index, one in enumerate(summary["episodes"]) if index != summary["episode"]]
+    if others:
+        counts = ", ".join(f"{others.count(key)} {word}" for key, word in STATUS.items() if key in others)
+        yield Entry(f"other episodes: {counts}; select one with --episode N or --at TIME")
 
 
-def _found(found: Sequence[Known], times: Times) -> str:
-    rows = [[times.since(one) or "-", lasted(one), one["component"], _cited(one)] for one in found[:MOST]]
-    return "\n".join(
-        [table("found", ["since", "for", "where", "finding [source line]"], rows), *_more(found)]
-    )
-
-
-def _changed(changed: Sequence[Known], times: Times) -> str:
-    rows = [[times.since(one) or "-", _cited(one)] for one in changed[:MOST]]
-    return "\n".join([table(CHANGES, ["at", "finding [source line]"], rows), *_more(changed)])
-
-
-def _unexplained(left: Sequence[Known], times: Times, found: bool) -> str:
-    """Gives where to look on: what programs complain of, the gravest first, and no fact explains."""
-    most = FEW if found else MOST
-    rows = [
-        [times(one["at"]), str(one["count"]) if one["count"] > 1 else "", one["component"], _cited(one)]
-        for one in left[:most]
-    ]
-    text = table(UNEXPLAINED if found else COMPLAINTS, ["first at", "times", "where", "message"], rows)
-    return "\n".join([text, *_more(left, most)])
-
-
-def _cited(one: Known) -> str:
-    text = one["text"] if len(one["text"]) <= LONGEST else f"{one['text'][:LONGEST]} …"
-    return f"{text} [{one['proof'][0]}]" if one["proof"] else text
+def _findings(summary: Summary) -> Iterator[Entry]:
+    """Yield the selected episode's findings that are not already listed as changes."""
+    times, listed = Times(summary), {one.evidence for one in content.changes(summary)}
+    quoted = {(quote.place,) for one in content.causes(summary) for quote in one.quotes}
+    for one in numbered(summary).values():
+        if (place := tuple(one["proof"][:1])) not in listed:
+            when = ", ".join(filter(None, (times.since(one) or "time unknown", lasted(one))))
+            yield Entry(f"{when}: {excerpt(one['text'], 160 if place in quoted else 400)}", place)

@@ -8,8 +8,11 @@ import time
 from meshlab.model import InputError
 
 
-def moment(option: str, text: str) -> float:
-    """Gives the Unix time of so long ago, or of a stamp."""
+def moment(option: str, text: str, *, logged: bool = False) -> float:
+    """Return the Unix time of a timestamp or of a duration ago.
+
+    A `logged` time is copied from meshlab's output: it is UTC by default, and a wrong clock can put it in the future.
+    """
     from meshlab.incident.parse.timestamps import rfc3339
     from meshlab.model.units import UnitError, parse
 
@@ -24,9 +27,9 @@ def moment(option: str, text: str) -> float:
         stamp = rfc3339(text)
     if stamp is None:
         raise InputError.single(option, f"{text!r} is not a duration or timestamp", hint)
-    if stamp.lacks:
+    if stamp.lacks and not logged:
         raise InputError.single(option, f"{text!r} has no time zone", hint)
-    if stamp.seconds > now:
+    if stamp.seconds > now and not logged:
         raise InputError.single(option, f"{text} is in the future", hint)
     return stamp.seconds
 

@@ -106,7 +106,7 @@ def rankings(folder: Path) -> Iterator[Told]:
     """Gives again and again the causes of the incident in a folder, as far as they are known."""
     os.nice(KINDNESS)
     topology = load(folder / TOPOLOGY)
-    embedded = read_json(folder / ABOUT, "watch again")["about"].get("profile") == "embedded"
+    embedded = read_json(folder / ABOUT, "start a new recording")["about"].get("profile") == "embedded"
     parameters = Parameters.embedded() if embedded else None
     course = Course()
     memory: Memory = {}

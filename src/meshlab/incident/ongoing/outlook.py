@@ -9,11 +9,11 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.incident.advise.condition import advised, watched
+from meshlab.incident.advise.watched import document
 from meshlab.incident.collect.observe.observed import busy
 from meshlab.incident.collect.observe.samples import Samples
 from meshlab.incident.ongoing.silence import goes_on, silences
 from meshlab.incident.rank.simulation.explain import Explanation
-from meshlab.incident.rank.watched import document
 from meshlab.incident.store.events import rfc3339
 from meshlab.model import State, Timeline, Topology
 from meshlab.planning.advise import Advice

@@ -6,15 +6,14 @@ import math
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime
 from typing import Any
 
-from meshlab.incident.catalogue.played import PLAYED
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN, Finding
 from meshlab.incident.rank.joined import BY_OTHERS
 from meshlab.incident.record import Incident
 from meshlab.incident.store.rows import Row
+from meshlab.incident.store.topology import is_derived
 from meshlab.model import State, Topology
 from meshlab.model.spec import reference
 from meshlab.model.units import duration
@@ -38,7 +37,8 @@ PROGRAMS = {"kube-apiserver": "kubernetes-api", "bao": "vault"} | {
 """What the examples call the programs that lines name."""
 _NAMING = ("process", "processes", "service", "unit", "container")
 NO_DESIGN = (
-    "no design of the cluster was given; read the files with one: meshlab incident ingest PATH… --spec SPEC"
+    "the files do not list the cluster's nodes; add the output of `kubectl get nodes -o json`,"
+    " or import them with a spec (--spec SPEC; in Python, cluster=)"
 )
 
 
@@ -64,27 +64,25 @@ def designed(incident: Incident) -> bool:
     return bool(incident.about.get("asked", {}).get("designed"))
 
 
+def modelled(incident: Incident) -> bool:
+    """Return whether the incident's topology can be simulated: it was given, or derived from the evidence."""
+    return designed(incident) or is_derived(incident.topology)
+
+
 def fact_of(incident: Incident, cause: Mapping[str, Any]) -> Finding | None:
-    """Gives the fact that an entry of a ranking's JSON stands for."""
-    ends = cause["chain"][0]["components"]
-    own = [
-        one
-        for one in incident.findings
-        if (one.kind, one.component.split("--"), one.text) == (cause["kind"], ends, cause["text"])
-    ]
-    at = datetime.fromisoformat(cause["at"]).timestamp() if cause["at"] else None
-    return min(own, key=lambda one: abs(sum(one.start) / 2 - at) if at else 0.0, default=None)
+    """Return the first finding of a ranked cause."""
+    return next((incident.findings[index] for index in cause.get("findings", ())), None)
 
 
-def staged(incident: Incident, finding: Finding) -> Staged:
-    """Gives the scenario of a fact on the incident's design, until the files end and for a day at most.
+def staged(incident: Incident, finding: Finding, until: float = math.inf) -> Staged:
+    """Return the scenario of a finding. It ends at `until` (Unix seconds), with the logs, or after a day.
 
     Raises
     ------
     NotPlayedError
         The design, the part, the time or the size of the fault is not known, or the simulator has nothing for it.
     """
-    if not designed(incident):
+    if not modelled(incident):
         raise NotPlayedError(NO_DESIGN)
     word, topology = finding.fault or finding.kind, incident.topology
     examples = _examples(word)
@@ -92,40 +90,42 @@ def staged(incident: Incident, finding: Finding) -> Staged:
     faults = [_moved(one, word, finding.component, rows, topology) for one in examples]
     finding = _taking_effect(finding, incident.findings)
     if finding.start == UNKNOWN:
-        raise NotPlayedError("no line says when it began")
+        raise NotPlayedError("the fault's start time is unknown")
     began = sum(finding.start) / 2
     lasts = round(sum(finding.end) / 2 - began, 1) if finding.end else math.inf
-    left = (incident.timeline.epoch or 0.0) + incident.timeline.horizon - began
+    left = min(until, (incident.timeline.epoch or 0.0) + incident.timeline.horizon) - began
     timed = any(map(_has_length, faults))
     if timed and lasts <= 0:
-        raise NotPlayedError("how long it lasted is not known: its lines are all of one moment")
+        raise NotPlayedError("the fault's duration is unknown: all its lines have the same time")
     if timed and math.isinf(lasts) and left < SHORTEST_S:
         after = duration(round(max(left, 0.0), 1))
-        raise NotPlayedError(f"how long it lasted is not known: the files end {after} after it began")
+        raise NotPlayedError(f"the fault's duration is unknown: the logs end {after} after it began")
     scenario = Scenario(
         incident.name,
         BEFORE_S + min(max(round(left, 1), SHORTEST_S), LONGEST_S),
         tuple(replace(one, lasts=lasts) if _has_length(one) else one for one in faults),
     )
     if wrong := next(faults_findings(scenario, topology), None):
-        raise NotPlayedError(f"its scenario does not fit the design: {wrong.message}")
+        raise NotPlayedError(f"the scenario does not fit the cluster: {wrong.message}")
     return Staged(scenario, finding, began - BEFORE_S, timed and math.isinf(lasts))
 
 
 def _examples(word: str) -> tuple[Fault, ...]:
     """Gives the faults that play a word on the reference cluster, where nothing in them is a guess elsewhere."""
-    if not PLAYED[word].faults:
-        raise NotPlayedError(f"the simulator has no scenario for a fault of the kind {word}")
-    listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in PLAYED[word].faults)
+    if not FAULTS[word].scenario:
+        raise NotPlayedError(f"the simulator has no scenario for the fault {word}")
+    listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in FAULTS[word].scenario)
     faults = parse_scenario(f"horizon: 1h\nfaults: [{listed}]\n", reference()).faults
     if any(one.latency or one.loss or one.back for one in faults):
-        raise NotPlayedError("its scenario needs a delay, a loss or a length of chain, and the fact has none")
-    if any(one.direction != "both" for one in faults):
         raise NotPlayedError(
-            "its scenario needs the sender and the receiver, and the fact does not order them"
+            "the scenario needs a latency, loss rate or block count that the logs do not give"
         )
+    if any(one.direction != "both" for one in faults):
+        raise NotPlayedError("the logs do not show in which direction packets were lost")
     if word in BY_OTHERS:
-        raise NotPlayedError("lines tell who refused a certificate, and not which program that stopped")
+        raise NotPlayedError(
+            "the logs show who rejected a certificate, but not which program failed as a result"
+        )
     return faults
 
 
@@ -159,9 +159,9 @@ def _moved(example: Fault, word: str, component: str, rows: list[Row], topology:
     kind = "" if target == KUBELET else reference()[target].kind
     if word in OF_ANY_PROGRAM or kind == "workload":
         if component not in chains:
-            raise NotPlayedError(f"the design has no chain node {component}")
+            raise NotPlayedError(f"the cluster has no chain node {component}")
         if example.machine and chains[component].replicas > 1:
-            raise NotPlayedError(f"the fact does not say which of the nodes of {component} it is of")
+            raise NotPlayedError(f"the logs do not show which replica of {component} failed")
         return replace(
             example, targets=(component,), machine=example.machine and chains[component].machines[0]
         )
@@ -176,15 +176,20 @@ def _sides(example: Fault, component: str, topology: Topology) -> tuple[tuple[st
         alone = _machine(component, topology)
         return (alone,), tuple(one.name for one in topology.machines if one.name != alone)
     if len(ends := component.split("--")) != 2:
-        raise NotPlayedError(f"its scenario needs both ends of a way, and the fact names {component} only")
+        raise NotPlayedError(
+            f"the scenario needs both ends of a network path, but the logs name only {component}"
+        )
     return tuple((end,) for end in ends)
 
 
 def _machine(component: str, topology: Topology) -> str:
-    if all(one.name != component for one in topology.machines):
-        hint = "" if component in topology else f" (--map {component}=MACHINE says which it is)"
-        raise NotPlayedError(f"its scenario needs a machine, and {component} is none of the design{hint}")
-    return component
+    for machine in topology.machines:
+        if component and component in (machine.name, machine.address, *machine.other_addresses):
+            return machine.name
+    hint = "" if component in topology else f" (if it is one, add --map {component}=MACHINE)"
+    raise NotPlayedError(
+        f"the scenario needs a machine, and {component} is not a machine of the cluster{hint}"
+    )
 
 
 def _program(rows: list[Row]) -> str:
@@ -196,7 +201,9 @@ def _program(rows: list[Row]) -> str:
         for word in re.findall(r"[\w./-]+", text)
     }
     if len(named := {PROGRAMS[word] for word in words if word in PROGRAMS}) != 1:
-        raise NotPlayedError("its lines do not name one of etcd, the API server, Vault and the kubelet")
+        raise NotPlayedError(
+            "only failures of etcd, the API server, Vault, the kubelet and chain nodes are modelled"
+        )
     return named.pop()
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Literal
 
+from meshlab.incident.advise.actions import advice_for
 from meshlab.incident.advise.condition import STATES, advised, to_wake, watched
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import margins
@@ -39,13 +40,13 @@ class Action:
 
 OWN_WAY = Action(
     "now",
-    "first ask one machine from another place, or look at its console; check this host's VPN, tunnel and load",
-    "no machine answered: all that follows holds only if the way from here to them worked",
+    "first probe one machine from another location or open its console; check this host's VPN, tunnel and load",
+    "no machine responded; the other actions apply only if this host's connection was working",
 )
 NOT_THROUGH_OMNI = Action(
     "now",
-    "look at the cluster by a way that does not lead through Omni; check this host's own way to Omni, and its load",
-    "Omni was away or too slow to pass questions on: machines were not seen meanwhile",
+    "check the cluster without going through Omni; check this host's load and its connection to Omni",
+    "Omni was down or too slow to forward probes, so the machines were not observed in that period",
 )
 
 
@@ -82,7 +83,7 @@ def actions(
             tuple(dict.fromkeys(place for one in own for place in one.evidence))[:MOST_CITED],
         )
         for what, own in alike.items()
-    ) or (Action("detect", "keep watching", "nothing that was seen calls for anything else"),)
+    ) or (Action("detect", "keep monitoring", "the observations call for no other action"),)
 
 
 def last_troubles(observed: Timeline, names: Iterable[str]) -> tuple[str, ...]:
@@ -102,7 +103,7 @@ def _of_the_named(explanation: Explanation) -> list[Action]:
     named = explanation.best.behind if explanation.known else explanation.first_named
     if named is None:
         return []
-    return [_of_advice(FAULTS[named.kind].advice.of(named.components[0]), named.proof)]
+    return [_of_advice(advice_for(FAULTS[named.kind], named.components[0]), named.proof)]
 
 
 def _just_missed(observed: Timeline, name: str) -> bool:
@@ -121,15 +122,15 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
     away = [one.name for one in topology.machines if one.name in told.down]
     found: list[Action] = []
     if late:
-        text = f"ask {', '.join(late)} again; restart or drain nothing until then"
-        why = "only the last questions went unanswered: whether that lasts is not known"
+        text = f"probe {', '.join(late)} again before restarting or draining any node"
+        why = "only the last probes timed out, so the failure may be transient"
         found.append(Action("now", text, why, last_troubles(observed, late)))
     for advice in groups:
         now, name = advice.now, advice.group
         lost, lines = [voter for voter in now.lost if voter in away], last_troubles(observed, [name, *away])
         if lost and now.margin < 0:
             text = f"bring back {min(-now.margin, len(lost))} of {', '.join(lost)} before anything else"
-            found.append(Action("now", text, f"{name} has no quorum: nothing can be written", lines))
+            found.append(Action("now", text, f"{name} has no quorum and rejects writes", lines))
         elif lost and now.margin == 0:
             text = f"do not restart or drain any other voter of {name} until {', '.join(lost)} is back"
             found.append(Action("now", text, "it is one failure from losing its quorum", lines))
@@ -142,13 +143,15 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
             hit = (one.name for one in topology.raft_groups if one.engine in STATES[what].engines)
             found.append(_of_advice(part, last_troubles(observed, [name, *hit])))
     if sealed := sorted(told.that_are("sealed")):
-        why = "a Shamir-sealed pod neither votes nor serves until people come"
+        why = "a Shamir-sealed pod neither votes nor serves requests until an operator unseals it"
         found.append(
             Action("now", f"unseal Vault on {', '.join(sealed)}", why, last_troubles(observed, ["vault"]))
         )
     if away:
         text = f"bring back or replace {', '.join(away)}"
-        found.append(Action("now", text, "still silent when the watch ended", last_troubles(observed, away)))
+        found.append(
+            Action("now", text, "still unresponsive when the recording ended", last_troubles(observed, away))
+        )
     if not explanation.all_silent:
         for one in to_wake(told, topology, groups):
             short = (group.group for group in groups if group.now.lost)
@@ -162,12 +165,12 @@ LOOKS = {
     "restart": "the machine's boot id and uptime once it is back",
     "partition": "the byte counters of the KubeSpan peers, in each direction",
     "lose-disk": "the disk's SMART data and the kernel log of its machine",
-    "fill": "the alarms of etcd",
+    "fill": "etcd's alarms",
     "stall-disk": "/proc/pressure/io and the kernel log of its machine",
 }
 """Where a fault of a kind shows that looks like another from afar."""
-OF_A_PROCESS = "the services of the machine, and the last lines of what ended there"
-OF_A_PLACE = "the provider's health page for the place and the status checks of its instances"
+OF_A_PROCESS = "the machine's service states and the last log lines of the process that exited"
+OF_A_PLACE = "the provider's status page for the zone or site, and the instance status checks"
 
 
 def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
@@ -185,8 +188,8 @@ def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
     return [
         Action(
             "tell apart",
-            "look at " + (", and ".join(looks) if looks else "what only one of them would leave behind"),
-            "from what was watched these look the same: " + ", ".join(names),
+            "check " + (", and ".join(looks) if looks else "the logs of the affected components"),
+            "the recording cannot distinguish between: " + ", ".join(names),
             (RANKING,),
         )
     ]
@@ -216,8 +219,8 @@ def _prevent(incident: Incident, proposed: Collection[str]) -> list[Action]:
         found.append(
             Action(
                 "prevent",
-                f"give {' and '.join(shared)} voters on machines of their own, or a fifth voter each",
-                f"they stood without spare voters for {duration(seconds)} because they share every machine",
+                f"run the voters of {' and '.join(shared)} on separate machines, or use five voters each",
+                f"they share all their machines and could tolerate no further failure for {duration(seconds)}",
                 last_troubles(observed, shared),
             )
         )
@@ -227,8 +230,8 @@ def _prevent(incident: Incident, proposed: Collection[str]) -> list[Action]:
         found.append(
             Action(
                 "prevent",
-                f"unseal Vault by a KMS key instead of by people: in the spec, {IN_THE_SPEC[BY_KMS]}",
-                "a pod that restarts with its machine comes back sealed and does not vote until people have come",
+                f"auto-unseal Vault with a KMS key: in the spec, {IN_THE_SPEC[BY_KMS]}",
+                "a restarted pod is sealed and does not vote until an operator unseals it",
                 last_troubles(observed, ["vault"]),
             )
         )
@@ -252,8 +255,8 @@ def _model(table: Sequence[Outage]) -> list[Action]:
     return [
         Action(
             "model",
-            f"find out why {o.service} was away for {duration(o.observed or 0.0)}, then calibrate",
-            f"predicted {duration(o.predicted.low)} to {duration(o.predicted.high)} in 90 of 100 such incidents",
+            f"find out why {o.service} was unavailable for {duration(o.observed or 0.0)}, then calibrate",
+            f"predicted {duration(o.predicted.low)} to {duration(o.predicted.high)} (90 % interval)",
             (REPLAY,),
         )
         for o in wrong
@@ -292,7 +295,7 @@ def what_if(
                 "what if",
                 f"had {other} led {group.name} instead of {leader}, its outage would have been"
                 f" {duration(would.p50)} ({duration(would.p05)} to {duration(would.p95)})",
-                f"simulated {replicates} times; as it was: {duration(was.p50)} ({duration(was.p05)} to"
+                f"simulated {replicates} times; with the actual leader: {duration(was.p50)} ({duration(was.p05)} to"
                 f" {duration(was.p95)})",
                 (OTHERWISE,),
             )

@@ -9,7 +9,7 @@ from functools import partial
 from pathlib import Path
 
 from meshlab.incident.store.rows import Row
-from meshlab.reporting.blocks import Block, Fact, Section, Statement, Table, plain
+from meshlab.reporting.blocks import Block, Code, Fact, Section, Sentence, Statement, Table, plain
 
 RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
 """What is cited in the place of a line by that which was simulated."""
@@ -32,7 +32,7 @@ class Page:
         """Gives the places (``file:line``) that the report cites."""
         for section in self.sections:
             for block in section.blocks:
-                if isinstance(block, Statement | Fact):
+                if isinstance(block, Statement | Fact | Code):
                     yield from block.evidence
                 elif isinstance(block, Table):
                     for row in (*block.evidence, block.source):
@@ -56,6 +56,8 @@ def blameless(sections: Iterable[Section], rows: Sequence[Row]) -> tuple[Section
     )
 
     def told(block: Block) -> Block:
+        if isinstance(block, Sentence):
+            return replace(block, line=without(plain(block.line)))
         if isinstance(block, Table):
             return replace(block, rows=tuple(tuple(without(plain(c)) for c in row) for row in block.rows))
         return replace(block, text=without(block.text)) if isinstance(block, Statement | Fact) else block

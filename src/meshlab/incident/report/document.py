@@ -33,6 +33,8 @@ class Report(Page):
     outages: tuple[Outage, ...]
     topology: Topology
     actions: tuple[Action, ...] = ()
+    tried: tuple[otherwise.Otherwise, ...] | None = None
+    """The counterfactuals; None if the cause is unknown."""
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -81,34 +83,35 @@ def build_report(
         how = f"{prediction.replicates} replicates, seed {prediction.seed}"
     tried = _otherwise(incident, explanation, parameters)
     found = actions(incident, explanation, table, parameters, tried or ())
+    later = [action for action in found if action not in urgent(found)]
+    parts = {
+        "summary": sections.summary(incident, explanation, table, otherwise.worthwhile(tried or ())),
+        "actions": sections.to_do("Immediate actions", urgent(found), "Nothing is urgent."),
+        "sequence": sections.course(incident, explanation),
+        "impact": sections.impact(table, how),
+        "states": sections.pictures(),
+        "timeline": sections.changes(incident),
+        "causes": sections.causes(explanation),
+        "ruled-out": sections.discarded(explanation),
+        "automation": sections.automation(incident),
+        "margin": sections.margin(incident),
+        "follow-up": sections.to_do("Follow-up actions", later, "None."),
+        "counterfactuals": None if tried is None else otherwise.section(tried),
+        "before": sections.before(incident),
+        "events": sections.logs(incident),
+        "explorer": sections.closer() if incident.folder and (incident.folder / FILE).exists() else None,
+        "limits": sections.limits(incident, explanation),
+    }
     report = Report(
         _title(incident, explanation),
         _subtitle(incident, author),
-        (
-            sections.summary(incident, explanation, table, otherwise.worthwhile(tried or ())),
-            sections.to_do("What to do now", urgent(found), "Nothing is urgent."),
-            sections.course(incident, explanation),
-            sections.impact(table, how),
-            sections.pictures(),
-            sections.changes(incident),
-            sections.causes(explanation),
-            sections.discarded(explanation),
-            sections.automation(incident),
-            sections.margin(incident),
-            sections.to_do(
-                "What to do later", [action for action in found if action not in urgent(found)], "Nothing."
-            ),
-            *([] if tried is None else [otherwise.section(tried)]),
-            sections.before(incident),
-            sections.logs(incident),
-            *([sections.closer()] if incident.folder and (incident.folder / FILE).exists() else []),
-            sections.limits(incident, explanation),
-        ),
+        tuple(replace(section, anchor=anchor) for anchor, section in parts.items() if section),
         incident.timeline,
         predicted,
         table,
         incident.topology,
         found,
+        tried,
     )
     report = replace(report, sections=blameless(report.sections, incident.rows))
     cited = set(report.places())
@@ -125,10 +128,10 @@ def _simulations(explanation: Explanation, how: str) -> dict[str, str]:
     faults = "; ".join(map(str, scenario.faults)) or "no fault"
     leaders = "".join(f"; {name} leads {group}" for group, name in sorted(scenario.initial.items()))
     return {
-        RANKING: f"{explanation.simulations} simulations of {explanation.candidates} candidates, each held against"
-        " what was seen; explanation.json has their numbers.",
-        REPLAY: f"The candidate that fits best, over {duration(scenario.horizon)}: {faults}{leaders}. {how}.",
-        OTHERWISE: f"The faults of the best candidate ({faults}), played as it was and with each change; seed 0.",
+        RANKING: f"{explanation.simulations} simulations of {explanation.candidates} candidates, each compared with"
+        " the recording; the scores are in explanation.json.",
+        REPLAY: f"The best-fitting candidate, simulated for {duration(scenario.horizon)}: {faults}{leaders}. {how}.",
+        OTHERWISE: f"The faults of the best candidate ({faults}), simulated with and without each change; seed 0.",
     }
 
 
@@ -146,9 +149,9 @@ def _title(incident: Incident, explanation: Explanation) -> str:
     if explanation.first_named:
         happened = explanation.first_named.name
     elif explanation.first_deviation is None:
-        happened = "nothing deviated"
+        happened = "no failure observed"
     elif not explanation.known:
-        happened = f"the cause is {UNKNOWN_CAUSE}"
+        happened = UNKNOWN_CAUSE
     else:
         happened = (explanation.best.behind or explanation.best).name
     return f"Post-mortem of {incident.topology.name}: {happened}"
@@ -158,7 +161,7 @@ def _subtitle(incident: Incident, author: str) -> str:
     """When it was, how long it was watched, and the name that people gave it."""
     observed, folder = incident.timeline, incident.folder
     given = "" if folder is not None and incident.name == folder.name else incident.name
-    watched = f"{duration(observed.horizon)} watched"
+    watched = f"{duration(observed.horizon)} recorded"
     if observed.epoch is not None:
         start = datetime.fromtimestamp(observed.epoch, UTC)
         watched = f"{start:%Y-%m-%d %H:%M:%S} UTC, {watched}"

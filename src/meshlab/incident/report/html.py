@@ -15,7 +15,7 @@ def html(report: Page, figures: Mapping[str, bytes | str], script: str = "") -> 
     sections, quotes = sorted(report.sections, key=lambda section: section.folded), report.quotes
     if quotes:
         entries = tuple((_anchor(place), place, quotes[place]) for place in sorted(quotes, key=_order))
-        sections.append(Section("Evidence: the lines cited", (Definitions(entries),), anchor="evidence"))
+        sections.append(Section("Cited evidence", (Definitions(entries),), anchor="evidence"))
 
     def cite(place: str) -> Link:
         return Link(place, f"#{_anchor(place)}" if place in quotes else "")

@@ -24,9 +24,9 @@ RANKS = {"fatal": 2, "critical": 2, "error": 2, "warning": 1}
 """How grave a level is; all others are 0."""
 EVERY_LINE = Figure(
     "lines",
-    "All that was said, on one clock",
-    "Bars say how much each part said; amber ones are warnings, red ones errors. Drag over a stretch to see it"
-    " closer. `meshlab incident events` prints every line.",
+    "Log records on one timeline",
+    "Bars count each component's records: amber for warnings, red for errors. Drag over a period to"
+    " zoom in. `meshlab incident events` prints every line.",
 )
 
 
@@ -67,7 +67,7 @@ def lines(folder: Path) -> dict[str, Any]:
     return {
         "from": begin,
         "to": end,
-        "parts": [names[n] or "nobody named" for n in most],
+        "parts": [names[n] or "unattributed" for n in most],
         "grains": _grains(time, part, rank),
         "lines": [
             [round(at, 3), of, grave, short(one["raw"], LONGEST), f"{one['file']}:{one['line']}"]

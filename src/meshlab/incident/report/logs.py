@@ -35,9 +35,9 @@ class Burst:
             return text
         length = self.rows[-1].time - self.first.time
         return (
-            f"{text} ({len(self.rows)} lines like it in {duration(length)})"
+            f"{text} ({len(self.rows)} similar lines in {duration(length)})"
             if length
-            else (f"{text} ({len(self.rows)} lines like it)")
+            else (f"{text} ({len(self.rows)} similar lines)")
         )
 
     @property

@@ -42,6 +42,6 @@ def markdown(
     for name in filter(quotes.get, SIMULATIONS):
         cited += [Heading(name), Sentence(quotes[name])]
     if cited:
-        sections += (Section("The simulations cited", tuple(cited)),)
+        sections += (Section("Cited simulations", tuple(cited)),)
     document = Document(report.title, (report.subtitle,), sections, cite, quotes=quotes)
     return markdown_report(document, figures or {})

@@ -20,7 +20,7 @@ from meshlab.simulate.scenario.kinds.table import KINDS
 if TYPE_CHECKING:
     from meshlab.parameters import Parameters
 
-TITLE = "What would have made it shorter"
+TITLE = "Counterfactuals"
 REPLICATES = 40
 WORTH_S = 1.0
 """What changes an outage by less is not worth a row."""
@@ -75,20 +75,20 @@ def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
 
 BY_KMS = "Vault unsealed by a KMS key"
 CHANGES: tuple[tuple[str, Callable[[Topology], Topology]], ...] = (
-    ("five masters", _more("masters", "5")),
-    ("masters in three zones", _more("zones", "3")),
+    ("five control-plane nodes", _more("masters", "5")),
+    ("a control plane in three zones", _more("zones", "3")),
     (BY_KMS, by_kms),
-    ("pre-vote in every raft group", with_pre_vote),
+    ("PreVote in every Raft group", with_pre_vote),
     ("Vault on the workers", lambda topology: DIMENSIONS["vault"].change(topology, "workers")),
     ("two nodes of each chain", _more("chain-replicas", "2")),
 )
 IN_THE_SPEC = {
-    "five masters": "five 'machines' with 'role: control-plane', all among the 'voters' of the 'raft-groups'",
-    "masters in three zones": "another 'zone' for each of the control plane's 'machines'",
+    "five control-plane nodes": "five 'machines' with 'role: control-plane', all listed as 'voters' in 'raft-groups'",
+    "a control plane in three zones": "a different 'zone' for each of the control plane's 'machines'",
     BY_KMS: "'seal: awskms' in Vault's entry of 'workloads'",
-    "pre-vote in every raft group": "'prevote: true' in 'raft-groups'",
+    "PreVote in every Raft group": "'prevote: true' in 'raft-groups'",
     "Vault on the workers": "workers as Vault's 'machines' in 'workloads' and as its 'voters' in 'raft-groups'",
-    "two nodes of each chain": "'replicas: 2' and a second of the 'machines' for each chain in 'workloads'",
+    "two nodes of each chain": "'replicas: 2' and a second entry in 'machines' for each chain in 'workloads'",
 }
 """What each of the `CHANGES` is in a spec."""
 
@@ -141,12 +141,12 @@ def otherwise(
 def _alarms(was: Scenario, responded: float | None) -> Iterator[tuple[str, Scenario]]:
     """Gives the faults as they would have been with an alarm; people then need as long as they did."""
     if len(others := tuple(one for one in was.faults if one.kind not in FILLING)) < len(was.faults):
-        yield "an alarm at 80 % of what filled up, heeded before it was full", replace(was, faults=others)
+        yield "an alert at 80 % usage, acted on before space ran out", replace(was, faults=others)
     first, *later = was.faults
     if responded is not None and first.at + CALLED_S < responded < first.until < math.inf:
         took = responded - first.at
         shorter = replace(first, lasts=first.lasts - took + CALLED_S)
-        words = f"an alarm that brings people in {duration(CALLED_S)}, not in {duration(round(took))}"
+        words = f"an alert with a response in {duration(CALLED_S)} instead of {duration(round(took))}"
         yield words, replace(was, faults=(shorter, *later))
 
 
@@ -161,7 +161,7 @@ def _waited(was: Scenario, play: Callable[[Scenario], Prediction]) -> tuple[str,
     if not second.at < over < DAY_S:
         return None
     what, later = KINDS[second.kind].says(second), duration(round(over - second.at))
-    words = f"'{what}' only when all is well again, up to {later} later"
+    words = f"'{what}' postponed until full recovery, by up to {later}"
     return words, replace(was, faults=(first, replace(second, at=over + 1.0)), horizon=over + DAY_S)
 
 
@@ -191,23 +191,21 @@ def _compared(words: str, services: list[str], today: Prediction, changed: Predi
             )
 
 
-def section(found: tuple[Otherwise, ...], within: str = "as long as was watched", seed: int = 0) -> Section:
+def section(
+    found: tuple[Otherwise, ...], within: str = "for the length of the recording", seed: int = 0
+) -> Section:
     """Gives the section of a report; the greatest saving first."""
     if not found:
         return Section(
             TITLE,
-            (
-                Statement(
-                    "None of the changes that were tried would have made an outage shorter.", (OTHERWISE,)
-                ),
-            ),
+            (Statement("None of the simulated changes would have shortened an outage.", (OTHERWISE,)),),
         )
     rows = tuple(
         (one.change, one.service, duration(one.was), duration(one.would), _saves(one.saved))
         for one in sorted(found, key=lambda one: -one.saved[1])
     )
-    headings = ("with", "service", "away as it is", "away then", "saves (nine of ten between)")
-    caption = f"The same faults, {within}; where one waits, until all is over."
+    headings = ("change", "service", "downtime without it", "downtime with it", "saving (90 % interval)")
+    caption = f"The same faults, {within}; a postponed fault is simulated until recovery."
     caption += f" {REPLICATES} simulations of each, seed {seed}."
     return Section(TITLE, (Table(caption, headings, rows, source=(OTHERWISE,)),))
 
@@ -222,7 +220,7 @@ def worthwhile(found: Sequence[Otherwise]) -> dict[str, str]:
         by_change.setdefault(one.change, []).append(one)
     return {
         change: "; ".join(
-            f"{'saves ' * (one.saved[1] > 0)}{_saves(one.saved)} of {one.service}" for one in own
+            f"{'saves ' * (one.saved[1] > 0)}{_saves(one.saved)} of {one.service} downtime" for one in own
         )
         for change, own in by_change.items()
         if sum(one.saved[1] for one in own) > 0 and any(one.saved[0] > 0 for one in own)

@@ -10,7 +10,7 @@ from meshlab.incident.collect.files.store import LIST, changed
 from meshlab.incident.parse.blocks import blocks
 from meshlab.incident.store.store import FILE
 
-CHANGED = "(this file is gone, or was changed since it was read)"
+CHANGED = "(this file was deleted or changed after it was imported)"
 LONGEST = 1_200
 """Characters of a record that are quoted."""
 

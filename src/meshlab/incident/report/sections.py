@@ -52,11 +52,11 @@ def summary(
     blocks: list[Block] = []
     first = explanation.first_sign
     if explanation.all_silent:
-        blocks.append(Statement(f"{_sentence(ALL_SILENT)} What follows holds only if it was not."))
-    if named := explanation.first_named:
-        said = (
-            f"The most likely cause is: {named.name} ({percent(named.probability)}; read, and not simulated)"
+        blocks.append(
+            Statement(f"{_sentence(ALL_SILENT)} This report assumes that the observer was working.")
         )
+    if named := explanation.first_named:
+        said = f"Most likely cause: {named.name} ({percent(named.probability)}; reported directly, not simulated)"
         blocks.append(Statement(f"{said}: {named.text}.", named.proof))
     elif first is not None:
         blocks.append(
@@ -65,16 +65,16 @@ def summary(
     if hidden := unasked_line(explanation):
         blocks.append(Statement(_sentence(hidden), last_troubles(observed, ["management"])))
     if first is None:
-        blocks.append(Statement(f"Nothing deviated in {duration(observed.horizon)} of watching."))
+        blocks.append(Statement(f"No failure was observed in {duration(observed.horizon)} of recording."))
         return Section("Summary", tuple(blocks))
     if explanation.known and (reason := explanation.best.behind):
-        blocks.append(Statement(f"It came about because {reason.name}: {reason.text}.", reason.proof))
+        blocks.append(Statement(f"Underlying cause: {reason.name}: {reason.text}.", reason.proof))
     blocks.append(_at_the_end(observed))
     blocks += helped_most(savings)
     blocks += _outages(incident, table, foreseen=explanation.known)
     blocks.append(
         Statement(
-            f"The first sign was seen at {moment(observed, first.start)}: {first.component} became {first.state}"
+            f"First symptom at {moment(observed, first.start)}: {first.component} became {first.state}"
             f" ({first.cause or 'no cause recorded'}).",
             first.evidence[:1],
         )
@@ -82,7 +82,7 @@ def summary(
     blocks += _before(explanation.unexplained)
     blocks += [Statement(_sentence(note)) for note in about_the_observer(observed)]
     if incident.notes.strip():
-        blocks.append(Statement(f"Notes of those who were there: {incident.notes.strip()}"))
+        blocks.append(Statement(f"Operator notes: {incident.notes.strip()}"))
     return Section("Summary", tuple(blocks))
 
 
@@ -96,19 +96,19 @@ def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> 
         if gone := seconds.get(service):
             text += f"; {budget(gone)} of a month's error budget"
         if gone and service in indirect:
-            text += "; through the cluster only"
+            text += "; unreachable only through the cluster"
         seen = [one for name in line.services for one in observed.of(name)]
         lines = _first_lines([one for one in seen if one.state is not State.UP] or seen)[:1]
         found.append(Statement(f"{text}.", (*lines, *[REPLAY] * line.compared)))
     if unseen := [name for name, gone in seconds.items() if gone is None]:
-        found.append(Statement(f"Nothing was seen of: {', '.join(unseen)}."))
+        found.append(Statement(f"Not observed: {', '.join(unseen)}."))
     return found
 
 
 def helped_most(savings: Mapping[str, str]) -> list[Statement]:
     """The first of what `otherwise.worthwhile` gives, where there is any."""
     return [
-        Statement(f"What would have helped most: {change}, which {saves}.", (OTHERWISE,))
+        Statement(f"Most effective change: {change}, which {saves}.", (OTHERWISE,))
         for change, saves in list(savings.items())[:1]
     ]
 
@@ -128,13 +128,13 @@ def _at_the_end(observed: Timeline) -> Statement:
     left = left or [one for one in lasting if one.state not in (State.UP, State.BOOTING)]
     if not left:
         return Statement(
-            "It is over: all that was seen was well when the watch ended.", _first_lines(last)[:2]
+            "Resolved: all observed components were healthy when the recording ended.", _first_lines(last)[:2]
         )
     states = dict.fromkeys(one.state for one in left)
     still = "; ".join(
         f"{', '.join(one.component for one in left if one.state is state)} {state}" for state in states
     )
-    return Statement(f"It was not over when the watch ended: {still}.", _first_lines(left)[:2])
+    return Statement(f"Ongoing when the recording ended: {still}.", _first_lines(left)[:2])
 
 
 def _before(odd: Sequence[Interval]) -> list[Statement]:
@@ -142,7 +142,7 @@ def _before(odd: Sequence[Interval]) -> list[Statement]:
         return []
     one = odd[0]
     text = (
-        f"Before it {len(odd)} stretch{'' if len(odd) == 1 else 'es'} looked odd that this cause does not explain,"
+        f"This cause does not explain {len(odd)} earlier {'anomaly' if len(odd) == 1 else 'anomalies'},"
         f" such as {one.component} {one.state} for {duration(one.length)} ({one.cause})."
     )
     return [Statement(text, one.evidence)]
@@ -152,17 +152,15 @@ def _cause_sentence(best: Cause, explanation: Explanation) -> str:
     share = percent(best.probability)
     if not explanation.known:
         return (
-            f"The cause is {UNKNOWN_CAUSE} ({percent(explanation.none_of_these)}): none of {explanation.candidates - 1}"
-            " candidate faults explains what was seen."
-        ) + f" The nearest of them: {best.name} ({share})." * bool(best.fault)
+            f"The cause is unknown ({percent(explanation.none_of_these)}): none of {explanation.candidates - 1}"
+            " candidate faults explains the observations."
+        ) + f" Closest candidate: {best.name} ({share})." * bool(best.fault)
     if best.fault is None:
-        return f"Most likely nothing failed ({share}): a few questions may go unanswered for no reason."
-    text = (
-        f"The most likely cause of {explanation.candidates - 1} candidate faults is: {best.name} ({share})."
-    )
+        return f"Most likely nothing failed ({share}): occasional probe timeouts are normal."
+    text = f"Most likely of {explanation.candidates - 1} candidate faults: {best.name} ({share})."
     if best.alike:
-        text += f" From here it cannot be told apart from: {', '.join(best.looks_like)};"
-        text += " it is named first because it happens more often."
+        text += f" The recording cannot distinguish it from: {', '.join(best.looks_like)};"
+        text += " it ranks first because it is more common."
     return text
 
 
@@ -173,7 +171,7 @@ def to_do(title: str, found: Sequence[Action], otherwise: str) -> Section:
     rows = tuple((action.kind, action.text, action.why) for action in found)
     lines = tuple(action.evidence for action in found)
     return Section(
-        title, (Table("Proposals, for people to decide on.", ("kind", "action", "because"), rows, lines),)
+        title, (Table("Review each action before taking it.", ("kind", "action", "reason"), rows, lines),)
     )
 
 
@@ -198,9 +196,9 @@ def impact(table: Sequence[Outage], how: str) -> Section:
         "predicted outage (90 %)",
         "median",
         "observed outage",
-        "inside",
+        "as predicted",
         "error budget",
-        "remark",
+        "note",
     )
     return Section(
         "Impact",
@@ -231,7 +229,7 @@ def course(incident: Incident, explanation: Explanation) -> Section:
     """Trigger, detection, response and recovery, and what went well, badly and luckily."""
     first, observed = explanation.first_sign, incident.timeline
     if first is None:
-        return Section("How it went", (Statement("Nothing deviated."),))
+        return Section("Sequence of events", (Statement("No failure was observed."),))
     epoch = observed.epoch or 0.0
     lines = _facts_since(incident, first)
     told = next((one for one in lines if one.component != LANE), None)
@@ -244,13 +242,13 @@ def course(incident: Incident, explanation: Explanation) -> Section:
         Statement(f"Trigger: {_trigger(explanation, observed)}.", first.evidence),
         *_chain(incident, explanation),
         Statement(f"Detection: the observer saw it at {moment(observed, first.start)}.", first.evidence),
-        *([Statement(f"The first fact in the logs is of {after(told)}", told.proof)] if told else []),
-        *(Statement(f"Response: something was changed {after(one)}", one.proof) for one in done[:3]),
-        *([] if done else [Statement("Response: no line tells of a change after that.")]),
+        *([Statement(f"First finding in the logs, {after(told)}", told.proof)] if told else []),
+        *(Statement(f"Response: a change was made {after(one)}", one.proof) for one in done[:3]),
+        *([] if done else [Statement("Response: no later change was logged.")]),
         *_recovery(incident, explanation),
         *_well_and_luckily(incident, explanation),
     ]
-    return Section("How it went", tuple(blocks))
+    return Section("Sequence of events", tuple(blocks))
 
 
 def _chain(incident: Incident, explanation: Explanation) -> list[Statement]:
@@ -295,8 +293,8 @@ def _trigger(explanation: Explanation, observed: Timeline) -> str:
     if named:
         return named.name
     if not explanation.known or best.fault is None:
-        return "not known"
-    return f"{best.name}; the simulation that fits best has it at {moment(observed, best.fault.at)}"
+        return "unknown"
+    return f"{best.name}; in the best-fitting simulation it starts at {moment(observed, best.fault.at)}"
 
 
 def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
@@ -311,10 +309,10 @@ def _recovery(incident: Incident, explanation: Explanation) -> list[Statement]:
     }
     well = ", ".join(f"{name} at {moment(observed, one.end)}" for name, one in back.items())
     left = [one for name, one in last.items() if name not in back]
-    found = [Statement(f"Recovery: well again were {well}.", _first_lines(back.values()))] if back else []
+    found = [Statement(f"Recovery: {well}.", _first_lines(back.values()))] if back else []
     if left:
         still = ", ".join(f"{one.component} ({one.state})" for one in left)
-        found.append(Statement(f"What went badly: not seen well again were {still}.", _first_lines(left)))
+        found.append(Statement(f"What went badly: no recovery was observed for {still}.", _first_lines(left)))
     return found
 
 
@@ -324,9 +322,9 @@ def _well_and_luckily(incident: Incident, explanation: Explanation) -> list[Stat
         lane = [one for one in observed.of(near.group) if one.state is not State.UP]
         if near.spare == 0 and near.seconds > BLIP_S and lane:
             if not observed.downtime(near.group):
-                said = f"What went well: {near.group} was seen serving all the time with a voter less."
+                said = f"What went well: {near.group} stayed available after losing a voter."
                 found.append(Statement(said, _first_lines(lane[:1])))
-            said = f"Luckily no other voter of {near.group} failed in {duration(round(near.seconds))} without a spare."
+            said = f"Near miss: {near.group} was one failure from losing quorum for {duration(round(near.seconds))}."
             found.append(Statement(said, _first_lines(lane[:1])))
     lost = {one.group for one in margins(incident.topology, observed) if one.spare < 0}
     return [] if lost or explanation.all_silent else found
@@ -339,7 +337,7 @@ def _first_lines(intervals: Iterable[Interval]) -> tuple[str, ...]:
 def pictures() -> Section:
     """Predicted above observed."""
     return Section(
-        "What was predicted, what was observed",
+        "Predicted and observed states",
         (
             Figure(
                 "timeline",
@@ -378,7 +376,7 @@ def changes(incident: Incident) -> Section:
             entries.append((time, 2, cells, done.proof[:2]))
     entries.sort(key=lambda entry: (entry[0], entry[1], entry[2]))
     shown = entries[:MOST_ROWS]
-    caption = "Every observed change of state, every election, and what lines say was changed meanwhile."
+    caption = "Observed state changes and elections, and the changes logged in the same period."
     if len(entries) > len(shown):
         caption += f" The first {len(shown)} of {len(entries)}; the rest is in timeline.json."
     return Section(
@@ -386,13 +384,11 @@ def changes(incident: Incident) -> Section:
         (
             Table(
                 caption,
-                ("when", "known to", "component", "state or event", "what"),
+                ("time", "uncertainty", "component", "state or event", "description"),
                 tuple(e[2] for e in shown),
                 tuple(e[3] for e in shown),
             ),
-            Statement(
-                "Rows whose times overlap within what they are known to have no order: which came first cannot be told."
-            ),
+            Statement("The order of rows is unknown where their times overlap within the uncertainty."),
         ),
     )
 
@@ -403,7 +399,7 @@ def logs(incident: Incident) -> Section:
     told = _told(incident)
     found = bursts(told)
     shown = found[:MOST_ROWS]
-    caption = f"{len(told)} lines in {len(found)} bursts; lines that say the same within seconds are one row."
+    caption = f"{len(told)} lines in {len(found)} bursts; similar lines within a few seconds share a row."
     if len(found) > len(shown):
         caption += f" The first {len(shown)}; the rest is in rows.jsonl."
     rows = tuple(
@@ -416,11 +412,9 @@ def logs(incident: Incident) -> Section:
         )
         for one in shown
     )
-    headings = ("when", "known to", "component", "kind", "what")
+    headings = ("time", "uncertainty", "component", "kind", "description")
     table = Table(caption, headings, rows, tuple(one.evidence for one in shown))
-    return Section(
-        "What the logs say", (table,) if rows else (Statement("No log was collected."),), folded=True
-    )
+    return Section("Log events", (table,) if rows else (Statement("No log was collected."),), folded=True)
 
 
 def before(incident: Incident) -> Section:
@@ -429,15 +423,15 @@ def before(incident: Incident) -> Section:
     found = [one for one in incident.findings if -math.inf < one.start[1] < epoch]
     shown = found[-MOST_STEPS:]
     rows = tuple((moment(observed, sum(one.start) / 2 - epoch), one.component, one.text) for one in shown)
-    caption = f"The last {len(shown)} of {len(found)} facts; all are in findings.json."
-    table = Table(caption, ("when", "where", "what"), rows, tuple(one.proof for one in shown))
-    nothing = Statement("No line tells of a change or a fault; that does not mean that there was none.")
-    return Section("Before the watch", (table if rows else nothing,), folded=True)
+    caption = f"The last {len(shown)} of {len(found)} findings; all are in findings.json."
+    table = Table(caption, ("time", "component", "description"), rows, tuple(one.proof for one in shown))
+    nothing = Statement("No change or fault was found in the logs; this does not rule one out.")
+    return Section("Before the recording", (table if rows else nothing,), folded=True)
 
 
 def closer() -> Section:
     """Every line and every sample, to zoom into."""
-    return Section("Every line", (EVERY_LINE,))
+    return Section("Log explorer", (EVERY_LINE,))
 
 
 def _told(incident: Incident) -> list[Row]:
@@ -451,13 +445,13 @@ def causes(explanation: Explanation) -> Section:
     none = unknown_share(explanation)
     blocks: list[Block] = [
         Table(
-            f"The first of {explanation.candidates} candidates, by {explanation.simulations} simulations"
-            f" in {duration(explanation.seconds)}. The ratio is to that of nothing having failed.",
-            ("rank", "cause", "probability", "began", "lasted", "a year", "log likelihood ratio"),
+            f"The best of {explanation.candidates} candidates, from {explanation.simulations} simulations"
+            f" in {duration(explanation.seconds)}. Likelihoods are relative to no failure.",
+            ("rank", "cause", "probability", "began", "lasted", "rate per year", "log likelihood ratio"),
             tuple(
                 (
                     str(n),
-                    c.name + (f" (cannot be told from: {', '.join(c.looks_like)})" if c.alike else ""),
+                    c.name + (f" (indistinguishable from: {', '.join(c.looks_like)})" if c.alike else ""),
                     percent(c.probability),
                     f"+{c.fault.at:.1f} s" if c.fault else "",
                     lasted(c),
@@ -478,7 +472,7 @@ def causes(explanation: Explanation) -> Section:
         why = cause.why
         lasting = [one for one in explanation.deviations if one.length > BLIP_S]
         for words, some, told in (
-            ("speaks for it", why.explains, True),
+            ("explains", why.explains, True),
             ("does not explain", why.misses, False),
         ):
             lines = _first_lines(one for one in lasting if why.tells(one) is told)[:4]
@@ -490,7 +484,7 @@ def causes(explanation: Explanation) -> Section:
         if why.would_show:
             blocks.append(
                 Statement(
-                    f"{number}. {cause.name} - would have shown, which was not seen: {'; '.join(why.would_show)}.",
+                    f"{number}. {cause.name} - predicted but not observed: {'; '.join(why.would_show)}.",
                     (RANKING,),
                 )
             )
@@ -500,13 +494,13 @@ def causes(explanation: Explanation) -> Section:
 def discarded(explanation: Explanation) -> Section:
     """The candidates that were thrown away, and why."""
     table = Table(
-        "Candidates that tell of no trouble seen.",
-        ("candidate", "why it was not"),
+        "Candidates that explain none of the observed symptoms.",
+        ("candidate", "reason"),
         explanation.discarded,
         source=(RANKING,),
     )
     return Section(
-        "What was thrown away", (table if table.rows else Statement("No candidate was."),), folded=True
+        "Ruled out", (table if table.rows else Statement("No candidate was ruled out."),), folded=True
     )
 
 
@@ -524,11 +518,11 @@ def automation(incident: Incident) -> Section:
         for row in steps
     ]
     if not blocks:
-        blocks = [Statement("No election, restart or step of ours was seen.")]
+        blocks = [Statement("No election, restart or meshlab plan step was observed.")]
     shown = blocks[:MOST_STEPS]
     if len(blocks) > len(shown):
-        shown.append(Statement(f"{len(blocks) - len(shown)} more are in the incident's own files."))
-    return Section("What the automation did", tuple(shown))
+        shown.append(Statement(f"{len(blocks) - len(shown)} more are in timeline.json and rows.jsonl."))
+    return Section("Automatic actions", tuple(shown))
 
 
 def margin(incident: Incident) -> Section:
@@ -536,11 +530,11 @@ def margin(incident: Incident) -> Section:
     observed, rows, lines = incident.timeline, [], []
     for one in margins(incident.topology, observed):
         if one.spare > 0:
-            meaning = f"{one.spare} more may fail"
+            meaning = f"tolerates {one.spare} more failure{'s' * (one.spare > 1)}"
         elif one.spare == 0:
             meaning = "one failure from losing its quorum"
         else:
-            meaning = f"without a quorum, by {-one.spare} voter{'s' * (one.spare < -1)}"
+            meaning = f"{-one.spare} voter{'s' * (one.spare < -1)} short of quorum"
         rows.append((one.group, meaning, duration(one.seconds)))
         counted = (own for own in observed.series if (own.component, own.quantity) == (one.group, SPARE))
         said = [
@@ -551,12 +545,11 @@ def margin(incident: Incident) -> Section:
         ]
         lines.append(tuple(filter(None, said))[:1] or last_troubles(observed, [one.group]))
     return Section(
-        "How near it was",
+        "Quorum margin",
         (
             Table(
-                "How long each raft group was how far from losing its quorum, by what its members said: a learner and a"
-                " sealed pod have no vote.",
-                ("raft group", "margin", "for"),
+                "Time that each Raft group spent at each margin. Learners and sealed pods do not vote.",
+                ("Raft group", "margin", "duration"),
                 tuple(rows),
                 tuple(lines),
             ),
@@ -569,7 +562,7 @@ def limits(incident: Incident, explanation: Explanation) -> Section:
     blocks = [Statement(_sentence(note)) for note in explanation.notes]
     blocks += [Statement(f"Not collected: {what}.") for what in incident.not_collected]
     blocks += [Statement(_sentence(note)) for note in incident.timeline.notes]
-    return Section("What this rests on, and what it does not know", tuple(blocks))
+    return Section("Assumptions and limits", tuple(blocks))
 
 
 def _sentence(note: str) -> str:

@@ -16,20 +16,18 @@ from meshlab.model.units import duration
 LEAST_BLUR_S = 0.001
 """Nothing that is asked over a network is known more exactly."""
 URGENT = ("now", "never", "wake", "tell apart")
-ALL_SILENT = (
-    "no machine answered, which is also how it looks when the observer itself is cut off or overloaded"
-)
+ALL_SILENT = "no machine responded, which also happens when the observer is disconnected or overloaded"
 """What stands before any cause of such an incident."""
-UNKNOWN_CAUSE = "none of what I know"
+UNKNOWN_CAUSE = "unknown cause"
 """How a cause is called that is no candidate: on the console, on the page, while an incident goes on."""
 UNSEEN_S = 5.0
 """A service that nobody could look at for longer is not said to have been there."""
 NOTABLE = 0.01
 """What is less likely is shown only when all is asked for, or when nothing is likelier."""
-NOT_QUIET = "that does not mean that nothing happened"
+NOT_QUIET = "this does not rule out a failure"
 BUDGET_S = 30 * 86400 * 0.001
 """What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
-BUDGET = f"The error budget is that of 30 days at 99.9 %: {duration(BUDGET_S)}."
+BUDGET = f"The error budget is {duration(BUDGET_S)} (99.9 % over 30 days)."
 
 
 def budget(seconds: float) -> str:
@@ -65,21 +63,21 @@ def blur(seconds: float) -> str:
     return f"±{duration(round(seconds, digits))}"
 
 
-def away(outage: Outage) -> str:
+def downtime(outage: Outage) -> str:
     """Gives how long a service was seen to be away."""
     if outage.observed is None:
-        return "not looked at"
+        return "not probed"
     spread = f" {blur(outage.uncertainty)}" if outage.uncertainty > 0 and outage.observed > 0 else ""
-    late = f"late for {duration(round(outage.late, 1))}" if outage.late >= 0.05 else ""
+    late = f"writes delayed for {duration(round(outage.late, 1))}" if outage.late >= 0.05 else ""
     if not outage.observed:
-        return f"not away, {late}" if late else "0 s"
+        return f"available, {late}" if late else "0 s"
     return ", ".join(filter(None, [duration(outage.observed) + spread, late]))
 
 
 def measured(outage: Outage) -> str:
     """Return the observed outage, including stalled writes, with the range that the prediction is compared with."""
     if outage.measured is None or outage.measured_range is None:
-        return away(outage)
+        return downtime(outage)
     low, high = outage.measured_range
     return duration(outage.measured) + (f" ({spread(low, high)})" if low < high else "")
 
@@ -97,7 +95,7 @@ def spread(low: float, high: float) -> str:
 def answer_line(explanation: Explanation) -> str:
     """Gives the most likely cause, how sure that is and what it cannot be told from."""
     ranked = "; ".join(filter(None, (_ranked_first(explanation), unasked_line(explanation))))
-    return f"{ALL_SILENT}; if it was not, {ranked}" if explanation.all_silent else ranked
+    return f"{ALL_SILENT}; if the observer was working, {ranked}" if explanation.all_silent else ranked
 
 
 def unasked_line(explanation: Explanation) -> str:
@@ -105,25 +103,31 @@ def unasked_line(explanation: Explanation) -> str:
     if not explanation.unasked:
         return ""
     seconds = duration(round(explanation.unasked))
-    return f"machines could not be asked through Omni for up to {seconds}: a fault of theirs is not excluded"
+    return (
+        f"machines could not be probed through Omni for up to {seconds}, so a machine fault is not ruled out"
+    )
 
 
 def _ranked_first(explanation: Explanation) -> str:
     best = explanation.best
     if named := explanation.first_named:
-        return f"most likely: {named.name} ({percent(named.probability)} of the ranking; not simulated): {cited(named)}"
+        return (
+            f"most likely cause: {named.name} ({percent(named.probability)}; not simulated): {cited(named)}"
+        )
     if explanation.first_deviation is None:
-        return "nothing deviated: there is nothing to explain"
+        return "no failure was observed"
     if not explanation.known:
         none = percent(explanation.none_of_these)
-        nearest = f"; the nearest, which does not explain it: {best.name}" if best.fault else ""
-        return f"the cause is {UNKNOWN_CAUSE} ({none}){nearest}"
+        nearest = f"; the closest candidate fits poorly: {best.name}" if best.fault else ""
+        return f"{UNKNOWN_CAUSE} ({none}){nearest}"
     if best.fault is None:
-        return f"most likely nothing failed ({percent(best.probability)}): questions may go unanswered for no reason"
-    alike = f"; cannot be told from: {', '.join(best.looks_like)}" if best.alike else ""
-    reason = f"; because {best.behind.name}: {cited(best.behind)}" if best.behind else ""
-    beside = "".join(f"; it does not explain that {cited(one)}" for one in explanation.beside)
-    return f"most likely: {best.name} ({percent(best.probability)} of the ranking{alike}){reason}{beside}"
+        return (
+            f"most likely nothing failed ({percent(best.probability)}): occasional probe timeouts are normal"
+        )
+    alike = f"; indistinguishable from: {', '.join(best.looks_like)}" if best.alike else ""
+    reason = f"; underlying cause: {best.behind.name}: {cited(best.behind)}" if best.behind else ""
+    beside = "".join(f"; unexplained: {cited(one)}" for one in explanation.beside)
+    return f"most likely cause: {best.name} ({percent(best.probability)}{alike}){reason}{beside}"
 
 
 def cited(named: Named) -> str:
@@ -151,20 +155,22 @@ def outage_lines(outages: Sequence[Outage], *, foreseen: bool = True) -> list[Ou
         own = (outage.service,)
         if outage.observed or outage.late >= 0.05:
             verdict = "" if outage.inside is None else "as expected" if outage.inside else "not as expected"
-            word = "away " if outage.observed else ""
+            word = "unavailable for " if outage.observed else ""
             beside = f"; expected {expected(outage)} ({verdict})" if foreseen else ""
-            more = ", and still when the watch ended" * outage.goes_on
-            more += f", not seen for {duration(round(outage.unseen))}" * (outage.unseen > UNSEEN_S)
-            lines.append(OutageLine(f"{outage.service}: {word}{away(outage)}{more}{beside}", own, foreseen))
+            more = ", ongoing when the recording ended" * outage.goes_on
+            more += f", not observable for {duration(round(outage.unseen))}" * (outage.unseen > UNSEEN_S)
+            lines.append(
+                OutageLine(f"{outage.service}: {word}{downtime(outage)}{more}{beside}", own, foreseen)
+            )
         elif outage.unseen > UNSEEN_S:
-            unseen = f"could not be seen for {duration(round(outage.unseen))}"
-            lines.append(OutageLine(f"{outage.service}: {unseen}; not away otherwise", own))
+            unseen = f"not observable for {duration(round(outage.unseen))}"
+            lines.append(OutageLine(f"{outage.service}: {unseen}; otherwise available", own))
         elif foreseen and outage.inside is False:
-            text = f"{outage.service}: not away; expected {expected(outage)} (not as expected)"
+            text = f"{outage.service}: no outage; expected {expected(outage)} (not as expected)"
             lines.append(OutageLine(text, own, compared=True))
         else:
             well.append(outage.service)
-    return [*lines, *([OutageLine(f"not away: {', '.join(well)}", tuple(well))] if well else [])]
+    return [*lines, *([OutageLine(f"no outage: {', '.join(well)}", tuple(well))] if well else [])]
 
 
 def through_the_cluster(observed: Timeline, topology: Topology) -> list[str]:
@@ -193,4 +199,4 @@ def lasted(cause: Cause) -> str:
     """Gives how long a fault lasted."""
     if cause.fault is None or cause.fault.lasts == 0:
         return ""
-    return "to the end" if math.isinf(cause.fault.lasts) else duration(cause.fault.lasts)
+    return "ongoing" if math.isinf(cause.fault.lasts) else duration(cause.fault.lasts)

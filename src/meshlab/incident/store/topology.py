@@ -1,39 +1,210 @@
-"""The cluster as the evidence names it, for an incident that nobody gave a design for."""
+"""Derive a cluster's topology from the evidence, for incidents that come without a spec.
+
+Node objects go through the ``kubectl`` importer, and the result is completed like any imported design, so every
+assumed value is listed in the `gaps` of its component.
+"""
 
 from __future__ import annotations
 
+import json
 import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.parse.names import Names, is_address
-from meshlab.model import Topology
-from meshlab.model.components import Machine
+from meshlab.incident.parse.names import Names
+from meshlab.incident.store.events import speakers
+from meshlab.model import InputError, Topology
+from meshlab.model.components import Machine, Orchestrator, Overlay, RaftGroup, Workload
 from meshlab.model.exchange.complete import complete
-from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.exchange.files.kubectl import Kubectl
+from meshlab.model.exchange.files.places import PLATFORMS, place
+from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
+from meshlab.model.exchange.files.texts import address_of, name_of, version_of
+from meshlab.model.exchange.possible import possible
+from meshlab.model.exchange.stated import Part, Stated, few_enough, merge
+from meshlab.model.reading import parse_yaml_documents
 from meshlab.model.spec import reference
 
-ORIGIN = "what the evidence names"
-STANDS_IN = "the reference cluster: the evidence names no machine of a control plane"
+if TYPE_CHECKING:
+    from meshlab.incident.collect.files import Source
+    from meshlab.incident.store.ingest import Ingested
+
+ORIGIN = "derived from the evidence"
+STANDS_IN = "the reference cluster: the evidence names no control-plane node"
+_INVENTORY = "inventory: "
+"""Prefix of the gap that marks a derived topology; unlike `origin`, gaps are saved with the spec."""
+_HEAD, _MAX_BYTES = 64 << 10, 16 << 20
+_RESOURCE = re.compile(
+    rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|KubeSpanPeerStatuses|SiderolinkStatuses)\.[\w.]*talos\.dev'
+)
+_MIN_UNLISTED = 3
+"""With etcd logs from fewer nodes and no member list, the logs are more likely an excerpt than a whole cluster."""
 
 
 def seen(names: Names, name: str) -> Topology:
-    """Gives the topology of the machines that evidence names, the rest assumed as for an import.
+    """Return a provisional topology of the named machines, for the detectors.
 
-    Where it names none of a control plane, the reference cluster stands in, and its `origin` says so.
+    Without a control-plane node the reference cluster is a placeholder, with the origin `STANDS_IN`.
     """
-    # The name comes from a file or folder, and must be valid when the saved spec is loaded again.
-    name = re.sub(r"[^A-Za-z0-9._-]+", "-", name)[:63].strip("._-") or "incident"
+    name = name_of(name) or "incident"
     parts = []
-    for machine, others in names.machines.items():
-        role = names.roles.get(machine) or ("control-plane" if _leads(machine) else "worker")
-        address = next(filter(is_address, others), "")
-        parts.append(
-            Part(Machine, machine, {"role": role, **({"address": address} if address else {})}, ORIGIN)
-        )
-    if not any(part.said["role"] == "control-plane" for part in parts):
+    for machine in names.machines:
+        guess = "control-plane" if re.search("master|control|cp-|server", machine) else "worker"
+        parts.append(_machine(machine, names.roles.get(machine) or guess, names.address(machine), ORIGIN))
+    if not _control_plane(parts):
         return replace(reference(), name=name, origin=STANDS_IN)
     return complete(Stated(tuple(parts)), name, ORIGIN)
 
 
-def _leads(name: str) -> bool:
-    return any(word in name for word in ("master", "control", "cp-", "server"))
+def derived(read: Ingested, groups: Sequence[Mapping[str, Any]], provisional: Topology) -> Topology:
+    """Return the topology that the evidence describes, or `provisional` if its control plane is unknown.
+
+    `groups` holds the last known members of etcd and Vault.
+    """
+    # A Vault server is listed as "POD (on NODE)".
+    voters = {
+        one["group"]: tuple(name_of(name.rpartition(" ")[2]) for name in one["voters"]) for one in groups
+    }
+    stated = _inventory(read)
+    files = sorted({part.where.partition(": node ")[0] for part in stated.of(Machine)})
+    basis = f"nodes are taken from {', '.join(files[:2])}, as they were at capture"
+    if not _control_plane(stated.parts):
+        stated = merge([stated, _from_logs(read, voters.get("etcd", ()))])
+        basis = "the evidence has no complete node list; nodes that the logs do not mention are missing"
+    if not _control_plane(stated.parts):
+        return provisional
+    parts = (*stated.parts, *_raft_groups(stated, voters))
+    stated = replace(stated, parts=parts, doubts=(_INVENTORY + basis, *stated.doubts))
+    try:
+        few_enough([len(stated.of(Machine))], ORIGIN)
+        return possible(stated, stated.name or provisional.name, ORIGIN)
+    except InputError:  # A contradictory inventory must not prevent the diagnosis.
+        return provisional
+
+
+def is_derived(topology: Topology) -> bool:
+    """Return whether a topology came from `derived` and is complete enough to simulate."""
+    return any(gap.startswith(_INVENTORY) for component in topology for gap in component.gaps)
+
+
+def assumptions(topology: Topology) -> dict[str, list[str]]:
+    """Return each assumption of a topology with the components it applies to, the node inventory first."""
+    found: dict[str, list[str]] = defaultdict(list)
+    for component in topology:
+        for gap in component.gaps:
+            found[gap].append(component.name)
+    return dict(sorted(found.items(), key=lambda item: not item[0].startswith(_INVENTORY)))
+
+
+def _machine(name: str, role: str, address: str, where: str, *doubts: str) -> Part:
+    return Part(Machine, name, {"role": role, **({"address": address} if address else {})}, where, doubts)
+
+
+def _control_plane(parts: Iterable[Part]) -> set[str]:
+    return {part.name for part in parts if part.get("role") == "control-plane"}
+
+
+def _inventory(read: Ingested) -> Stated:
+    """Merge Node objects and Talos resources. Node objects take precedence."""
+    nodes, resources = [], {}
+    for source in read.sources:
+        objects = _objects(source)
+        own = [{**one, "kind": "Node"} for one in objects if "nodeInfo" in mapping(one.get("status"))]
+        if own:
+            document = json.dumps({"apiVersion": "v1", "kind": "List", "items": own}, default=str)
+            with suppress(InputError):
+                nodes.append(Kubectl().read(document, source.name, {}))
+        for one in objects:
+            metadata = mapping(one.get("metadata"))
+            kind = text(metadata.get("type")).partition(".")[0]
+            node = text(one.get("node")) or source.about.get("machine", "")
+            # Every node repeats the cluster-wide resources.
+            key = kind, node if kind == "PlatformMetadatas" else text(metadata.get("id"))
+            resources[key] = mapping(one.get("spec")), source.name
+    stated = merge([*nodes, *(_resource(*key, *value) for key, value in resources.items())])
+    machines = {key: part for part in stated.of(Machine) for key in (part.name, part.get("address"))}
+    placements = [
+        _placement(machine.name, *value)
+        for (kind, node), value in resources.items()
+        if kind == "PlatformMetadatas"
+        and (machine := machines.get(node) or machines.get(read.names.meant(node).component))
+    ]
+    return merge([stated, *placements])
+
+
+def _objects(source: Source) -> list[dict[str, Any]]:
+    """Return the objects of a file that starts with Node objects or relevant Talos resources."""
+    with source.path.open("rb") as file:
+        head = file.read(_HEAD)
+        if b"metadata" not in head[:1024] or not (_RESOURCE.search(head, 0, 1024) or b"nodeInfo" in head):
+            return []
+        content = (head + file.read(_MAX_BYTES)).decode("utf-8-sig", "replace").lstrip()
+    documents = []
+    with suppress(InputError, ValueError, RecursionError):
+        if not content.startswith("{"):
+            documents = parse_yaml_documents(content, source.name)
+        while content.startswith("{"):  # `kubectl cluster-info dump` continues with logs
+            document, end = json.JSONDecoder().raw_decode(content)
+            documents.append(document)
+            content = "" if "items" in document else content[end:].lstrip()
+    return [one for document in mappings(documents) for one in mappings(document.get("items", [document]))]
+
+
+def _resource(kind: str, identity: str, spec: Mapping[str, Any], file: str) -> Stated:
+    if kind == "Members" and name_of(identity):
+        role = "control-plane" if spec.get("machineType") in ("controlplane", "init") else "worker"
+        addresses = sorted(
+            filter(None, map(address_of, texts(spec.get("addresses")))), key=lambda a: ":" in a
+        )
+        several = sum(":" not in address for address in addresses) > 1
+        doubts = ["address: the node has several addresses; assuming the first"] if several else []
+        version = version_of(text(spec.get("operatingSystem")).removeprefix("Talos (").removesuffix(")"))
+        machine = _machine(name_of(identity), role, next(iter(addresses), ""), file, *doubts)
+        return Stated((machine,), {"talos": version} if version else {}, places={"talos": file})
+    if kind == "KubeSpanPeerStatuses":
+        return Stated((Part(Overlay, "kubespan", where=file),))
+    if kind == "SiderolinkStatuses" and spec.get("host"):
+        return Stated(
+            (Part(Orchestrator, "omni", {}, file, ("hosted: SideroLink is in use; assuming Omni",)),)
+        )
+    return Stated(name=name_of(text(spec.get("clusterName"))) if kind == "Infos" else "")
+
+
+def _placement(machine: str, spec: Mapping[str, Any], file: str) -> Stated:
+    platform = text(spec.get("platform"))
+    fields, places = place(
+        text(spec.get("region")), text(spec.get("zone")), file, PLATFORMS.get(platform, platform)
+    )
+    return Stated((*places, Part(Machine, machine, fields, file)))
+
+
+def _from_logs(read: Ingested, members: Sequence[str]) -> Stated:
+    """Infer the nodes from etcd's members and from which machines logged as etcd or kubelet."""
+    writers = sorted((name_of(name), program) for name, program in speakers(read.folder) if name != program)
+    nodes = {*read.names.machines, *(source.about.get("machine") for source in read.sources)}
+    if not members:
+        members = [name for name, program in writers if program == "etcd" and name in nodes]
+        if len(members) < _MIN_UNLISTED:
+            return Stated()
+    workers = (name for name, program in writers if program == "kubelet" and name in nodes)
+    roles = dict.fromkeys(workers, "worker") | dict.fromkeys(members, "control-plane")
+    doubt = "role: inferred from the programs that the node runs"
+    return Stated(
+        tuple(_machine(name, roles[name], read.names.address(name), ORIGIN, doubt) for name in sorted(roles))
+    )
+
+
+def _raft_groups(stated: Stated, voters: Mapping[str, tuple[str, ...]]) -> Iterator[Part]:
+    etcd, vault = voters.get("etcd", ()), voters.get("vault", ())
+    if etcd and _control_plane(stated.parts).issuperset(etcd):
+        yield Part(RaftGroup, "etcd", {"voters": etcd})
+    else:
+        why = (
+            f"not all {len(etcd)} logged members match a node" if etcd else "the evidence has no member list"
+        )
+        yield Part(RaftGroup, "etcd", doubts=(f"voters: {why}; assuming one on each control-plane node",))
+    if vault and {part.name for part in stated.of(Machine)}.issuperset(vault):
+        yield Part(Workload, "vault-server", {"role": "vault", "machines": vault})

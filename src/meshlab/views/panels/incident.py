@@ -128,7 +128,10 @@ class IncidentPanel(Panel):
         """List the unhealthy components at `time` (default: the slider)."""
         now = self.time if time is None else time
         ill = [f"{n} {MARKS[s]} {s.value}" for n, s in self.seen(now).items() if s is not State.UP]
-        return f"At {duration(now)}: " + (", ".join(ill) or "all observed components were up")
+        return f"At {duration(now)}: " + (
+            ", ".join(ill)
+            or ("all observed components were up" if self.seen(now) else "no state was observed")
+        )
 
     def moments(self) -> list[tuple[str, float]]:
         """Return (label, time) for each observed state change."""

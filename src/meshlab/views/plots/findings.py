@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.report.files.known import brief
-from meshlab.incident.report.files.lanes import Axis, seconds
+from meshlab.incident.report.files.lanes import Axis
+from meshlab.incident.report.files.summary import brief, seconds
 from meshlab.model import State
 from meshlab.model.plain_text import plain
 from meshlab.model.units import duration
@@ -31,7 +31,7 @@ def plot_findings(
     activity: Mapping[str, Any],
     *,
     within: tuple[float, float] = (-math.inf, math.inf),
-    highlight: str = "",
+    highlight: Collection[int] = (),
     ax: Axes | None = None,
 ) -> Figure:
     """Draw one row per finding and per component that logged, with long quiet periods compressed.
@@ -45,14 +45,14 @@ def plot_findings(
     within
         The period to show, in Unix seconds.
     highlight
-        The text of a finding that is always drawn, in bold.
+        The numbers of findings that are always drawn, in bold.
     """
     dated = [number for number, one in findings.items() if one["began"]]
-    chosen = sorted(dated, key=lambda n: (findings[n]["text"] != highlight, not findings[n]["state"]))
+    chosen = sorted(dated, key=lambda n: (n not in highlight, not findings[n]["state"]))
     shown = {n: findings[n] for n in sorted(chosen[:MAX_FINDINGS], key=lambda n: findings[n]["began"])}
     parts = activity.get("parts", [])
     labels = [f"{number}. {brief(one['text'])}" for number, one in shown.items()]
-    labels += ["other logs" if name == "nobody named" else f"{name} logs" for name in parts[:MAX_COMPONENTS]]
+    labels += [f"{name} logs" for name in parts[:MAX_COMPONENTS]]
     figure, axes = canvas(ax, (11.0, 1.7 + 0.26 * max(len(labels), 2)))
     axes.set_title("What do the logs show, and when?", loc="left", fontweight="bold", color=INK, pad=38)
     if not activity:
@@ -70,8 +70,8 @@ def plot_findings(
         _draw_finding(axes, row, one, scale, last)
     _draw_activity(axes, len(shown), bins, [scale(time) for time in times])
     axes.set_yticks(range(len(labels)), [_shorten(label) for label in labels], fontsize=8.5, parse_math=False)
-    for label, one in zip(axes.get_yticklabels(), shown.values(), strict=False):
-        label.set_fontweight("bold" if one["text"] == highlight else "normal")
+    for label, number in zip(axes.get_yticklabels(), shown, strict=False):
+        label.set_fontweight("bold" if number in highlight else "normal")
     axes.set(xlim=(0, 1), ylim=(len(labels) - 0.4, -0.6))
     axes.tick_params(axis="y", length=0)
     axes.spines[["top", "right", "left"]].set_visible(False)

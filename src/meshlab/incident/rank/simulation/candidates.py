@@ -133,7 +133,7 @@ class Candidate:
         return math.log((1 - TRANSIENT) * repaired + TRANSIENT * passing)
 
 
-NOTHING = Candidate("nothing failed", None, 0.0, "the quiet cluster itself")
+NOTHING = Candidate("nothing failed", None, 0.0, "baseline without a fault")
 
 
 def candidates(topology: Topology) -> tuple[Candidate, ...]:
@@ -186,7 +186,7 @@ def _machines(topology: Topology) -> Iterator[Candidate]:
             f"{name} hangs",
             Fault.pause(name, 0.0),
             HANG / _YEAR,
-            "[E] machines that stand still",
+            "[E] machine hangs",
             Distribution.lognormal(120.0, 1.5, "[E]"),
             (name,),
         )
@@ -212,7 +212,7 @@ def _paths(topology: Topology) -> Iterator[Candidate]:
         link = topology.link_between(a, b)
         rate, repair, source = _reliability(link, 1.0, 1800.0)
         yield Candidate(
-            f"{a} and {b} cut apart",
+            f"{a} and {b} partitioned",
             Fault.partition((a,), (b,), at=0.0),
             rate,
             source,
@@ -221,10 +221,10 @@ def _paths(topology: Topology) -> Iterator[Candidate]:
         )
         for x, y in ((a, b), (b, a)):
             yield Candidate(
-                f"one way lost, {x} to {y}",
+                f"one-way packet loss, {x} to {y}",
                 Fault.partition((x,), (y,), at=0.0, direction="forward"),
                 rate * ONE_WAY_SHARE / 2,
-                f"[E] {ONE_WAY_SHARE:.0%} of lost paths are lost one way; {source}",
+                f"[E] {ONE_WAY_SHARE:.0%} of path failures affect one direction; {source}",
                 repair,
                 (x, y),
             )
@@ -233,7 +233,7 @@ def _paths(topology: Topology) -> Iterator[Candidate]:
                 f"slow path {a} to {b}",
                 Fault.degrade(a, b, 0.0, latency=SLOW_LATENCY_S, loss=SLOW_LOSS),
                 rate * SLOW_SHARE,
-                f"[E] {SLOW_SHARE:g} slow spells per lost path; {source}",
+                f"[E] {SLOW_SHARE:g} slow periods per path failure; {source}",
                 repair,
                 (a, b),
             )
@@ -248,10 +248,10 @@ def _tunnels(topology: Topology) -> Iterator[Candidate]:
         others = tuple(other for other in names if other != name)
         if len(others) > 1:
             yield Candidate(
-                f"{name} cut off",
+                f"{name} disconnected",
                 Fault.partition((name,), others, at=0.0),
                 CUT_OFF / _YEAR,
-                "[E] machines that run and reach nobody",
+                "[E] network isolation of a running machine",
                 repair,
                 (name,),
             )
@@ -272,7 +272,7 @@ def _providers(topology: Topology) -> Iterator[Candidate]:
         if provider is not None:
             rate, repair, source = _reliability(provider, 1.0, 1800.0)
             yield Candidate(
-                f"{provider.name} away",
+                f"{provider.name} down",
                 Fault.fail(provider.name, 0.0),
                 rate,
                 source,
@@ -298,7 +298,7 @@ def _programs(topology: Topology) -> Iterator[Candidate]:
     for workload in topology.workloads:
         if workload.role != "vault":
             yield Candidate(
-                f"{workload.name}'s process lost",
+                f"{workload.name}'s process crashed",
                 Fault.fail(workload.name, 0.0),
                 CRASH / _YEAR,
                 "[E] crashes of a chain node",
@@ -318,10 +318,10 @@ def _processes(topology: Topology) -> Iterator[Candidate]:
     for component, machine, where in places:
         once = where == "vault"
         yield Candidate(
-            f"{process_name(component, machine)} ended",
+            f"{process_name(component, machine)} exited",
             Fault.restart(component, 0.0, machine) if once else Fault.fail(component, 0.0, machine=machine),
             PROCESS / _YEAR,
-            "[E] ends of single processes",
+            "[E] process exits",
             None if once else Distribution.lognormal(30.0, 2.0, "[E]"),
             (machine,),
             (Part.of(where, machine).name, machine if where == "api" else where),
@@ -335,10 +335,10 @@ def _services(topology: Topology) -> Iterator[Candidate]:
     for name, machines, sort in whole:
         if len(machines) > 1:
             yield Candidate(
-                f"{name} ended on all its machines",
+                f"{name} exited on all its machines",
                 Fault.fail(name, 0.0),
                 EVERYWHERE / _YEAR,
-                "[E] services that end everywhere",
+                "[E] simultaneous exits of all replicas",
                 Distribution.lognormal(1800.0, 1.0, "[E]"),
                 (name,),
                 ("kubernetes-api" if sort == "api" else sort,),
@@ -350,7 +350,7 @@ def _stalls(topology: Topology) -> Iterator[Candidate]:
     for group in topology.raft_groups:
         for machine in group.voters if group.engine == "etcd" else ():
             yield Candidate(
-                f"disks of {machine} stall",
+                f"disks of {machine} stalled",
                 Fault.stall_disk(machine, 0.0),
                 STALL / _YEAR,
                 "[E] disks that stall",
@@ -363,10 +363,10 @@ def _stalls(topology: Topology) -> Iterator[Candidate]:
 def _kubelets(topology: Topology) -> Iterator[Candidate]:
     for machine in topology.machines:
         yield Candidate(
-            f"{process_name(KUBELET, machine.name)} away",
+            f"{process_name(KUBELET, machine.name)} down",
             Fault.fail(KUBELET, 0.0, machine=machine.name),
             KUBELETS / _YEAR,
-            "[E] kubelets that hang or keep ending",
+            "[E] kubelet hangs and crash loops",
             Distribution.lognormal(600.0, 1.5, "[E]"),
             (machine.name,),
             (Part.of("kubelet", machine.name).name, machine.name),
@@ -394,9 +394,12 @@ def _members(topology: Topology) -> Iterator[Candidate]:
     for group in topology.raft_groups:
         sort = _SORTS[group.engine]
         if sort == "etcd":
-            added, words = Fault("add-voter", 0.0, (group.name,)), f"{group.name} has a voter that never runs"
+            added, words = (
+                Fault("add-voter", 0.0, (group.name,)),
+                f"{group.name} has a voter that never started",
+            )
             yield Candidate(
-                words, added, MEMBERSHIP / _YEAR, "[E] changes of members", people, (group.name,), (sort,)
+                words, added, MEMBERSHIP / _YEAR, "[E] membership changes", people, (group.name,), (sort,)
             )
         for machine in group.voters:
             name, on = process_name(group.name, machine), (machine,)
@@ -405,9 +408,7 @@ def _members(topology: Topology) -> Iterator[Candidate]:
                 Fault.pause(group.name, 0.0, machine=machine),
                 Distribution.lognormal(60.0, 1.5, "[E]"),
             )
-            yield Candidate(
-                f"{name} hangs", hangs, HANGS / _YEAR, "[E] processes that stand still", brief, on, shows
-            )
+            yield Candidate(f"{name} hangs", hangs, HANGS / _YEAR, "[E] process hangs", brief, on, shows)
             if sort == "vault":
                 sealed = Fault("seal", 0.0, (group.name,), machine=machine)
                 yield Candidate(
@@ -419,12 +420,12 @@ def _members(topology: Topology) -> Iterator[Candidate]:
                     f"{name} removed",
                     removed,
                     MEMBERSHIP / _YEAR,
-                    "[E] changes of members",
+                    "[E] membership changes",
                     people,
                     on,
                     shows,
                 )
-                yield from (one, replace(one, name=f"{name} stays a learner", word=LEARNER))
+                yield from (one, replace(one, name=f"{name} stuck as a learner", word=LEARNER))
 
 
 def _nodes(topology: Topology) -> Iterator[Candidate]:
@@ -447,7 +448,7 @@ def _chains(topology: Topology) -> Iterator[Candidate]:
     for name in (one.name for one in chains):
         halts = Fault.halt(name, 0.0)
         yield Candidate(
-            f"{name}'s network halts", halts, HALTS / _YEAR, "[E] halts of chains", hours, (name,), (name,)
+            f"{name}'s network halts", halts, HALTS / _YEAR, "[E] chain halts", hours, (name,), (name,)
         )
     sites = {machine.site for machine in topology.control_plane}
     for name in dict.fromkeys(one.machines[0] for one in chains):
@@ -455,7 +456,13 @@ def _chains(topology: Topology) -> Iterator[Candidate]:
             slow = Fault.degrade(name, site, 0.0, latency=SLOW_LATENCY_S, loss=SLOW_LOSS)
             rate, shows = SLOW_SHARE * CUT_OFF / _YEAR, (Part.of("way", name).name,)
             yield Candidate(
-                f"slow path {name} to {site}", slow, rate, "[E] slow ways", minutes, (name, site), shows
+                f"slow path {name} to {site}",
+                slow,
+                rate,
+                "[E] slow network paths",
+                minutes,
+                (name, site),
+                shows,
             )
 
 
@@ -474,7 +481,7 @@ def _narrows(topology: Topology) -> Iterator[Candidate]:
                     f"large packets lost between {site} and {end}",
                     Fault("narrow", 0.0, groups=((site,), (end,))),
                     per_year / _YEAR,
-                    "[E] ways whose MTU shrinks",
+                    "[E] path MTU reductions",
                     Distribution.lognormal(4 * 3600.0, 1.0, "[E]"),
                     (site, end),
                     tuple(shows),

@@ -239,7 +239,8 @@ def explain(
     known = [one for one in (candidates(topology) if among is None else among) if one.fault]
     observed, looks = with_parts(observed), looks or fitted()
     left_out = tuple(
-        f"{duration(end - start)} from +{duration(start)} on are left out: most masters were silent, and took writes"
+        f"ignored {duration(end - start)} from +{duration(start)}: most control-plane nodes did not respond"
+        " to probes, but writes succeeded"
         for start, end in unheard(observed, topology)
     )
     observed = without_stalls(observed, topology)
@@ -289,12 +290,12 @@ def staged(
 
 
 def _notes(window: Window, deviations: Sequence[Interval], observed: Timeline) -> tuple[str, ...]:
-    notes = ["at most two faults at once are among the candidates"]
+    notes = ["candidates include at most two simultaneous faults"]
     other = [i for i in deviations if i.length > BLIP_S and i not in window.deviations]
     if other:
         notes.append(
-            f"{other[0].component} was {other[0].state} for {duration(other[0].length)} at another time of the"
-            f" {duration(observed.horizon)} that were watched: look at that by itself"
+            f"{other[0].component} was {other[0].state} for {duration(other[0].length)} elsewhere in the"
+            f" {duration(observed.horizon)} recording; analyse that period separately"
         )
     return tuple(notes)
 
@@ -368,9 +369,9 @@ def _quiet(
     observed: Timeline, known: int, seconds: float, notes: Sequence[str], blips: tuple[Interval, ...] = ()
 ) -> Explanation:
     how = f" for more than {duration(BLIP_S)}" if blips else ""
-    why = Reasons((f"nothing deviated{how} in {duration(observed.horizon)}",), (), ())
+    why = Reasons((f"no component was unhealthy{how} in {duration(observed.horizon)}",), (), ())
     cause = Cause(
         NOTHING.name, None, Scenario(NOTHING.name, observed.horizon), 1.0, 0.0, 0.0, NOTHING.source, why
     )
-    note = "a fault that leaves no trace in what was looked at cannot be excluded"
+    note = "a fault that the probes cannot detect is not ruled out"
     return Explanation((cause,), blips, blips[0].start if blips else None, known, 0, seconds, (note, *notes))

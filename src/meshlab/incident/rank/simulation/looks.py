@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import csv
 from collections.abc import Mapping
 from dataclasses import dataclass
 from functools import cache
 from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, State, Topology
+from meshlab.model.reading.table import read_table
 from meshlab.model.spec import data_file
 from meshlab.simulate.run.parts import parts_of
 
@@ -100,5 +100,4 @@ class Looks:
 @cache
 def fitted() -> Looks:
     """Gives the model that comes with meshlab."""
-    with data_file("observer.csv").open(encoding="utf-8") as file:
-        return Looks({row["name"]: float(row["value"]) for row in csv.DictReader(file)})
+    return Looks({row["name"]: float(row["value"]) for row in read_table(data_file("observer.csv")).rows})

@@ -41,8 +41,8 @@ class Reasons:
         if self.misses:
             parts.append("does not explain " + "; ".join(self.misses))
         if self.would_show:
-            parts.append("would show, which was not seen, " + "; ".join(self.would_show))
-        return ". ".join(parts) or "neither explains nor contradicts anything that was seen"
+            parts.append("predicted but not observed: " + "; ".join(self.would_show))
+        return ". ".join(parts) or "neither explains nor contradicts any observation"
 
 
 def reasons(what: Seen, score: Score) -> Reasons:

@@ -163,7 +163,7 @@ def outages(
         known = by_state(observed).of(service)
         if not known:
             found.append(
-                Outage(service, estimate, outlook.mean, None, 0.0, observed.horizon, None, "not looked at")
+                Outage(service, estimate, outlook.mean, None, 0.0, observed.horizon, None, "not probed")
             )
             continue
         seen = observed.downtime(service)
@@ -178,7 +178,7 @@ def outages(
             apparent = Estimate(
                 low, median(seems), high, 0.9, f"range of {len(seems)} replicates, as observed"
             )
-            through = f"it would seem away from here for {low:.3g} to {high:.3g} s"
+            through = f"the observer would see an outage of {low:.3g} to {high:.3g} s"
             note = "; ".join(filter(None, (note, through)))
         goes_on = not known[-1].state.serving and known[-1].end >= observed.horizon - 1e-6
         found.append(
@@ -204,9 +204,9 @@ def _late(observed: Timeline, service: str) -> float:
 def _note(observed: Timeline, service: str, unseen: float, late: float) -> str:
     notes = []
     if late > 0:
-        notes.append(f"writes were answered late for {late:.2g} s")
+        notes.append(f"writes were delayed for {late:.2g} s")
     if unseen > 0.02 * observed.horizon and unseen > 1.0:
-        notes.append(f"could not be seen for {unseen:.3g} s")
+        notes.append(f"not observable for {unseen:.3g} s")
     cut = sum(i.length for i in observed.of(service) if i.state is State.UNREACHABLE)
     if cut > 1.0 and service not in ("etcd", "kubernetes-api"):
         notes.append(f"unreachable through the cluster for {cut:.3g} s; its own clients may have been served")

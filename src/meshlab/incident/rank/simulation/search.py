@@ -79,7 +79,7 @@ class Search:
         troubled = {one.component for one in self._troubles}
         watched = set(self._scales.what.names)
         discarded = {
-            one.name: f"it would have shown in {' or '.join(shows)}, and nothing did"
+            one.name: f"it would affect {' or '.join(shows)}, where no failure was observed"
             for one in self._known
             if (shows := [name for name in one.shows if name in watched]) and troubled.isdisjoint(shows)
         }
@@ -130,9 +130,9 @@ class Search:
     def _why_not(self, entry: Ranked) -> str:
         names = [self._scales.what.names[row] for row in entry.score.foretold.rows]
         if not names:
-            return "it would have left no trace in what was watched"
+            return "it would not affect any probed component"
         more = f" and {len(names) - 3} more" if len(names) > 3 else ""
-        return f"it explains nothing that was seen; it shows otherwise, in {', '.join(names[:3])}{more}"
+        return f"it explains no observation and predicts different symptoms in {', '.join(names[:3])}{more}"
 
     def _again(
         self, looked: list[Ranked], pairs: Mapping[tuple[Part, ...], Pair], best: float = -math.inf

@@ -57,14 +57,14 @@ def check(observed: Timeline, topology: Topology) -> None:
     where = f"the timeline of {topology.name}"
     if observed.horizon <= 0 or not known:
         raise InputError.single(
-            where, "it tells of nothing: no component was watched", "watch it again: meshlab observe"
+            where, "is empty: no component was probed", "record it again: meshlab observe"
         )
     foreign = [name for name in known if name not in topology and name not in SERVICES]
     if foreign:
         machines = [name for name in known if name in topology and isinstance(topology[name], Machine)]
-        whose = "is it another cluster's?" if not machines else "was the design changed since?"
+        whose = "was it recorded on another cluster?" if not machines else "has the spec changed since?"
         raise InputError.single(
-            where, f"it tells of {', '.join(foreign)}, which the design does not have", whose
+            where, f"contains components that are not in the spec: {', '.join(foreign)}", whose
         )
 
 

@@ -9,7 +9,7 @@ from itertools import combinations
 from typing import Any
 
 from meshlab.incident.detect.interface import UNKNOWN, Finding, Moment, gap
-from meshlab.incident.rank.scenario import designed, services
+from meshlab.incident.rank.scenario import modelled, services
 from meshlab.incident.record import Incident
 from meshlab.incident.report.words import BUDGET_S, budget
 from meshlab.incident.store.rows import Row
@@ -71,19 +71,19 @@ class Impact:
         return tuple(dict.fromkeys(lines))[:MOST_CITED]
 
     @property
-    def told(self) -> str:
+    def text(self) -> str:
         """How long it was away, in words."""
         if not self.spells:
-            return "not well; whether it was away is not known" if self.troubles else "not known"
-        what = "took no writes" if all(one.writes for one in self.spells) else "away"
-        long = f" for at least {_at_least(self.least)}" if self.least else ", for how long is not known"
-        through = f" (it needs {self.through})" if self.through else ""
-        return f"{what}{long}{through}{', no end seen' * self.goes_on}"
+            return "degraded, downtime unknown" if self.troubles else "unknown"
+        what = "rejected writes" if all(one.writes for one in self.spells) else "unavailable"
+        long = f" for at least {_at_least(self.least)}" if self.least else " for an unknown time"
+        through = f" (depends on {self.through})" if self.through else ""
+        return f"{what}{long}{through}{', no end logged' * self.goes_on}"
 
     @property
     def share(self) -> str:
         """What it took of the error budget, in words."""
-        return f"at least {budget(_down(self.least / BUDGET_S, 2) * BUDGET_S)}" if self.least else "not known"
+        return f"at least {budget(_down(self.least / BUDGET_S, 2) * BUDGET_S)}" if self.least else "unknown"
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -91,7 +91,7 @@ class Impact:
             "at_least_s": self.least,
             "error_budget_at_least": self.least and self.least / BUDGET_S,
             "end_seen": not self.goes_on if self.spells else None,
-            "text": self.told,
+            "text": self.text,
             "proof": list(self.proof),
         }
 
@@ -117,7 +117,7 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
     """
     topology, rows = incident.topology, {row.evidence: row for row in incident.rows if row.dated}
     called, found = services(topology), incident.findings
-    known = topology.service_names if designed(incident) else ()
+    known = topology.service_names if modelled(incident) else ()
     spells: dict[str, list[Spell]] = {name: [] for name in known}
     troubles: dict[str, list[Finding]] = {}
     several = {one.name for one in topology.workloads if one.replicas > 1 and one.role != "vault"}

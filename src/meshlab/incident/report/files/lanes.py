@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime
 from itertools import pairwise
 from typing import Any, NamedTuple
 
 from meshlab.incident.detect.changes import LANE
-from meshlab.incident.report.files.known import CHANGES
+from meshlab.incident.report.files.summary import period, seconds
 from meshlab.model.states import State
 
 MOST_LANES = 24
@@ -43,7 +42,7 @@ def lanes(known: Mapping[str, Any], numbered: Sequence[tuple[int, Mapping[str, A
 
     Nothing is drawn where nothing is known: a part of which nothing was found is not said to be up.
     """
-    last = seconds(known["to"])
+    last = min(seconds(known["to"]), period(known)[1])
     of: dict[str, list[Mark]] = {LANE: []}
     for number, one in numbered:
         if one["began"]:
@@ -56,7 +55,7 @@ def lanes(known: Mapping[str, Any], numbered: Sequence[tuple[int, Mapping[str, A
     for name in (*members, *known["silent"]):
         of.setdefault(name, [])
     made = [
-        Lane(CHANGES if name == LANE else name, _heard(known, name), tuple(marks))
+        Lane("changes" if name == LANE else name, _heard(known, name), tuple(marks))
         for name, marks in of.items()
     ]
     left = len(made) - MOST_LANES
@@ -67,11 +66,6 @@ def lanes(known: Mapping[str, Any], numbered: Sequence[tuple[int, Mapping[str, A
 def _heard(known: Mapping[str, Any], name: str) -> tuple[float, float] | None:
     span = known["heard"].get(name)
     return (seconds(span[0]), seconds(span[1])) if span else None
-
-
-def seconds(stamp: str | None) -> float:
-    """Gives the Unix time of a stamp; 0 for none."""
-    return datetime.fromisoformat(stamp).timestamp() if stamp else 0.0
 
 
 class Axis:

@@ -1,23 +1,38 @@
-"""The first cause of saved files, played on the design: what it predicts, and what would have made it shorter."""
+"""Simulate the first cause of the selected episode: predicted downtime, replay and counterfactuals."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from meshlab.incident.detect.changes import LANE
 from meshlab.incident.detect.interface import UNKNOWN, Finding
-from meshlab.incident.rank.scenario import NO_DESIGN, NotPlayedError, Staged, designed, fact_of, staged
+from meshlab.incident.detect.timeline import timeline
+from meshlab.incident.rank.scenario import (
+    BEFORE_S,
+    NO_DESIGN,
+    NotPlayedError,
+    Staged,
+    designed,
+    fact_of,
+    modelled,
+    staged,
+)
 from meshlab.incident.record import Incident
 from meshlab.incident.report import otherwise
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
-from meshlab.incident.report.files.known import Known
+from meshlab.incident.report.files.summary import Summary, in_scope, period, seconds, selected
+from meshlab.incident.store.topology import assumptions
+from meshlab.model import State, Timeline
+from meshlab.model.states import worse
 from meshlab.model.units import duration
 from meshlab.parameters import Parameters
 from meshlab.simulate import Prediction, simulate
 
 LIKELY = 0.5
-"""A cause with less is not called the trigger, and is not played."""
+"""The lowest probability at which a cause is simulated."""
+RECOVERY_S = 300.0
+"""How long a simulation continues after a resolved episode."""
 
 
 @dataclass(frozen=True)
@@ -27,10 +42,18 @@ class Simulated:
     staged: Staged
     prediction: Prediction
     tried: tuple[otherwise.Otherwise, ...]
+    assumed: tuple[str, ...] = ()
+    """The assumptions of a topology that was derived from the evidence."""
 
     @property
     def faults(self) -> str:
         return "; ".join(map(str, self.staged.scenario.faults))
+
+    @property
+    def notes(self) -> list[str]:
+        """What was simulated, and on which topology."""
+        derived = f"The topology is derived from the evidence, with {len(self.assumed)} assumptions."
+        return [f"Simulated as one uninterrupted fault: {self.faults}.", *([derived] if self.assumed else [])]
 
     @property
     def described(self) -> dict[str, str]:
@@ -38,14 +61,15 @@ class Simulated:
         how = f"{self.prediction.replicates} replicates, seed {self.prediction.seed}"
         over = duration(self.staged.scenario.horizon)
         return {
-            REPLAY: f"The first cause, over {over}: {self.faults}; who leads is drawn. {how}.",
-            OTHERWISE: f"The same ({self.faults}), played as it was and with each change. {how}.",
+            REPLAY: f"The first cause, simulated for {over} with random Raft leaders: {self.faults}. {how}.",
+            OTHERWISE: f"The same faults ({self.faults}), simulated with and without each change. {how}.",
         }
 
     def to_dict(self) -> dict[str, Any]:
         scenario = self.staged.scenario
         return {
             "why_not": None,
+            "assumed": list(self.assumed),
             "faults": list(map(str, scenario.faults)),
             "horizon_s": scenario.horizon,
             "end_seen": not self.staged.endless,
@@ -69,12 +93,46 @@ class NotSimulated:
     """Why nothing was played."""
 
     why: str
+    tried: None = None
+
+    @property
+    def notes(self) -> list[str]:
+        return [f"Not simulated: {self.why}."]
 
     def to_dict(self) -> dict[str, Any]:
         return {"why_not": self.why}
 
 
-def trigger(incident: Incident, known: Known) -> Finding | None:
+def episode_of(incident: Incident, summary: Summary) -> Incident:
+    """Return the incident with only the findings of the selected episode."""
+    return replace(incident, findings=tuple(incident.findings[index] for index in in_scope(summary)))
+
+
+def worst_states(incident: Incident) -> dict[str, State]:
+    """Return the worst logged state of each component of the topology."""
+    states: dict[str, State] = {}
+    for one in incident.findings:
+        if one.state is not None and one.component in incident.topology:
+            states[one.component] = worse(states.get(one.component, one.state), one.state)
+    return states
+
+
+def replay(
+    incident: Incident, summary: Summary, simulation: Simulated | NotSimulated
+) -> tuple[Timeline, Timeline | None]:
+    """Return the logged states of the selected episode, and the predicted ones on the same time axis."""
+    start, end = period(summary)
+    end = min(end, seconds(summary["to"]))
+    found = [one for one in episode_of(incident, summary).findings if one.start != UNKNOWN]
+    logged = timeline((), [replace(one, end=one.end or max(one.start, (end, end))) for one in found])
+    zero, predicted = max(start, seconds(summary["from"])) - BEFORE_S, None
+    if isinstance(simulation, Simulated):
+        predicted = simulation.prediction.typical().shifted(simulation.staged.zero - zero)
+    logged = logged.shifted((logged.epoch or 0.0) - zero)
+    return replace(logged, horizon=end + BEFORE_S - zero).clipped(end + BEFORE_S - zero), predicted
+
+
+def trigger(incident: Incident, known: Summary) -> Finding | None:
     """Gives the fact of the first cause, where that is likelier than all else together."""
     likely = [one for one in known["ranking"]["causes"] if one["probability"] >= LIKELY]
     return fact_of(incident, likely[0]) if likely else None
@@ -86,13 +144,20 @@ def changed_since(incident: Incident, began: Finding) -> list[Finding]:
     return [one for one in dated if one.start[0] > began.start[1] and set(one.proof).isdisjoint(began.proof)]
 
 
-def simulated(incident: Incident, known: Known, seed: int = 0) -> Simulated | NotSimulated:
+def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | NotSimulated:
     """Plays the first cause of an incident that was read from files; `known` is what `gathered_in` gives of it."""
     first = trigger(incident, known)
+    if not modelled(incident):
+        return NotSimulated(NO_DESIGN)
     if first is None:
-        return NotSimulated("the cause is not known" if designed(incident) else NO_DESIGN)
+        return NotSimulated(
+            "no cause is likely enough to simulate" if selected(known) else "no episode was found"
+        )
+    incident, end = episode_of(incident, known), period(known)[1]
+    if first.end is None and selected(known).get("resolved"):
+        first = replace(first, end=(end, end))
     try:
-        made = staged(incident, first)
+        made = staged(incident, first, end + RECOVERY_S)
     except NotPlayedError as error:
         return NotSimulated(str(error))
     topology, scenario = incident.topology, made.scenario
@@ -102,4 +167,4 @@ def simulated(incident: Incident, known: Known, seed: int = 0) -> Simulated | No
     )
     responded = next((sum(one.start) / 2 - made.zero for one in changed_since(incident, made.finding)), None)
     tried = otherwise.otherwise(topology, scenario, parameters, seed=seed, responded=responded)
-    return Simulated(made, prediction, tried)
+    return Simulated(made, prediction, tried, () if designed(incident) else tuple(assumptions(topology)))

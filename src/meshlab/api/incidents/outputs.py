@@ -1,0 +1,45 @@
+"""Validation and writing of the files that the incident API produces."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from meshlab.api.incidents.inputs import PathArgument
+from meshlab.model import InputError
+from meshlab.views.links import link_html
+
+if TYPE_CHECKING:
+    from pathlib import Path as _ConcretePath
+else:
+    _ConcretePath = type(Path())  # Path itself cannot be subclassed before Python 3.12.
+
+
+class _LinkedPath(_ConcretePath):
+    """A path that a notebook displays as a link."""
+
+    def __repr__(self) -> str:
+        return repr(Path(self))
+
+    def _repr_html_(self) -> str:
+        return link_html(self)
+
+
+def output_file(path: PathArgument, *suffixes: str) -> Path:
+    """Return the path of an output file, which must have one of the suffixes."""
+    file = Path(path).expanduser()
+    if file.suffix.lower() not in suffixes:
+        raise InputError.single(
+            file, "unsupported file type", f"use a name ending in {' or '.join(suffixes)}"
+        )
+    return file
+
+
+def write(file: Path, text: str) -> Path:
+    """Write a file, creating missing folders, and return a path that a notebook shows as a link."""
+    try:
+        file.parent.mkdir(parents=True, exist_ok=True)
+        file.write_text(text, encoding="utf-8")
+    except OSError as error:
+        raise InputError.single(file, f"cannot be written: {error.strerror}", "choose another path") from None
+    return _LinkedPath(file)

@@ -1,0 +1,56 @@
+"""A picker for the episodes of imported logs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING
+
+from meshlab.incident.episodes.selection import select
+from meshlab.incident.report.files.content import episode_line
+from meshlab.incident.report.files.summary import Summary
+from meshlab.views.diagnosis import diagnosis_html
+from meshlab.views.panels.parts.panel import Panel, in_turn, put
+
+if TYPE_CHECKING:
+    import ipywidgets as widgets
+
+
+class EpisodePanel(Panel):
+    """Choose an episode and read its diagnosis. `on_select` receives the summary of each chosen episode."""
+
+    name = "meshlab-episode-panel"
+
+    def __init__(self, summary: Summary, on_select: Callable[[Summary], None]) -> None:
+        super().__init__()
+        self._summary, self._on_select = summary, on_select
+
+    def html(self) -> str:
+        """Return the static HTML shown in a saved notebook."""
+        return diagnosis_html(self._summary)
+
+    def _build(self) -> Sequence[widgets.Widget]:
+        import ipywidgets as widgets
+
+        summary = self._summary
+        picker = widgets.Dropdown(
+            options=[(episode_line(summary, index), index) for index in range(len(summary["episodes"]))],
+            value=summary["episode"],
+            description="episode",
+            disabled=not summary["episodes"],
+            layout=widgets.Layout(width="98%"),
+        )
+        picker.observe(lambda change: self._pick(change["new"]), names="value")
+        self._diagnosis = widgets.HTML()
+        return [picker, self._diagnosis]
+
+    @in_turn
+    def _pick(self, index: int) -> None:
+        self._summary = select(self._summary, index=index)
+        self._on_select(self._summary)
+        self._refresh()
+
+    def _refresh(self) -> None:
+        put(self._diagnosis, self.html())
+
+    def __repr__(self) -> str:
+        return f"EpisodePanel: {self._summary['headline']}"
