@@ -39,6 +39,7 @@ plugins:
             show_root_heading: true
             show_root_full_path: false
             show_source: false
+            show_labels: false
 
 nav:
   - Overview: index.md

@@ -151,3 +151,24 @@ def test_an_import_is_a_cluster_and_keeps_its_released_attributes(tmp_path):
     assert (new.topology, new.gaps, new.questions) == (old.topology, old.gaps, old.questions)
     with pytest.raises(meshlab.InputError, match="import_design"):
         meshlab.load(file)
+
+
+@pytest.mark.parametrize("call", [meshlab.load, meshlab.import_design, lambda f: meshlab.reference().save(f)])
+def test_a_file_argument_of_the_wrong_type_is_an_input_error(call):
+    with pytest.raises(meshlab.InputError) as caught:
+        call(None)
+    assert caught.value.problems[0].file == "file"
+
+
+def test_a_machine_can_be_looked_up_by_its_object():
+    cluster = meshlab.reference()
+    assert cluster.machine(cluster.workers[0]) == cluster.workers[0]
+
+
+def test_a_new_role_leaves_the_firewall_of_the_old_one():
+    def firewalls(cluster):
+        return [one["name"] for one in cluster.to_dict()["firewalls"] if "extra" in one["machines"]]
+
+    cluster = meshlab.reference().add_machine("extra", like="master-1")
+    assert firewalls(cluster)
+    assert not firewalls(cluster.update("extra", role="worker"))

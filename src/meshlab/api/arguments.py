@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import math
+import os
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from datetime import date, timedelta
 from numbers import Integral, Real
+from pathlib import Path
 from typing import Any
 
 from meshlab.model import Component, InputError, Topology
@@ -49,6 +51,13 @@ def number(argument: str, value: Any) -> float:
 def sampling(samples: int, seed: int) -> dict[str, Any]:
     """Check a Monte Carlo sample count and seed, and return them as keyword arguments."""
     return {"samples": integer("samples", samples, 100, 10_000_000), "seed": integer("seed", seed, 0)}
+
+
+def path(argument: str, value: Any) -> Path:
+    """Check a file name, and expand a leading ``~/``."""
+    if not isinstance(value, (str, os.PathLike)):
+        raise InputError.single(argument, f"must be a file name or a Path, got {type(value).__name__}")
+    return Path(value).expanduser() if str(value).startswith("~/") else Path(value)
 
 
 def day(value: date | str | None) -> date:

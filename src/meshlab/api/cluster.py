@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Self
 
+from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
 from meshlab.api.arguments import extras_named
 from meshlab.model import Machine, MeshlabError
@@ -209,6 +210,7 @@ class Cluster(Analyses):
         >>> meshlab.reference().machine("master-1").zone
         'us-east-1a'
         """
+        name = arguments.name(name)
         return self.binding.machine(self.topology, name) if self.binding else super().machine(name)
 
     def plan(self, **options: Any) -> ClusterPlan:

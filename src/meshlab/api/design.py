@@ -258,7 +258,10 @@ class Design(Topology):
 
         from meshlab.model.spec import dump
 
-        text, path = dump(edits.validated(self.to_dict(), self.name), compact=True), Path(file).expanduser()
+        text, path = (
+            dump(edits.validated(self.to_dict(), self.name), compact=True),
+            arguments.path("file", file),
+        )
         real = path.resolve()
         if real.exists() and not real.is_file():
             raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")

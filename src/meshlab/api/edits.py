@@ -143,7 +143,9 @@ def update(topology: Topology, name: str, fields: Entry) -> Topology:
             _entry(spec, entry["group"])["voters"] = list(entry["machines"])
     if isinstance(component, Machine) and entry.get("role") != component.role:
         former = {machine.name for machine in topology.machines if machine.role == component.role}
-        for members in _member_lists(spec, "raft-groups", "services", "load-balancers", "groups"):
+        for members in _member_lists(
+            spec, "raft-groups", "services", "load-balancers", "groups", "firewalls"
+        ):
             if {m.name for m in topology.machines_in(component.site)} & former <= set(members) <= former:
                 members.remove(name)
         spec["groups"] = [group for group in spec.get("groups", ()) if group.get("machines")]

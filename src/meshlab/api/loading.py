@@ -151,4 +151,5 @@ def new_cluster(name: str, *, control_plane: int = 3, workers: int = 3, **fields
 
 
 def _expanded(file: str | Path) -> str | Path:
-    return Path(file).expanduser() if str(file).startswith("~/") else file
+    path = arguments.path("file", file)
+    return file if path == Path(file) else path
