@@ -11,30 +11,82 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from meshlab.incident.catalogue import chains, etcd, kubernetes, machines, network, vault
 from meshlab.incident.catalogue.interface import Fault
-from meshlab.incident.catalogue.played import PLAYED, Played
-from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.catalogue.table import BUILT_IN, FAULTS
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.watched import word_of
 from meshlab.model.spec import reference
 
 PAGE = Path(__file__).parents[1] / "docs" / "faults.md"
 PARTS = {
-    "etcd": etcd,
-    "Vault": vault,
-    "Machines, clocks, processes": machines,
-    "Network and mesh": network,
-    "Kubernetes": kubernetes,
-    "Chain nodes": chains,
+    "etcd": "etcd",
+    "Vault": "vault",
+    "Talos": "talos",
+    "Machines, clocks, processes": "machines",
+    "Network and mesh": "network",
+    "Kubernetes": "kubernetes",
+    "Chain nodes": "chains",
 }
-HEAD = """# Fault catalog
+HEAD = r"""# Fault catalog
 
-The causes that `meshlab incident` can report, with recommended actions. NAME is the affected component.
-`python scripts/faults.py` generates this page.
+The faults that `meshlab incident` can report. `python scripts/faults.py` generates this page from `data/faults/`.
 
-*Scenario* is an example [simulator fault](reference/scenario.md) on the reference cluster. Faults without one are
-ranked from logs and have no predicted outage. *Emulator* injects the fault; *log text only* injects just its messages.
+## Writing rules
+
+Put YAML files in a directory and pass it as `--rules DIR`, or `rules=` in Python. Built-in entries have the same form.
+
+```yaml
+db-pool-exhausted:
+  title: the database pool of {component} is exhausted
+  leads-to: [probes-fail]
+  signatures:
+    - program: payments
+      operation: acquire connection
+      error: 'pool (?P<pool>\S+) exhausted'
+      matches: ['failed to acquire connection: pool orders exhausted']
+      ignores: ['failed to acquire connection: context canceled']
+  recovery:
+    - error: pool \S+ recovered
+      matches: [pool orders recovered]
+  check: ['kubectl get pods -A -l pool={pool}', kubectl get pods -A]
+  advice:
+    do: raise the pool size
+```
+
+| Rule key | Meaning |
+|---|---|
+| `title`, `signatures` | Required. Titles and advice may use `{component}`. |
+| `role` | `cause` (default), `intermediate`, `symptom`, or `harmless` to silence matching lines. |
+| `severity` | `critical`, `major` (default) or `minor`. |
+| `subject` | `node` (default) or `pod`. |
+| `persistent` | `true` if the fault lasts after its logging stops. |
+| `during-boot` | `true` if the lines are normal during a boot. |
+| `leads-to` | Faults or finding kinds that it explains. |
+| `recovery` | Signatures that close the finding. |
+| `confirmation` | Signatures of independent evidence from the same component within an hour. |
+| `check` | Read-only commands. The first whose variables are known is shown. |
+| `advice` | `do`, `why`, `never`, `commands`. `destructive` and `destructive-commands` need a confirmation. |
+
+Commands may use `{node}`, `{address}`, `{pod}`, `{namespace}`, `{host}`, `{port}` and named groups. A value with shell
+metacharacters counts as unknown.
+
+| Signature key | Meaning |
+|---|---|
+| `operation`, `error` | Case-insensitive [RE2](https://github.com/google/re2/wiki/Syntax) patterns. Both must match. |
+| `unless` | A pattern that excludes the line. |
+| `program` | The program, or part of its log's path. Waived for an unidentified log if both patterns are given. |
+| `not-program`, `event`, `level` | Excluded programs; the kind that a parser assigned; the minimum log level. |
+| `min-count`, `min-seconds` | The smallest burst to report. Ten minutes of silence end a burst. |
+| `component` | A fixed component, instead of the line's node or pod. |
+| `fallback` | `true` to apply only if no other signature matches. |
+| `matches` (required), `ignores` | Example lines, checked against the patterns on every load. |
+
+Patterns match the original line, including JSON escapes, in linear time. Each line counts for one fault, and your
+rules take precedence. Errors name the file and line. The limits are 500 signatures and 1,000 RE2 instructions per
+pattern. A saved incident opens without its rule files.
+
+Below, NAME is the affected component. *Scenario* is an example [simulator fault](reference/scenario.md) on the
+reference cluster; faults without one have no predicted outage. *Inject* gives arguments of `meshlab emulate`.
 """
 EXAMS = """## Comparison with SREGym and ITBench
 
@@ -72,53 +124,45 @@ THEIRS = {
 
 
 def page() -> str:
-    """Gives the page as Markdown."""
+    """Return the page as Markdown."""
     parts = [HEAD]
-    for title, module in PARTS.items():
+    for title, group in PARTS.items():
         parts.append(f"## {title}\n")
-        parts += [part for name, fault in sorted(module.FAULTS.items()) for part in _told(name, fault)]
-    return "\n".join([*parts, EXAMS, *_beside_theirs(), ""])
+        parts += [
+            line for _, fault in sorted(FAULTS.items()) if fault.group == group for line in _entry(fault)
+        ]
+    parts.append("## Harmless messages\n")
+    parts += [f"- **{one.id}**: {one.title}." for one in BUILT_IN.entries.values() if one.role == "harmless"]
+    return "\n".join([*parts, "", EXAMS, *_beside_theirs(), ""])
 
 
 def _beside_theirs() -> Iterator[str]:
     cluster = reference()
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
     for theirs, ours in THEIRS.items():
-        played = PLAYED[ours]
-        given = ["effect"] * bool(played.injected) + ["log text"] * bool(played.said)
-        modelled, ranked = ("yes" if one else "no" for one in (played.faults, ours in FAULTS))
+        injection = FAULTS[ours].injection
+        given = ["effect"] * bool(injection.effect) + ["log text"] * bool(injection.symptoms)
+        modelled, ranked = ("yes" if one else "no" for one in (FAULTS[ours].scenario, ours in FAULTS))
         apart = "recording or logs" if ours in watched else "logs"
         cells = (theirs, ours, modelled, ", ".join(given) or "no", ranked, apart)
         yield f"| {' | '.join(cells)} |"
 
 
-def _told(name: str, fault: Fault) -> Iterator[str]:
-    advice = fault.advice.of("NAME")
-    yield f"**{name}**: {fault.name.format('NAME')}.\n"
-    yield f"- Action: {advice['do']}. Reason: {advice['why']}."
-    if advice["never"]:
-        yield f"- Caution: {advice['never']}."
-    yield f"- Check: `{fault.look.format('NAME')}`"
-    if fault.leads_to:
-        yield f"- Can cause: {', '.join(dict.fromkeys(fault.leads_to))}."
-    yield f"- {' '.join(_played(PLAYED[name]))}"
+def _entry(fault: Fault) -> Iterator[str]:
+    advice, injection = fault.advice, fault.injection
+    injected = " or ".join(f"`{one}`" for one in (injection.effect, injection.symptoms) if one)
+    items = {
+        "Action": advice.do,
+        "Destructive, only if confirmed": advice.destructive,
+        "Caution": advice.never,
+        "Check": f"`{fault.check[0]}`",
+        "Can cause": ", ".join(fault.leads_to),
+        "Scenario": " and ".join(f"`{one}`" for one in fault.scenario),
+        "Inject": injected + f" ({injection.limitation})" * bool(injection.limitation),
+    }
+    yield f"**{fault.id}** ({fault.role}, {fault.severity}): {fault.describe('NAME')}.\n"
+    yield from (f"- {label}: {text.replace('{component}', 'NAME')}." for label, text in items.items() if text)
     yield ""
-
-
-def _played(played: Played) -> Iterator[str]:
-    yield f"Scenario: {' and '.join(f'`{one}`' for one in played.faults) or 'none'}."
-    if played.injected:
-        yield f"Emulator: `meshlab emulate {_command(played.injected)}`"
-    if played.said:
-        yield f"Log text only: `meshlab emulate {_command(played.said)}`"
-    if played.but:
-        yield f"(but {played.but})."
-
-
-def _command(text: str) -> str:
-    """Replace a hidden alias of an `emulate` command with its documented name."""
-    name, *arguments = text.split(" ")
-    return " ".join([{"say": "inject-log", "narrow": "mtu-blackhole"}.get(name, name), *arguments])
 
 
 def main() -> int:

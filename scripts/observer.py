@@ -19,7 +19,7 @@ from statistics import median
 import numpy as np
 
 from meshlab.incident.cases import NOTHING, Truth, cases_in, noted
-from meshlab.incident.catalogue.played import BEHIND
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import staged
 from meshlab.incident.rank.simulation.likelihood import Seen, seen
@@ -130,7 +130,7 @@ def played(truth: Truth, topology: Topology) -> list[Candidate]:
     return [
         one
         for one in candidates(topology)
-        if one.fault and truth.kind in (word := word_of(one, topology), *BEHIND.get(word, ()))
+        if one.fault and truth.kind in (word := word_of(one, topology), *FAULTS[word].explained_by)
         if {*one.components, *one.fault.names}.issuperset(truth.components)
     ]
 

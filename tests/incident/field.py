@@ -27,7 +27,7 @@ KNOWN = ("06", "16")
 _WORD = re.compile(r"\d+(?:[.,:]\d+)*|[^\W\d_]{4,}")
 _NUMBERS = {"two": "2", "three": "3", "twice": "2"}
 _OWN_WORDS = {
-    ("09", 1): "longer than autopilot lets a server be silent",
+    ("09", 1): "longer than autopilot's last-contact threshold",
     ("11", 1): "reaches it: the way back works",
     ("12", 1): "2 voters, and both are needed",
     ("14", 2): "waits for it",

@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from meshlab.incident.detect.interface import Evidence, Finding, Rule
+from meshlab.incident.detect.signatures import scan
+from meshlab.incident.detect.table import findings
 from meshlab.incident.store.events import rows
 from meshlab.incident.store.ingest import ingest
 from meshlab.incident.store.rows import ordered
@@ -25,7 +27,9 @@ def evidence(files: Mapping[str, str], topology: Topology | None = None) -> Evid
         ingested = ingest(
             [saved / name for name in files], Path(folder) / "incident", topology=topology, year=2026
         )
-        return Evidence(ordered(rows(ingested.folder)), topology or NOTHING_DRAWN, ingested.names)
+        return Evidence(
+            ordered(rows(ingested.folder)), topology or NOTHING_DRAWN, ingested.names, scan(ingested.folder)
+        )
 
 
 def found(
@@ -34,3 +38,8 @@ def found(
     """Gives what rules find in files."""
     seen = evidence(files, topology)
     return [one for rule in ([rules] if callable(rules) else rules) for one in rule(seen)]
+
+
+def faults(*ids: str) -> Rule:
+    """Return a rule that runs all detectors and keeps the findings with some fault ids."""
+    return lambda seen: [one for one in findings(seen) if (one.fault or one.kind) in ids]

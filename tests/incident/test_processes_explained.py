@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from staged import incident_of
 
+from meshlab.incident.advise.actions import advice_for
 from meshlab.incident.advise.watched import document
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.observed import observed
@@ -56,7 +57,7 @@ def test_what_ended_on_a_machine_that_lives_is_named_in_the_words_of_the_vocabul
     assert found.best.name == truth
     told = document(found, watch, cluster)
     assert told["causes"][0]["kind"] == kind
-    assert told["advice"] == [FAULTS[kind].advice.of(cause.components[0])]
+    assert told["advice"] == [advice_for(FAULTS[kind], cause.components[0], cluster)]
 
 
 def test_a_pod_that_was_sealed_before_the_watch_began_hides_no_later_fault(cluster, memory):

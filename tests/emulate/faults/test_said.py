@@ -16,11 +16,11 @@ import typer.main
 
 from meshlab.commands.emulate import Harm, app
 from meshlab.emulate.faults.in_force import OTHERS, Faults
-from meshlab.emulate.faults.said import sayings
+from meshlab.emulate.faults.said import render, sayings
 from meshlab.emulate.faults.told import words
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.talos.log import KernelLog
-from meshlab.incident.catalogue.played import PLAYED
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.pipeline import gather
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
@@ -40,7 +40,8 @@ LED = "raft.node: 2bf21d07e5a84c22 elected leader 2bf21d07e5a84c22 at term 8"
 """A fault of etcd's clients is one only where etcd is known to have a leader."""
 WITH_IT = {"keeper-away": {"sealed"}, "other-keys": {"sealed"}, "client-fault": {"election"}}
 """What the lines tell of too: who does not get to unseal is sealed; and that leader was elected."""
-COMMANDS = sorted({one for played in PLAYED.values() for one in (played.injected, played.said) if one})
+INJECTIONS = {name: fault.injection for name, fault in FAULTS.items()}
+COMMANDS = sorted({one for played in INJECTIONS.values() for one in (played.effect, played.symptoms) if one})
 
 
 class Api:
@@ -142,7 +143,7 @@ def faults_in(bundle: Path) -> set[str]:
 @pytest.mark.parametrize("word", [word for word, saying in sayings().items() if not saying.every])
 def test_what_is_said_is_read_as_that_fault_and_no_other(tmp_path: Path, word: str) -> None:
     world = World(tmp_path)
-    say(world, *PLAYED[word].said.split()[1:])
+    say(world, *INJECTIONS[word].symptoms.split()[1:])
     if word == "client-fault":
         before = (datetime.now(UTC) - timedelta(minutes=1)).isoformat()
         world.file("etcd-master-2.log").write_text(json.dumps({"level": "info", "ts": before, "msg": LED}))
@@ -156,7 +157,7 @@ def test_what_is_said_again_and_again_is_read_as_that_fault_after_seventy_second
     world, saying, now = World(tmp_path), sayings()[word], datetime.now(UTC)
     say(world, word, "worker-1")
     machine, then = world.site.machines["worker-1"], now - timedelta(seconds=70)
-    (earlier,) = saying.at(then, machine="worker-1")
+    (earlier,) = render(saying, then, machine="worker-1")
     if saying.by == "kernel":
         machine.kernel.lines.insert(0, f"user:     err: [{then:%Y-%m-%dT%H:%M:%S.%f}Z]: {earlier}\n")
     else:
@@ -179,7 +180,9 @@ def test_what_nobody_on_a_machine_says_is_refused(tmp_path: Path, word: str, why
 
 def test_the_table_names_every_word_that_can_be_said_and_each_has_its_source() -> None:
     named = {
-        word: played.said.split()[1] for word, played in PLAYED.items() if played.said.startswith("say ")
+        word: played.symptoms.split()[1]
+        for word, played in INJECTIONS.items()
+        if played.symptoms.startswith("inject-log ")
     }
     assert named == {word: word for word in words()}
     assert all(re.search(r"\S \[[SR]\]", saying.source) for saying in sayings().values())

@@ -1,4 +1,4 @@
-# Files that name a fault: one example for each that neither a watch nor data/said.yaml names (test_named.py).
+# Files that name a fault: one example for each that neither a watch nor an injected log names (test_named.py).
 certificate:
   etcd-master-1.log: |
     2026-05-02 03:04:05.250001 I | embed: rejected connection from "192.0.2.9:4" (error "x509: certificate has expired or is not yet valid", ServerName "")

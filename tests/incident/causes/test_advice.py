@@ -123,7 +123,7 @@ def test_a_look_knows_who_was_removed_before_it_began(cluster: Topology) -> None
 def test_a_look_that_hears_nobody_doubts_itself(cluster: Topology) -> None:
     silence = written(*(asked("machine", name, 6.0, lambda _: SILENT) for name in MACHINES), end=6.0)
     _, doubts = looked(silence, cluster)
-    assert doubts[0].startswith("no machine answered") and "vault could not be asked" in doubts[-1]
+    assert doubts[0].startswith("no machine responded") and doubts[-1].startswith("vault ")
 
 
 def test_a_look_goes_on_while_a_machine_has_not_answered(cluster: Topology) -> None:

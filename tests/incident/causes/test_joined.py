@@ -11,13 +11,13 @@ from typing import Any
 import pytest
 
 from meshlab.incident.advise.condition import advised, watched
+from meshlab.incident.advise.watched import document
 from meshlab.incident.cases import entries_of
 from meshlab.incident.collect.observe.margin import margins
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.pipeline import gather, of_watch, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.rank.joined import _each_once, explained
-from meshlab.incident.rank.watched import document
 from meshlab.incident.record import Incident, from_samples
 from meshlab.incident.report.actions import actions
 from meshlab.incident.report.markdown import markdown
@@ -316,7 +316,7 @@ def test_who_missed_only_the_last_questions_is_asked_again_and_not_replaced(
     incident = from_samples(situation(late), cluster, "night")
     told = [one.text for one in actions(incident, explained(incident), ()) if one.kind in ("now", "wake")]
     assert ("bring back or replace master-1, master-2" in told) is lost
-    assert (told == ["ask master-1, master-2 again; restart or drain nothing until then"]) is not lost
+    assert (told == ["probe master-1, master-2 again before restarting or draining any node"]) is not lost
 
 
 def test_a_fault_that_is_named_and_stands_behind_a_simulated_one_is_one_entry(

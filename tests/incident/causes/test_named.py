@@ -24,7 +24,8 @@ BY_ANSWERS = {"talos-away"}
 def test_every_fault_is_a_candidate_or_has_lines_that_name_it(cluster: Topology) -> None:
     """That what the embedded cluster says is read as its fault is held in tests/emulate/faults/test_said.py."""
     watched = {word_of(one, cluster) for one in candidates(cluster) if one.fault}
-    assert FAULTS.keys() - watched - BY_ANSWERS - sayings().keys() - EXAMPLES.keys() == set()
+    without_signature = {name for name, fault in FAULTS.items() if not fault.signatures}
+    assert without_signature - watched - BY_ANSWERS - sayings().keys() - EXAMPLES.keys() == set()
 
 
 @pytest.mark.parametrize("word", EXAMPLES)

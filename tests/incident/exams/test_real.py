@@ -15,10 +15,10 @@ from random import Random
 import pytest
 from marks import Mark, mark, share, table
 
+from meshlab.incident.advise.watched import document
 from meshlab.incident.cases import NOTHING, cases_in, noted
 from meshlab.incident.pipeline import of_watch
 from meshlab.incident.rank.joined import explained
-from meshlab.incident.rank.watched import document
 from meshlab.model.spec import load
 from meshlab.parameters import Parameters
 from needs import lacking

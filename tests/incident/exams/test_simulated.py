@@ -12,13 +12,14 @@ import pytest
 from marks import Mark, mark, share, table
 from staged import incident_of
 
+from meshlab.incident.advise.watched import document
 from meshlab.incident.cases import NOTHING, Truth
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import explain
 from meshlab.incident.rank.simulation.hypotheses import Memory
 from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.rank.simulation.window import with_parts
-from meshlab.incident.rank.watched import document, word_of
+from meshlab.incident.rank.watched import word_of
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.spec import dump, parse, reference
 from meshlab.planning.explore.dimensions import DIMENSIONS

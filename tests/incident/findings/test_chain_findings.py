@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import found
+from found_in import faults, found
 
-from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds, stores
+from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds
 from meshlab.incident.detect.machines import kills
 from meshlab.model.spec import reference
 from meshlab.model.states import State
@@ -331,7 +331,9 @@ def test_clients_miss_each_other_for_a_while_after_a_start() -> None:
 )
 def test_a_snapshot_that_does_not_fit_is_told_from_a_damaged_ledger(said: str, fault: str) -> None:
     panic = f"thread 'solMain' panicked at core/src/validator.rs:9:9:\n{said}\n"
-    assert [one.fault for one in found(stores.damaged, {"validator.log": panic})] == [fault] * bool(fault)
+    assert [
+        one.fault for one in found(faults("damaged-chain", "bad-snapshot"), {"validator.log": panic})
+    ] == [fault] * bool(fault)
 
 
 def test_another_result_than_the_block_says_is_told_at_once() -> None:
@@ -350,10 +352,10 @@ def test_a_node_that_all_peers_send_away_for_its_version_is_too_old() -> None:
         " type: P2P_DISCONNECT\nreason: {}\n"
     )
     log = "".join(away.format(second, "INCOMPATIBLE_VERSION") for second in range(3))
-    (finding,) = found(refusals.incompatible, {"tron.log": log})
+    (finding,) = found(faults("missed-upgrade"), {"tron.log": log})
     assert finding.kind == "missed-upgrade"
     assert not found(
-        refusals.incompatible, {"tron.log": log.replace("INCOMPATIBLE_VERSION", "TOO_MANY_PEERS")}
+        faults("missed-upgrade"), {"tron.log": log.replace("INCOMPATIBLE_VERSION", "TOO_MANY_PEERS")}
     )
 
 

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from found_in import found
+from found_in import faults, found
 
-from meshlab.incident.detect import certificates, clocks
+from meshlab.incident.detect import clocks
 
 
 def refused(now: str, way: str, limit: str) -> str:
@@ -17,7 +17,10 @@ def refused(now: str, way: str, limit: str) -> str:
 
 def test_a_certificate_that_is_not_valid_yet_tells_of_a_clock() -> None:
     log = refused("03:04:05", "before", "2026-05-02T03:14:05Z")
-    (finding,) = found([clocks.too_new, certificates.refused], {"etcd-master-1.log": log + log})
+    (finding,) = found(
+        [clocks.too_new, faults("certificate", "certificate-name", "certificate-authority")],
+        {"etcd-master-1.log": log + log},
+    )
     assert (finding.kind, finding.component) == ("clock-skew", "master-1")
     assert "at least 10 min behind" in finding.text
     assert "refused it once as not valid before 03:14:05, when its own clock said 03:04:05" in finding.text
@@ -34,7 +37,10 @@ def test_a_clock_that_was_never_set_is_not_told_in_decades() -> None:
 
 def test_a_certificate_that_expired_is_no_matter_of_clocks() -> None:
     log = refused("03:04:05", "after", "2026-05-01T03:04:05Z")
-    (finding,) = found([clocks.too_new, certificates.refused], {"etcd-master-1.log": log})
+    (finding,) = found(
+        [clocks.too_new, faults("certificate", "certificate-name", "certificate-authority")],
+        {"etcd-master-1.log": log},
+    )
     assert finding.kind == "certificate"
     assert finding.text == "a certificate expired on 2026-05-01, 03:04:05: master-1 refused it 24 h later"
 
@@ -44,7 +50,10 @@ def test_an_old_program_does_not_say_which_it_was_and_neither_do_we() -> None:
         '2026-05-02 03:04:05.250001 I | embed: rejected connection from "192.0.2.9:4" (error "x509: certificate has '
         'expired or is not yet valid", ServerName "")\n'
     )
-    (finding,) = found([clocks.too_new, certificates.refused], {"etcd-master-1.log": log})
+    (finding,) = found(
+        [clocks.too_new, faults("certificate", "certificate-name", "certificate-authority")],
+        {"etcd-master-1.log": log},
+    )
     assert finding.text.endswith("the lines do not say which")
 
 

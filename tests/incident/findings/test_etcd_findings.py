@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from found_in import found
+from found_in import faults, found
 
-from meshlab.incident.detect.etcd import clients, disk, leaders, learners, members, peers, storage
+from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
 from meshlab.incident.pipeline import gather
 from meshlab.model.states import State
 
@@ -305,11 +305,11 @@ STATUS = (
 
 def test_a_full_database_is_told_from_a_full_disk() -> None:
     full = line(1, "alarm raised", alarm="NOSPACE", **{"from": ONE})
-    (finding,) = found([storage.nospace, storage.full_disk], {"etcd.log": full, "status.txt": STATUS})
+    (finding,) = found([storage.nospace, faults("full-disk")], {"etcd.log": full, "status.txt": STATUS})
     assert "alarm NOSPACE of 192.0.2.1" in finding.text
     assert "in use on 192.0.2.1 are 90 MB of 2.1 GB: the rest is fragmentation" in finding.text
     disk_full = line(1, "failed to save entries", error="write /var/lib/etcd/0.wal: no space left on device")
-    (finding,) = found([storage.nospace, storage.full_disk], {"etcd-master-1.log": disk_full})
+    (finding,) = found([storage.nospace, faults("full-disk")], {"etcd-master-1.log": disk_full})
     assert finding.text == "the disk that etcd writes to on master-1 is full (no space left on device)"
 
 
@@ -322,7 +322,7 @@ def test_an_alarm_ends_when_it_is_disarmed() -> None:
 
 def test_a_disk_that_is_full_elsewhere_is_no_alarm_of_etcd() -> None:
     log = '2026-05-02T03:04:05.250Z [ERROR] storage.raft: failed to take snapshot: error="no space left on device"\n'
-    assert not found([storage.nospace, storage.full_disk], {"vault-0.log": log})
+    assert not found([storage.nospace, faults("full-disk")], {"vault-0.log": log})
 
 
 def test_copies_that_differ_are_told_by_whose_alarm_it_is() -> None:
@@ -396,22 +396,22 @@ def test_a_controller_that_removes_members_is_named() -> None:
 
 def test_a_member_that_is_configured_for_another_membership_says_what_is_refused() -> None:
     ends = line(1, "discovery failed", error=f"member {ONE} has already been bootstrapped")
-    (finding,) = found(members.misjoined, {"etcd-m-1.log": ends})
+    (finding,) = found(faults("misjoined"), {"etcd-m-1.log": ends})
     assert (finding.component, finding.fault) == ("m-1", "misjoined")
     assert finding.text.endswith("does not start: has already been bootstrapped")
 
 
 def test_requests_that_etcd_gave_up_tell_that_it_takes_no_writes() -> None:
     gave_up = "$ kubectl delete pod geth-0\nError from server: etcdserver: request timed out\n"
-    (finding,) = found(clients.unserved, {"terminal.txt": gave_up * 2})
+    (finding,) = found(faults("etcd-mute"), {"terminal.txt": gave_up * 2})
     assert (finding.component, finding.fault) == ("etcd", "etcd-mute")
-    assert not found(clients.unserved, {"terminal.txt": gave_up})
+    assert not found(faults("etcd-mute"), {"terminal.txt": gave_up})
 
 
 def test_clients_that_know_newer_versions_than_the_api_tell_of_a_restored_etcd() -> None:
     line = "E0502 03:04:05.120301  7 reflector.go:178] Failed to list *v1.Pod: Timeout: "
     log = f"{line}Too large resource version: 910, current: 7\n"
-    (finding,) = found(clients.ahead, {"controller.log": log})
+    (finding,) = found(faults("revision-back"), {"controller.log": log})
     assert "wait for version 910, and the API has 7 at most" in finding.text
     assert finding.fault == "revision-back"
 
@@ -428,7 +428,7 @@ def test_the_list_of_services_tells_of_a_learner_as_well() -> None:
 def test_a_member_that_may_not_leave_is_told_by_whoever_says_it() -> None:
     refused = "etcdserver: re-configuration failed due to not enough started members"
     said = f"192.0.2.1: user: warning: [2026-05-02T03:04:05.25Z]: [talos] upgrade failed: {refused}\n"
-    (finding,) = found(members.too_few, {"dmesg.txt": said})
+    (finding,) = found(faults("too-few-started"), {"dmesg.txt": said})
     assert (finding.fault, "not enough started members" in finding.text) == ("too-few-started", True)
 
 

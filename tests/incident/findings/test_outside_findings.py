@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import found
+from found_in import faults, found
 
 from meshlab.incident.detect import certificates, harmless, outside
 
@@ -43,7 +43,7 @@ def test_one_name_that_is_gone_tells_of_its_pod_and_several_of_the_name_server()
 def test_a_service_outside_of_the_cluster_is_known_by_who_asks_it(
     controller: str, message: str, error: str, service: str
 ) -> None:
-    (finding,) = found(outside.away, {"dmesg.txt": talos(1, controller, message, error)})
+    (finding,) = found(faults("outside-away"), {"dmesg.txt": talos(1, controller, message, error)})
     assert (finding.kind, finding.component) == ("provider-away", service)
 
 
@@ -51,9 +51,9 @@ def test_a_machine_without_a_network_is_told_from_a_service_that_is_away() -> No
     error = "lookup time.example on 192.0.2.53:53: dial udp {}:53: connect: network is unreachable"
     lost = talos(1, "time.SyncController", "failed looking up", error.format("192.0.2.53"))
     after = lost.replace("03:04:", "03:06:")
-    (finding,) = found([outside.away, outside.unconnected], {"dmesg.txt": lost + after})
+    (finding,) = found([faults("outside-away"), outside.unconnected], {"dmesg.txt": lost + after})
     assert (finding.fault, finding.component) == ("no-way-out", "192.0.2.7")
-    every = [outside.away, outside.unconnected, outside.unresolved]
+    every = [faults("outside-away"), outside.unconnected, outside.unresolved]
     assert not found(every, {"dmesg.txt": lost}), "so every boot begins"
     assert not found(every, {"dmesg.txt": lost + lost.replace("03:04:", "05:04:")}), "and the next one"
     other = talos(1, "time.SyncController", "failed looking up", error.format("[2001:db8::1]"))
@@ -62,7 +62,7 @@ def test_a_machine_without_a_network_is_told_from_a_service_that_is_away() -> No
 
 def test_what_a_cluster_asks_of_itself_is_not_outside() -> None:
     line = talos(1, "k8s.NodeApplyController", "controller failed", "dial tcp 192.0.2.9:6443: i/o timeout")
-    assert not found(outside.away, {"dmesg.txt": line})
+    assert not found(faults("outside-away"), {"dmesg.txt": line})
 
 
 def test_an_address_that_is_asked_once_is_no_finding() -> None:
@@ -85,7 +85,9 @@ def test_why_a_certificate_is_refused_decides_what_helps(error: str, fault: str)
     line = vault(
         1, f'core: join attempt failed: error="error during raft bootstrap init call: x509: {error}"'
     )
-    (finding,) = found(certificates.refused, {"vault-1.log": line})
+    (finding,) = found(
+        faults("certificate", "certificate-name", "certificate-authority"), {"vault-1.log": line}
+    )
     assert (finding.component, finding.kind, finding.fault) == ("vault-1", "certificate", fault)
 
 
@@ -111,7 +113,7 @@ def test_a_connection_that_is_closed_without_a_word_is_a_check_and_no_fault() ->
 @pytest.mark.parametrize("stamp", ["", "2026/05/02 03:04:05 ", "2026-05-02T03:04:05.181Z "])
 def test_a_name_server_that_asks_itself_is_no_name_that_is_gone(stamp: str) -> None:
     lines = f"{stamp}[INFO] CoreDNS-1.5.0\n{stamp}[FATAL] plugin/loop: Loop (127.0.0.1:3 -> :53) detected\n"
-    (finding,) = found([outside.loop, outside.unresolved], {"log.txt": lines})
+    (finding,) = found([faults("dns-loop"), outside.unresolved], {"log.txt": lines})
     assert (finding.component, finding.fault) == ("coredns", "dns-loop")
 
 

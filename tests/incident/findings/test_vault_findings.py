@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 
-from found_in import found
+from found_in import faults, found
 
-from meshlab.incident.detect.vault import audit, peers, seals, servers, terms
+from meshlab.incident.detect.vault import peers, seals, servers, terms
 from meshlab.model.states import State
 
 PEER = "7c1e0d52-0f3a-4b7d-9a41-2f7e6b8c9d10"
@@ -182,7 +182,9 @@ FULL = 'error="write /vault/audit/audit.log: no space left on device"'
 
 def test_a_full_audit_device_stops_a_server_that_is_well_until_it_can_write_again() -> None:
     log = line(5, f"core: failed to audit request: path=sys/step-down {FULL}", "ERROR")
-    (finding,) = found(audit.blocked, {"vault-0.log": log + line(50, "core: audit device recovered")})
+    (finding,) = found(
+        faults("audit-blocked"), {"vault-0.log": log + line(50, "core: audit device recovered")}
+    )
     assert (finding.component, finding.state) == ("vault-0", State.DOWN)
     assert (
         "audit log /vault/audit/audit.log (no space left on device); it could not even step down"
@@ -193,17 +195,18 @@ def test_a_full_audit_device_stops_a_server_that_is_well_until_it_can_write_agai
 
 def test_a_full_disk_of_the_data_is_no_audit_device() -> None:
     assert not found(
-        audit.blocked, {"vault-0.log": line(5, f"storage.raft: failed to take snapshot: {FULL}", "ERROR")}
+        faults("audit-blocked"),
+        {"vault-0.log": line(5, f"storage.raft: failed to take snapshot: {FULL}", "ERROR")},
     )
 
 
 def test_a_server_that_gets_no_key_cannot_be_opened_with_shares() -> None:
     why = "fetching stored unseal keys failed: error decrypting data encryption key: AccessDeniedException"
     (finding,) = found(
-        seals.keeper_away, {"vault-0.log": line(1, f'failed to unseal core: error="{why}"', "WARN")}
+        faults("keeper-away"), {"vault-0.log": line(1, f'failed to unseal core: error="{why}"', "WARN")}
     )
     assert (finding.component, finding.fault) == ("vault-0", "keeper-away")
-    assert not found(seals.keeper_away, {"vault-0.log": line(1, "core: vault is sealed", "WARN")})
+    assert not found(faults("keeper-away"), {"vault-0.log": line(1, "core: vault is sealed", "WARN")})
 
 
 def test_a_server_without_data_is_no_sealed_one_and_one_that_joins_is_neither() -> None:
@@ -253,7 +256,7 @@ def test_keys_that_do_not_fit_the_data_are_no_keeper_that_is_away() -> None:
         f"Code: 500. Errors:\n\n* {why}\n"
     )
     for saved in ({"vault-0.log": logged}, {"notes.txt": printed}):
-        (finding,) = found([seals.foreign, seals.keeper_away], saved)
+        (finding,) = found([faults("other-keys"), faults("keeper-away")], saved)
         assert finding.fault == "other-keys"
 
 

@@ -14,9 +14,9 @@ import pytest
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
+from meshlab.incident.advise.watched import document
 from meshlab.incident.collect.observe.connections import connect as watching
 from meshlab.incident.rank.joined import explained
-from meshlab.incident.rank.watched import document
 from meshlab.incident.watch import watch
 from meshlab.live.kubernetes import connect
 from meshlab.live.omni import resources as types

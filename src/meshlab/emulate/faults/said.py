@@ -1,46 +1,26 @@
-"""What programs say of faults that no process here can be given: the rows of ``data/said.yaml``."""
+"""Render the log lines that the fault catalogue gives for faults the emulator cannot cause."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import datetime, timedelta
-from functools import cache
 from string import Template
 
-from meshlab.live import yaml_text
-from meshlab.model.spec import data_file
+from meshlab.incident.catalogue.interface import InjectedLog
+from meshlab.incident.catalogue.table import FAULTS
 
 
-@dataclass(frozen=True)
-class Saying:
-    """What is said of one fault, and by whom; the head of the data file explains the fields."""
-
-    by: str
-    source: str
-    lines: str
-    times: int = 1
-    every: float = 0.0
-    about: str = ""
-    by_peer: bool = False
-    anywhere: bool = False
-
-    def at(self, now: datetime, **names: str) -> list[str]:
-        """Gives the lines as they are said at a moment of UTC, a millisecond apart: equal ones would count once."""
-        return [
-            Template(line).substitute(_stamps(now + timedelta(milliseconds=number)), **names)
-            for number, line in enumerate(self.lines.splitlines() * self.times)
-        ]
+def render(log: InjectedLog, now: datetime, **names: str) -> list[str]:
+    """Return the lines as logged at a UTC time, a millisecond apart so that they do not count as copies."""
+    return [
+        Template(line).substitute(_stamps(now + timedelta(milliseconds=number)), **names)
+        for number, line in enumerate(log.lines.splitlines() * log.times)
+    ]
 
 
-@cache
-def sayings() -> Mapping[str, Saying]:
-    """Gives what is said, by the word of the vocabulary."""
-    rows = yaml_text.load(data_file("said.yaml").read_text(encoding="utf-8"))
-    return {
-        word: Saying(**{key.replace("-", "_"): value for key, value in row.items()})
-        for word, row in rows.items()
-    }
+def sayings() -> Mapping[str, InjectedLog]:
+    """Return the injectable log lines by fault id."""
+    return {name: fault.injection.log for name, fault in FAULTS.items() if fault.injection.log}
 
 
 def _stamps(now: datetime) -> dict[str, str]:

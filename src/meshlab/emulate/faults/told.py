@@ -15,11 +15,12 @@ from typing import Any
 
 from meshlab.emulate.faults.interface import Asked, Struck, named, powered
 from meshlab.emulate.faults.objects import administrator, pods_of_sets
-from meshlab.emulate.faults.said import Saying, sayings
+from meshlab.emulate.faults.said import render, sayings
 from meshlab.emulate.kubernetes.controllers.base import Recorder
 from meshlab.emulate.kubernetes.objects.resources import resource_named
 from meshlab.emulate.processes.tasks import end
 from meshlab.emulate.world import World
+from meshlab.incident.catalogue.interface import InjectedLog
 from meshlab.model import MeshlabError
 
 IMPAIRED, ENDED = "instance-impaired", "terminated-by-asg"
@@ -54,8 +55,8 @@ async def says(world: World, asked: Asked) -> Struck:
     return Struck((name,), text, partial(end, asyncio.create_task(go_on(), name=text)))
 
 
-async def _say(world: World, name: str, saying: Saying) -> None:
-    machine, lines = powered(world, name), partial(saying.at, datetime.now(UTC), machine=name)
+async def _say(world: World, name: str, saying: InjectedLog) -> None:
+    machine, lines = powered(world, name), partial(render, saying, datetime.now(UTC), machine=name)
     match saying.by:
         case "kernel":
             for line in lines():
@@ -91,14 +92,14 @@ def _append(log: Path, lines: list[str]) -> None:
         file.writelines(f"{line}\n" for line in lines)
 
 
-async def _record(world: World, machine: Any, saying: Saying) -> None:
+async def _record(world: World, machine: Any, saying: InjectedLog) -> None:
     async with administrator(world, machine) as client:
         if saying.about == "Node":
             about = await client.get(resource_named("nodes"), "", machine.hostname)
         else:
             about, *_ = await pods_of_sets(client, machine)
         recorder = Recorder(client, "kubelet", machine.hostname)
-        for line in saying.at(datetime.now(UTC), machine=machine.name, pod=about["metadata"]["name"]):
+        for line in render(saying, datetime.now(UTC), machine=machine.name, pod=about["metadata"]["name"]):
             reason, _, message = line.partition(": ")
             await recorder.event(about, "Warning", reason, message)
 

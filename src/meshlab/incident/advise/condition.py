@@ -5,13 +5,14 @@ from __future__ import annotations
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from itertools import takewhile
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
+from meshlab.incident.advise.actions import advice_for
 from meshlab.incident.catalogue.interface import Advice as Remedy
 from meshlab.incident.catalogue.interface import Fault
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.observed import away_at_the_end, sealed_at_the_end, so_at_the_end
-from meshlab.incident.detect.interface import Finding
+from meshlab.incident.detect.interface import Finding, fault_of
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import RaftGroup, State, Timeline, Topology
 from meshlab.planning.advise import Action, Advice, Wake, advise, whom_to_wake
@@ -31,14 +32,14 @@ class Costs(NamedTuple):
 
 ETCD, VAULT = "etcd", "hashicorp"
 _NO_PART = Remedy(
-    "see why etcd on {0} takes no part: its status and its log",
-    "its machine answers, and the member is silent, stands still or knows no leader",
-    "do not restart another member before it follows again",
+    "check the status and log of etcd on {component}",
+    "its node responds, but the member is unresponsive or has no leader",
+    "do not restart another member until it has rejoined",
 )
 _NO_POD = Remedy(
-    "see why the pod of Vault on {0} does not answer, and unseal it when it runs again",
-    "its machine answers",
-    "do not restart another server before it votes again",
+    "find out why the Vault pod on {component} does not respond, and unseal it once it is running",
+    "its node responds",
+    "do not restart another server until it votes again",
 )
 STATES = {
     "removed": Costs(FAULTS["removed-alive"], (ETCD,)),
@@ -78,6 +79,8 @@ class Condition:
     down: tuple[str, ...] = ()
     states: Mapping[str, str] = field(default_factory=dict, hash=False)
     more: tuple[tuple[str, str], ...] = ()
+    unconfirmed: frozenset[str] = field(default=frozenset(), compare=False)
+    """Components whose state rests on a single log. They get no destructive advice."""
 
     @classmethod
     def of(cls, down: Iterable[str], states: Iterable[tuple[str, str]]) -> Condition:
@@ -109,7 +112,8 @@ class Condition:
         """Gives both; where both count dead voters, or say why one etcd has no vote, this one counts."""
         own = {_about(*one) for one in self.every}
         rest = (one for one in other.every if _about(*one) not in own)
-        return Condition.of((*self.down, *other.down), (*self.every, *rest))
+        both = Condition.of((*self.down, *other.down), (*self.every, *rest))
+        return replace(both, unconfirmed=self.unconfirmed | other.unconfirmed.difference(self.states))
 
 
 def _about(name: str, state: str) -> tuple[str, str]:
@@ -132,7 +136,7 @@ def found(findings: Iterable[Finding], topology: Topology) -> Condition:
     for one in lasting:
         if one.component not in topology:
             continue
-        fault = FAULTS.get(one.fault or one.kind)
+        fault = fault_of(one)
         if fault in words or one.state is State.SEALED:  # whatever keeps it sealed
             word = words.get(fault, "sealed") if fault else "sealed"
             states[_about(one.component, word)] = word
@@ -140,18 +144,20 @@ def found(findings: Iterable[Finding], topology: Topology) -> Condition:
             down.append(one.component)
     ids = {member for one in lasting for member in one.dead_voters}
     dead = [(group.name, DEAD) for group in topology.raft_groups if group.engine == ETCD for _ in ids]
-    return Condition.of(down, (*((name, word) for (name, _), word in states.items()), *dead))
+    condition = Condition.of(down, (*((name, word) for (name, _), word in states.items()), *dead))
+    risky = (one for one in lasting if (fault := fault_of(one)) and fault.advice.destructive)
+    return replace(condition, unconfirmed=frozenset(one.component for one in risky if not one.corroborated))
 
 
 def doubts_of(findings: Iterable[Finding], topology: Topology) -> Iterator[str]:
     """Gives what `found` has guessed, or could not count."""
-    look = "`kubectl get pods -A -o wide` tells"
+    look = "`kubectl get pods -A -o wide`"
     for one in (one for one in findings if one.end is None):
         if (placed := _placed(one, topology)) is not one:
-            guess = f"by its number it is taken for {placed.component}'s"
-            yield f"no line says where {one.component} stands: {guess}; {look}"
+            guess = f"assuming {placed.component} from its ordinal"
+            yield f"the node of {one.component} is unknown, {guess}; check with {look}"
         elif one.fault == "vaults-ended":
-            yield f"not counted: {one.text}; {look} their machines, name each with --state NAME=no-vault"
+            yield f"not counted: {one.text}; find their nodes with {look} and name each with --state NAME=no-vault"
 
 
 def _placed(one: Finding, topology: Topology) -> Finding:
@@ -211,13 +217,13 @@ def _left(observed: Timeline, topology: Topology, sort: Sort, states: Collection
     return found
 
 
-def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, str], ...], tuple[Advice, ...]]:
+def advised(told: Condition, topology: Topology) -> tuple[tuple[dict[str, Any], ...], tuple[Advice, ...]]:
     """Gives what to do about parts that run and are not well, and the advice for each raft group."""
     groups = tuple(_of_group(told, topology, group) for group in topology.raft_groups)
     stuck = any(not one.now.serving for one in groups if one.now.group.engine == ETCD)
     parts = []
     for name, what in dict.fromkeys(told.every):
-        advice = STATES[what].fault.advice.of(name)
+        advice = advice_for(STATES[what].fault, name, topology, confirmed=name not in told.unconfirmed)
         if stuck and what in _NEED_A_QUORUM:
             advice["do"] = f"only when etcd has a quorum again: {advice['do']}"
         parts.append(advice)

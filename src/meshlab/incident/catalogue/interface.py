@@ -1,55 +1,127 @@
-"""What the vocabulary says of a fault."""
+"""The entries of the fault catalogue; docs/faults.md describes their YAML form."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+CAUSE, LIKELY, SIGN = 0.9, 0.5, 0.1
+PRIORS = {"cause": CAUSE, "intermediate": LIKELY, "symptom": SIGN}
+"""By role, how often a detected fault is the root cause. Estimates that order faults which explain the same."""
+SEVERITIES = ("critical", "major", "minor")
+LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
+VARIABLE = re.compile(r"(?<![{%$])\{([a-z_][a-z_0-9]*)\}")
+"""A variable in a template. JSONPath, Go templates and shell variables are left alone."""
+
+
+def fill(template: str, values: Mapping[str, str]) -> str:
+    """Substitute the variables of a template. Values are never expanded again."""
+    return VARIABLE.sub(lambda match: values.get(match[1], match[0]), template)
+
+
+@dataclass(frozen=True)
+class Signature:
+    """Conditions on one log record, all of which must hold. The patterns are RE2 and ignore case."""
+
+    program: tuple[str, ...] = ()
+    not_program: tuple[str, ...] = ()
+    operation: str = ""
+    error: str = ""
+    unless: str = ""
+    event: tuple[str, ...] = ()
+    level: str = ""
+    component: str = ""
+    fallback: bool = False
+    min_count: int = 1
+    min_seconds: float = 0.0
+    matches: tuple[str, ...] = ()
+    ignores: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
 class Advice:
-    """What to do about a fault, why it helps, and what would make it worse. ``{0}`` stands for what is broken."""
+    """What to do, why, and what to avoid. `destructive` erases data or retires hardware."""
 
     do: str
-    why: str
+    why: str = ""
     never: str = ""
+    commands: tuple[str, ...] = ()
+    destructive: str = ""
+    destructive_commands: tuple[str, ...] = ()
 
-    def of(self, component: str) -> dict[str, str]:
-        """Gives the advice for one component, for JSON."""
-        return {
-            "do": self.do.format(component),
-            "why": self.why.format(component),
-            "never": self.never.format(component),
-        }
+    def of(self, component: str) -> dict[str, str]:  # TRANSITION
+        return {key: fill(getattr(self, key), {"component": component}) for key in ("do", "why", "never")}
+
+
+@dataclass(frozen=True)
+class InjectedLog:
+    """Log lines that the emulator writes for a fault it cannot cause; data/faults/README.md explains the fields."""
+
+    by: str
+    source: str
+    lines: str
+    times: int = 1
+    every: float = 0.0
+    about: str = ""
+    by_peer: bool = False
+    anywhere: bool = False
+
+
+@dataclass(frozen=True)
+class Injection:
+    """Arguments of ``meshlab emulate`` that cause a fault (`effect`) or only report it (`symptoms`)."""
+
+    effect: str = ""
+    symptoms: str = ""
+    limitation: str = ""
+    log: InjectedLog | None = None
 
 
 @dataclass(frozen=True)
 class Fault:
-    """A fault that lines can name.
+    """One diagnosis: how it is detected, what follows from it, what to do, and how it is reproduced."""
 
-    Parameters
-    ----------
-    name
-        In words; ``{0}`` stands for what is broken.
-    leads_to
-        Kinds of findings that follow from it.
-    told
-        How often lines that say this name the cause, and not what came of another one. An estimate: it orders causes
-        that explain the same.
-    look
-        The command that shows most about it.
-    advice
-        What to do about it.
-    """
+    id: str
+    title: str
+    kind: str = ""
+    role: str = "cause"
+    severity: str = "major"
+    subject: str = "node"
+    state: str = "degraded"
+    persistent: bool = False
+    during_boot: bool = False
+    leads_to: tuple[str, ...] = ()
+    explained_by: tuple[str, ...] = ()
+    check: tuple[str, ...] = ()
+    advice: Advice = Advice("read the quoted line and the lines before it")
+    signatures: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
+    recovery: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
+    confirmation: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
+    scenario: tuple[str, ...] = ()
+    names_scenario: bool = False
+    injection: Injection = Injection()
+    source: str = ""
+    group: str = ""
+    """The built-in file that defines it, such as ``etcd``; empty for a user's rule."""
 
-    name: str
-    leads_to: tuple[str, ...]
-    told: float
-    look: str
-    advice: Advice
+    @property
+    def prior(self) -> float:
+        """How often this fault, once detected, is the root cause."""
+        return PRIORS[self.role]
 
+    def describe(self, component: str) -> str:
+        """Return the title for a component, or for a pair written as ``a--b``."""
+        return fill(self.title, {"component": " and ".join(component.split("--"))})
 
-CAUSE, LIKELY, SIGN = 0.9, 0.5, 0.1
-"""A line that names the cause; one that may tell of a consequence; one that only says that something is away."""
-NO_LEADER = ("election", "no-leader")
-API = ("lease", "unhealthy")
-"""What is seen of the API where etcd takes no writes, or nobody leads it."""
+    @property
+    def told(self) -> float:  # TRANSITION
+        return self.prior
+
+    @property
+    def name(self) -> str:  # TRANSITION
+        return self.describe("{0}")
+
+    @property
+    def look(self) -> str:  # TRANSITION
+        return VARIABLE.sub("{0}", self.check[0])

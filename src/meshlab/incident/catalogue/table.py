@@ -1,16 +1,183 @@
-"""All faults that evidence can name."""
+"""The fault catalogue: the built-in entries of ``data/faults/`` and the user's rules."""
 
 from __future__ import annotations
 
-from meshlab.incident.catalogue import chains, etcd, kubernetes, machines, network, vault
-from meshlab.incident.catalogue.interface import Fault
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, replace
+from functools import cached_property
+from pathlib import Path
+from typing import Any
 
-FAULTS: dict[str, Fault] = {
-    **etcd.FAULTS,
-    **vault.FAULTS,
-    **machines.FAULTS,
-    **network.FAULTS,
-    **kubernetes.FAULTS,
-    **chains.FAULTS,
-}
-"""By the kind of the finding that tells of it, or by `Finding.fault` where one kind tells of several."""
+from meshlab.incident.catalogue import patterns
+from meshlab.incident.catalogue.interface import LEVELS, PRIORS, Fault, Signature
+from meshlab.incident.catalogue.schema import RuleReader
+from meshlab.incident.parse.kinds import KINDS
+from meshlab.model.errors import InputError, Problem
+from meshlab.model.spec import data_file
+
+GROUPS = ("etcd", "vault", "talos", "kubernetes", "machines", "network", "chains", "harmless")
+"""The built-in files. Among equally specific signatures the earlier one claims a line."""
+MAX_SIGNATURES = 500
+"""The most signatures in a user's rules."""
+
+
+@dataclass(frozen=True, eq=False)
+class Matcher:
+    """A signature with its fault. `role` is ``fault``, ``harmless``, ``recovery`` or ``confirmation``."""
+
+    fault: Fault
+    signature: Signature
+    role: str
+
+    def accepts(self, program: str, event: str, level: str, file: str) -> bool:
+        """Return whether a record meets the conditions other than the patterns."""
+        wanted = self.signature
+        if (wanted.event and event not in wanted.event) or program in wanted.not_program:
+            return False
+        if wanted.level and level not in LEVELS[LEVELS.index(wanted.level) :]:
+            return False
+        if not wanted.program or program in wanted.program:
+            return True
+        # A user's program is unknown to the parsers, so the path of its log identifies it.
+        if not self.fault.group and any(name in file for name in wanted.program):
+            return True
+        return not program and bool(wanted.operation and wanted.error)
+
+
+class Catalogue:
+    """Faults and harmless messages, with their signatures compiled on first use."""
+
+    def __init__(self, entries: Mapping[str, Fault]) -> None:
+        self.entries = dict(entries)
+        self.faults = {name: one for name, one in entries.items() if one.role != "harmless"}
+        self.matchers = sorted(_matchers(entries.values()), key=_precedence)
+        self.events = sorted({event for one in self.matchers for event in one.signature.event})
+
+    @cached_property
+    def prefilters(self) -> list[Any]:
+        """Expressions that find candidate lines. User patterns are apart, so they cannot slow the built-in ones."""
+        groups: dict[bool, list[str]] = {}
+        for one in (one for one in self.matchers if not one.signature.event):
+            groups.setdefault(bool(one.fault.group), []).append(patterns.required(one.signature)[0])
+        return [patterns.any_of(dict.fromkeys(group)) for group in groups.values()]
+
+    @cached_property
+    def _patterns(self) -> list[str]:
+        signatures = [one.signature for one in self.matchers]
+        return sorted({text for one in signatures for text in (one.operation, one.error, one.unless) if text})
+
+    @cached_property
+    def _set(self) -> Any:
+        return patterns.pattern_set(self._patterns)
+
+    @cached_property
+    def _by_hits(self) -> dict[tuple[frozenset[int], str], list[Matcher]]:
+        return {}
+
+    def classify(
+        self, text: bytes, program: str = "", event: str = "", level: str = "", file: str = ""
+    ) -> list[Matcher]:
+        """Return the one fault or harmless signature that claims a record, and any that it closes or confirms."""
+        key = frozenset(self._set.Match(text) or ()), event
+        if key not in self._by_hits:
+            found = {self._patterns[index] for index in key[0]}
+            self._by_hits[key] = [
+                one
+                for one in self.matchers
+                if found.issuperset(patterns.required(one.signature)) and one.signature.unless not in found
+                if not one.signature.event or event in one.signature.event
+            ]
+        accepted = [one for one in self._by_hits[key] if one.accepts(program, event, level, file)]
+        claims = [one for one in accepted if one.role in ("fault", "harmless")]
+        if claims and claims[0].role == "harmless":
+            return claims[:1]
+        return [*claims[:1], *(one for one in accepted if one not in claims)]
+
+    def is_harmless(self, text: str, program: str = "") -> bool:
+        """Return whether a line is a known harmless message."""
+        return any(one.role == "harmless" for one in self.classify(patterns.encoded(text), program))
+
+
+def _matchers(entries: Iterable[Fault]) -> Iterator[Matcher]:
+    for fault in entries:
+        role = "harmless" if fault.role == "harmless" else "fault"
+        yield from (Matcher(fault, one, role) for one in fault.signatures)
+        yield from (Matcher(fault, one, "recovery") for one in fault.recovery)
+        yield from (Matcher(fault, one, "confirmation") for one in fault.confirmation)
+
+
+def _precedence(one: Matcher) -> tuple[bool, bool, float]:
+    """Sort fallbacks last and user rules first; then harmless lines, causes and symptoms."""
+    return one.signature.fallback, bool(one.fault.group), -PRIORS.get(one.fault.role, 1.0)
+
+
+def _built_in() -> Catalogue:
+    readers = [RuleReader.read(data_file(f"faults/{group}.yaml"), group) for group in GROUPS]
+    if problems := [problem for reader in readers for problem in reader.problems]:
+        raise InputError(problems)
+    return Catalogue({name: fault for reader in readers for name, fault in reader.faults.items()})
+
+
+BUILT_IN = _built_in()
+FAULTS = BUILT_IN.faults
+"""The built-in faults by id. For a finding use `fault_of`, which also knows user rules."""
+SIMULATED_AS = {one.scenario[0].partition(":")[0]: one.id for one in FAULTS.values() if one.names_scenario}
+"""The fault id that each kind of simulator fault is reported as."""
+
+
+def load_catalogue(rules: str | Path | Iterable[str | Path] | None = None) -> Catalogue:
+    """Return the built-in catalogue, extended by the user's rules.
+
+    Parameters
+    ----------
+    rules
+        YAML files, or directories searched for ``*.yaml`` and ``*.yml``.
+
+    Raises
+    ------
+    InputError
+        A rule is invalid or contradicts its own examples. Lists every problem with its file and line.
+
+    Examples
+    --------
+    >>> load_catalogue().faults["slow-disk"].role
+    'cause'
+    """
+    paths = [rules] if isinstance(rules, (str, Path)) else list(rules or ())
+    if not paths:
+        return BUILT_IN
+    readers: list[RuleReader] = []
+    problems: list[Problem] = []
+    for file in dict.fromkeys(file for path in paths for file in _rule_files(Path(path).expanduser())):
+        try:
+            readers.append(RuleReader.read(file))
+        except InputError as error:
+            problems += error.problems
+    added = {name: fault for reader in readers for name, fault in reader.faults.items()}
+    if (count := len(list(_matchers(added.values())))) > MAX_SIGNATURES:
+        raise InputError.single(paths[0], f"{count} signatures exceed the limit of {MAX_SIGNATURES}")
+    entries = BUILT_IN.entries | added
+    defined = dict.fromkeys(BUILT_IN.entries, "the built-in catalogue")
+    for reader in readers:
+        reader.verify(KINDS, {*KINDS, *entries, *(one.kind for one in entries.values())})
+        for name in reader.faults:
+            if defined.setdefault(name, reader.file) != reader.file:
+                reader.report(reader.document, name, f"rule {name!r} is already defined in {defined[name]}")
+        problems += reader.problems
+    if problems:
+        raise InputError(problems)
+    for name, fault in added.items():  # consequences are matched by kind
+        kinds = (entries[other].kind if other in entries else other for other in fault.leads_to)
+        entries[name] = replace(fault, leads_to=tuple(dict.fromkeys(kinds)))
+    return Catalogue(entries)
+
+
+def _rule_files(path: Path) -> list[Path]:
+    if not path.exists():
+        raise InputError.single(path, "no such rule file or directory")
+    if not path.is_dir():
+        return [path]
+    files = sorted(one for one in path.iterdir() if one.suffix in (".yaml", ".yml") and one.name[0] != ".")
+    if not files:
+        raise InputError.single(path, "contains no rule files", "add a *.yaml file; see docs/faults.md")
+    return files

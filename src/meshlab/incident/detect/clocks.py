@@ -6,7 +6,15 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.clocks.witnesses.measured import seconds
-from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
+from meshlab.incident.detect.interface import (
+    Evidence,
+    Finding,
+    distinct,
+    each_burst,
+    moment,
+    places,
+    span,
+)
 from meshlab.incident.detect.words import clock, times
 from meshlab.incident.parse.timestamps import DAY_S, full
 from meshlab.incident.store.rows import Row
@@ -41,13 +49,13 @@ def too_new(evidence: Evidence) -> Iterator[Finding]:
         first_, (start, _) = str(mine[0].keys["now"]), span(mine)
         own = full(first_)
         text = (
-            f"the clock of {machine} is at least {duration(behind)} behind that of who made a certificate: "
+            f"the clock of {machine} is at least {duration(behind)} behind that of a certificate's issuer: "
         )
         if behind > YEAR_S:
             text = f"the clock of {machine} was not set: "
-        text += f"it refused it {times(len(mine))} as not valid before {clock(valid.seconds)}"
-        text += f", when its own clock said {clock(own.seconds)}" if own and behind < DAY_S else ""
-        text += "; from then on it takes it"
+        text += f"it rejected the certificate {times(len(mine))} as not valid before {clock(valid.seconds)}"
+        text += f", when its own clock read {clock(own.seconds)}" if own and behind < DAY_S else ""
+        text += "; the error clears at that time"
         end = (start[0] + behind, start[1] + behind) if behind < DAY_S and mine[0].dated else None
         yield Finding(
             "clock-skew", machine, text, start, end, State.DEGRADED, places([*mine, *rows]), "not-yet-valid"
@@ -66,7 +74,7 @@ def off(evidence: Evidence) -> Iterator[Finding]:
                 else str(row.keys.get("server") or "the time server's")
             )
             of[row.component, than].append(row)
-    for (machine, than), rows in sorted(of.items()):
+    for (machine, than), rows in each_burst(of):
         worst = max(rows, key=lambda row: abs(ahead(row)))
         way = "ahead of" if ahead(worst) > 0 else "behind"
         text = f"the clock of {machine} is {duration(abs(ahead(worst)))} {way} {than}"
@@ -82,7 +90,7 @@ def was_set(evidence: Evidence) -> Iterator[Finding]:
             text = f"the clock of {row.component} was set {'forward' if by > 0 else 'back'} by {duration(abs(by))}"
             yield Finding("clock-step", row.component, text, moment(row), moment(row), None, places([row]))
         elif way := str(row.keys.get("way") or ""):
-            text = f"the clock of {row.component} jumped {way.lower()}; by how much no line says"
+            text = f"the clock of {row.component} jumped {way.lower()} by an unknown amount"
             yield Finding("clock-step", row.component, text, moment(row), moment(row), None, places([row]))
 
 

@@ -23,8 +23,8 @@ def probes(evidence: Evidence) -> Iterator[Finding]:
         of[row.component or row.actor].append(row)
     for component, rows in sorted(of.items()):
         who = sorted({str(row.keys["by"]) for row in rows if row.keys.get("by")})
-        text = f"{component} logged connections as refused that were closed without a word {times(len(rows))}"
-        text += f" (by {first(who)})" if who else ""
-        text += ": a check whether its port is open does so, and nothing failed by it"
+        text = f"{component} logged connections that closed before the TLS handshake {times(len(rows))}"
+        text += f" (from {first(who)})" if who else ""
+        text += "; this is typical of TCP health checks and harmless"
         start, end = span(rows)
         yield Finding(KIND, component, text, start, end, None, places(rows))

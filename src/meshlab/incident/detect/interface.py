@@ -1,15 +1,21 @@
-"""What a rule looks at, and what it finds."""
+"""The evidence that detectors read, the findings they return, and helpers for grouping rows."""
 
 from __future__ import annotations
 
+import json
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any
+from functools import cached_property
+from typing import Any, NamedTuple, TypeVar
 
+from meshlab.incident.catalogue.interface import Fault
+from meshlab.incident.catalogue.patterns import encoded
+from meshlab.incident.catalogue.schema import fault_from_dict, fault_to_dict
+from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, Matcher
 from meshlab.incident.parse.names import Names
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import Row
@@ -20,6 +26,13 @@ from meshlab.model.states import State
 Moment = tuple[float, float]
 """An instant as far as it is known: not before, not after (Unix seconds)."""
 UNKNOWN: Moment = (-math.inf, math.inf)
+BURST_GAP_S = 600.0
+"""Silence that ends a burst: twice the longest back-off of the kubelet."""
+COPY_S = 1.0
+"""Talos writes one event to several logs, with timestamps up to this far apart."""
+NOT_MESSAGES = ("command", "sample", "step")
+"""Kinds of rows that signatures skip: a typed ``grep`` for an error is not that error."""
+Key = TypeVar("Key", bound=str | tuple[str, ...])
 
 
 @dataclass(frozen=True)
@@ -41,7 +54,19 @@ class Finding:
     proof
         The lines, the most telling first: ``etcd-master-3.log:3``.
     fault
-        Which fault of the vocabulary it tells of (`causes.faults`), where its kind tells of several.
+        The catalogue id of its fault, if that differs from its kind.
+    last
+        The time of its latest evidence.
+    count
+        How often it was logged; 0 if that was not counted.
+    recovery
+        The place of the line that shows recovery, if any.
+    corroborated
+        Whether independent evidence confirms it. Destructive advice requires this.
+    details
+        Values for commands, such as ``node``, ``address``, ``pod`` and ``namespace``.
+    definition
+        The user's rule that produced it, stored so that the incident opens without the rule files.
     """
 
     kind: str
@@ -54,10 +79,25 @@ class Finding:
     fault: str = ""
     dead_voters: tuple[str, ...] = ()
     """The ids of those that it tells of which still count for etcd's quorum, and are no machine that runs."""
+    last: Moment = field(default=UNKNOWN, compare=False)
+    count: int = 0
+    recovery: str = ""
+    corroborated: bool = False
+    details: Mapping[str, str] = field(default_factory=dict, hash=False)
+    definition: Fault | None = field(default=None, compare=False, repr=False)
 
     def to_dict(self) -> dict[str, Any]:
         """Gives the finding for JSON: ``from`` and ``to`` are the earliest and the latest that it can have begun and
         ended, ``began`` and ``ended`` the likeliest; what is not known, or not over, is None."""
+        optional = {
+            "dead_voters": list(self.dead_voters),
+            "last": _middle(self.last),
+            "count": self.count,
+            "recovery": self.recovery,
+            "corroborated": self.corroborated,
+            "details": dict(self.details),
+            "rule": self.definition and fault_to_dict(self.definition),
+        }
         return {
             "kind": self.kind,
             "component": self.component,
@@ -69,7 +109,7 @@ class Finding:
             "state": self.state.value if self.state else None,
             "proof": list(self.proof),
             "fault": self.fault,
-            **({"dead_voters": list(self.dead_voters)} if self.dead_voters else {}),
+            **{key: value for key, value in optional.items() if value},
         }
 
     @classmethod
@@ -91,7 +131,35 @@ class Finding:
             proof=tuple(map(str, data["proof"])),
             fault=str(data["fault"]),
             dead_voters=tuple(map(str, data.get("dead_voters", ()))),
+            last=_around(data.get("last"), data.get("last")) or UNKNOWN,
+            count=int(data.get("count", 0)),
+            recovery=str(data.get("recovery", "")),
+            corroborated=data.get("corroborated") is True,
+            details={str(key): str(value) for key, value in dict(data.get("details", {})).items()},
+            definition=fault_from_dict(data["rule"]) if "rule" in data else None,
         )
+
+
+def fault_of(finding: Finding) -> Fault | None:
+    """Return the catalogue entry or user rule of a finding, or None if it is not a fault."""
+    return finding.definition or FAULTS.get(finding.fault or finding.kind)
+
+
+class Match(NamedTuple):
+    """A row that matches a signature. `text` is what was searched; `lines` includes the repeats folded into it."""
+
+    row: Row
+    matcher: Matcher
+    text: bytes
+    lines: Sequence[int]
+
+    @property
+    def fault(self) -> Fault:
+        return self.matcher.fault
+
+    @property
+    def role(self) -> str:
+        return self.matcher.role
 
 
 def _around(middle: str | None, edge: str | None) -> Moment | None:
@@ -112,6 +180,8 @@ class Evidence:
     rows: tuple[Row, ...]
     topology: Topology
     names: Names = field(default_factory=Names)
+    matches: tuple[Match, ...] | None = None
+    """The result of `signatures.scan`. Without it, the built-in signatures are matched against `rows`."""
 
     def __post_init__(self) -> None:
         kinds: dict[str, list[Row]] = defaultdict(list)
@@ -122,6 +192,33 @@ class Evidence:
         object.__setattr__(self, "_kinds", kinds)
         object.__setattr__(self, "_components", components)
         object.__setattr__(self, "_times", {})
+
+    @cached_property
+    def machines(self) -> Mapping[str, tuple[str, ...]]:
+        """Each machine's aliases. This includes machines known only as the source of a system log."""
+        rows = (*self.rows, *(one.row for one in self.matches or ()))
+        logs = (row for row in rows if row.actor in ("kernel", "talos", "etcd", "systemd", "kubelet"))
+        names = {row.component for row in logs if row.component not in ("", row.actor, row.keys.get("name"))}
+        return {**dict.fromkeys(filter(self.names.named, sorted(names)), ()), **self.names.machines}
+
+    @cached_property
+    def matched(self) -> tuple[Match, ...]:
+        """The rows that match a signature."""
+        if self.matches is not None:
+            return self.matches
+        rows = (row for row in self.rows if row.kind not in NOT_MESSAGES)
+        texts = ((row, encoded(f"{row.text}\n{json.dumps(dict(row.keys), default=str)}")) for row in rows)
+        return tuple(
+            Match(row, matcher, text, (row.line,))
+            for row, text in texts
+            for matcher in BUILT_IN.classify(text, row.actor, row.kind, row.severity, row.source)
+        )
+
+    def without(self, matches: Iterable[Match]) -> Evidence:
+        """Return the evidence without the rows of some matches."""
+        hidden = {(one.row.source, line, one.row.kind) for one in matches for line in one.lines}
+        rows = tuple(row for row in self.rows if (row.source, row.line, row.kind) not in hidden)
+        return Evidence(rows, self.topology, self.names, self.matched) if len(rows) < len(self.rows) else self
 
     @property
     def designed(self) -> bool:
@@ -175,16 +272,34 @@ def moment(row: Row) -> Moment:
 
 
 def distinct(rows: Iterable[Row]) -> list[Row]:
-    """Gives rows without those that say the same of the same moment: files repeat lines, and two may hold one log.
-
-    Of such rows one counts that says on which machine it was, and does not just stand with its program.
-    """
+    """Drop repeated lines, and copies of a line in other logs of its node. The copy that names its node is kept."""
     all_ = list(rows)
-    found: dict[tuple[object, ...], Row] = {}
-    for row in sorted(all_, key=lambda row: row.component == row.actor):
-        found.setdefault((row.t_lo, row.t_hi, row.text) if row.dated else (row.source, row.line), row)
-    kept = set(map(id, found.values()))
+    owners: dict[tuple[object, ...], set[str]] = defaultdict(set)
+    previous: dict[tuple[str, str], Row] = {}
+    kept = set()
+    for row in sorted(all_, key=lambda row: (row.component == row.actor, row.t_lo)):
+        seen = owners[(row.t_lo, row.t_hi, row.text) if row.dated else (row.source, row.line)]
+        if row.component in seen or (seen and row.component in ("", row.actor)):
+            continue
+        seen.add(row.component)
+        other = previous.get((row.component, row.text))
+        if not (other and other.source != row.source and abs(row.time - other.time) < COPY_S):
+            previous[row.component, row.text] = row
+            kept.add(id(row))
     return [row for row in all_ if id(row) in kept]
+
+
+def bursts(rows: Iterable[Row]) -> list[list[Row]]:
+    """Split rows wherever `BURST_GAP_S` pass without one. Undated rows join the last burst."""
+    rows = list(rows)
+    runs = spells(rows, BURST_GAP_S)
+    undated = [row for row in rows if not row.dated]
+    return [*runs[:-1], runs[-1] + undated] if runs else [undated] if undated else []
+
+
+def each_burst(groups: Mapping[Key, Sequence[Row]]) -> Iterator[tuple[Key, list[Row]]]:
+    """Yield each burst of each group of rows with its key, in the order of the keys."""
+    return ((key, burst) for key in sorted(groups) for burst in bursts(groups[key]))
 
 
 def as_said(rows: Iterable[Row]) -> list[Row]:
@@ -234,5 +349,8 @@ def lasted(rows: Iterable[Row]) -> tuple[Moment, Moment]:
 
 
 def places(rows: Iterable[Row], most: int = 6) -> tuple[str, ...]:
-    """Gives where rows stand, as proof."""
-    return tuple(dict.fromkeys(row.evidence for row in rows))[:most]
+    """Return the ``file:line`` of the first few rows. The latest row is always among them."""
+    rows = list(rows)
+    found = tuple(dict.fromkeys(row.evidence for row in rows))[:most]
+    latest = max((row for row in rows if row.dated), key=lambda row: row.time, default=None)
+    return found if latest is None or latest.evidence in found else (*found[:-1], latest.evidence)

@@ -32,7 +32,7 @@ def troubles(evidence: Evidence) -> Iterator[Finding]:
         for component, rows in sorted(of.items()):
             dated = [row for row in rows if row.dated]
             start, end = lasted(dated) if dated else (UNKNOWN, None)
-            text = f"by its metrics: {rows[0].text}"
+            text = f"metrics show: {rows[0].text}"
             fault = "full-disk" if kind == "nospace" else ""
             yield Finding(kind, component, text, start, end, state, places(rows), fault)
 
@@ -54,8 +54,10 @@ def unread(evidence: Evidence) -> Iterator[Finding]:
     for job, rows in sorted(jobs.items()):
         places_ = {row.component for row in rows}
         if job and not any(row.keys.get("high") for row in rows) and places_ & read:
-            text = f"Prometheus never read {job} on {first(sorted(places_))}, and reads others there: how it asks is"
-            text += f" wrong, or {job} offers its metrics elsewhere; whether it runs this does not tell"
+            text = (
+                f"Prometheus never scraped {job} on {first(sorted(places_))}, although other jobs there work:"
+            )
+            text += f" check the scrape configuration; this does not show whether {job} is running"
             start, end = span(rows)
             yield Finding(
                 "observation-gap", job, text, start, end, None, places([*rows, *_alerts(evidence, job)])
@@ -63,7 +65,7 @@ def unread(evidence: Evidence) -> Iterator[Finding]:
     gone = {name: rows for name, rows in machines.items() if name in read and _stopped(rows)}
     if gone and len(gone) < len(machines):
         rows = [row for name in gone for row in _last(gone[name]).values()]
-        text = f"Prometheus reads nothing of {joined(sorted(gone))} any more, and goes on with others"
+        text = f"all scrapes of {joined(sorted(gone))} fail, while other nodes are still scraped"
         start, _ = span(rows)
         name = next(iter(gone)) if len(gone) == 1 else "machines"
         yield Finding("unhealthy", name, text, start, None, State.UNREACHABLE, places(rows), "machine-lost")
@@ -82,8 +84,8 @@ def false_alarms(evidence: Evidence) -> Iterator[Finding]:
     for row in evidence.of("unhealthy"):
         name, job = str(row.keys.get("alert", "")), str(row.keys.get("job", ""))
         if _AWAY.search(name) and targets.get(job) and all(one.keys.get("low") for one in targets[job]):
-            text = f"the alert {name} fires while Prometheus reads all {len(targets[job])} targets of {job}"
-            text += ": its expression is wrong, and not they"
+            text = f"the alert {name} fires although all {len(targets[job])} targets of {job} are up"
+            text += ": check its expression"
             start, end = span([row])
             yield Finding(FALSE, job, text, start, end, None, places([row, *targets[job]]))
 

@@ -12,11 +12,13 @@ from meshlab.incident.detect.interface import (
     Finding,
     Moment,
     distinct,
+    each_burst,
     machine_of,
     places,
     span,
     spells,
 )
+from meshlab.incident.detect.values import number
 from meshlab.incident.detect.words import first, joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -28,6 +30,8 @@ PORT = "51820"
 """The port that KubeSpan listens on: who is seen at another one is behind something that changes it."""
 ROTATES_S = 60.0
 """An endpoint that is changed this long after the peer became known is no first try."""
+EXPIRED_S = 180.0
+"""WireGuard stops using a session this long after its handshake (REJECT_AFTER_TIME)."""
 
 Pair = tuple[str, str]
 
@@ -44,7 +48,7 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
     down = {pair: rows for pair, rows in seen.items() if pair not in up and _is_down(rows)}
     for (one, other), pairs in _sites_apart(evidence, down, up):
         rows = [row for pair in pairs for row in down.pop(pair)]
-        text = f"{len(pairs)} tunnels of the mesh between {one} and {other} are down, and none is seen up"
+        text = f"{len(pairs)} KubeSpan tunnels between {one} and {other} are down, and none is reported up"
         yield Finding(
             "mesh-pair-down",
             f"{one}--{other}",
@@ -63,13 +67,13 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
     for machine, pairs in sorted(alone.items()):
         others = sorted({name for pair in pairs for name in pair} - {machine})
         rows = [row for pair in pairs for row in down[pair]]
-        text = f"{machine} has no tunnel of the mesh: not to {' nor to '.join(others)}"
+        text = f"the KubeSpan tunnels from {machine} to {joined(others)} are down"
         yield Finding("mesh-down", machine, text, _since(rows), None, State.DEGRADED, places(rows))
     for pair, opinions in sorted(down.items()):
         rows = list(opinions)
         if alone.keys() & set(pair):
             continue
-        text = f"{joined(pair)} have no tunnel of the mesh"
+        text = f"{joined(pair)} have no working KubeSpan tunnel"
         text += _shaken(rows)
         if not any(row.keys.get("received") for row in rows):
             text += (
@@ -78,10 +82,10 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
                 else " (receiveBytes 0)"
             )
         if any(_rotates(row) for row in rows):
-            text += "; the endpoints that they try rotate"
+            text += "; their endpoints rotate"
         reached = sorted(f"{one} to {other}" for one, other in up if {one, other} & set(pair))
         if reached:
-            text += f"; up {'is' if len(reached) == 1 else 'are'} {first(reached)}"
+            text += f"; still up: {first(reached)}"
         nat = _translated(seen, up, pair)
         text += f"; {nat}" * bool(nat)
         yield Finding("mesh-pair-down", "--".join(pair), text, _since(rows), None, State.DOWN, places(rows))
@@ -118,13 +122,11 @@ def handshakes(evidence: Evidence) -> Iterator[Finding]:
     for row in distinct(evidence.of("mesh")):
         if "did not complete after" in row.text and row.keys.get("peer"):
             of[machine_of(row), evidence.name(row.keys["peer"])].append(row)
-    for (machine, peer), told in sorted(of.items()):
+    for (machine, peer), told in each_burst(of):
         rows = max(spells(told, RETRIES_S) or [told], key=len)
         if len(rows) > 1:
             start, end = span(rows)
-            text = (
-                f"{machine} gets no answer from {peer} to the handshakes of its tunnel ({times(len(rows))})"
-            )
+            text = f"WireGuard handshakes from {machine} to {peer} time out ({times(len(rows))})"
             yield Finding("timeout", f"{machine}--{peer}", text, start, end, State.DEGRADED, places(rows))
 
 
@@ -152,18 +154,28 @@ def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
 
 
 def _is_down(rows: Sequence[Row]) -> bool:
+    """A peer whose endpoints rotate stays ``unknown``, so the age of its handshake decides too."""
     return any(
-        row.keys["state"] == "down" or (not row.keys.get("handshake") and not row.keys.get("received"))
+        row.keys["state"] == "down"
+        or (not row.keys.get("handshake") and not row.keys.get("received"))
+        or _handshake_age(row) > EXPIRED_S
         for row in rows
     )
+
+
+def _handshake_age(row: Row) -> float:
+    """Return the seconds from the last handshake to the status, or 0 if that is unknown."""
+    if handshake := number(row, "handshake"):
+        return max(row.time if row.dated else 0.0, number(row, "endpoint_since"), handshake) - handshake
+    return number(row, "handshake_ago")
 
 
 def _shaken(rows: Sequence[Row]) -> str:
     """Says that there never was a handshake, or how old the last one was; nothing where the evidence tells of none."""
     told = [row.keys[name] for row in rows for name in ("handshake", "handshake_ago") if name in row.keys]
     if told and not any(told):
-        return ": there never was a handshake"
-    ago = [float(row.keys["handshake_ago"]) for row in rows if row.keys.get("handshake_ago")]
+        return ": no handshake has ever completed"
+    ago = [round(age) for row in rows if (age := _handshake_age(row))]
     return f": the last handshake was {duration(min(ago))} ago" if ago else ""
 
 

@@ -22,8 +22,8 @@ _COUNTS = {
     "etcd_server_proposals_failed_total": "no proposal failed",
     "etcd_server_heartbeat_send_failures_total": "no heartbeat was late",
     "etcd_network_disconnected_peers_total": "no peer was lost",
-    "kube_pod_container_status_restarts_total": "no container was started again",
-    "node_vmstat_oom_kill": "the kernel killed nothing for memory",
+    "kube_pod_container_status_restarts_total": "no container restarted",
+    "node_vmstat_oom_kill": "there was no OOM kill",
 }
 """What it means that a counter is the same before and after."""
 MANY = 6
@@ -63,16 +63,16 @@ def unmeasured(evidence: Evidence) -> Iterator[Finding]:
     for component, alike in _by_component(evidence, measured, gaps):
         begin, end = max(gap.begin for gap in alike), min(gap.end for gap in alike)
         rows = [row for gap in alike for row in gap.rows]
-        text = f"nothing was measured of {component} from {clock(begin)}Z to {clock(end)}Z"
-        text += f": a gap in the data of {duration(round(end - begin))}, which proves neither up nor down"
+        text = f"there are no samples of {component} from {clock(begin)}Z to {clock(end)}Z"
+        text += f": a gap in the data of {duration(round(end - begin))}, during which its state is unknown"
         asked = _asked_in_vain(evidence, alike)
-        text += "; Prometheus was there, and got no answer" if asked else ""
+        text += "; Prometheus was running, but its scrapes failed" if asked else ""
         counted = (told for gap in alike for told in _counted(gap, measured[gap.target]))
         text += "".join(f"; {told}" for told in dict.fromkeys(counted))
         alerts = _alerts(evidence, alike, begin, end, everything=len(alike) == len(measured))
         if alerts:
             names = first(sorted({str(row.keys["alert"]) for row in alerts}))
-            text += f"; what began to fire in it rests on no data: {names}"
+            text += f"; alerts that fired on missing data: {names}"
         unsure = max(row.uncertainty for row in rows)
         moments = [(time - unsure, time + unsure) for time in (begin, end)]
         yield Finding(
@@ -158,9 +158,9 @@ def _counted(gap: _Gap, rows: Sequence[Row]) -> Iterator[str]:
         if old == new >= PROVES:
             yield f"{name} is {old:.12g} before and after: {_COUNTS[name]}"
         elif new > old:
-            yield f"{name} went from {old:.12g} to {new:.12g} in it"
+            yield f"{name} went from {old:.12g} to {new:.12g} during the gap"
         elif new < old:
-            yield f"{name} went from {old:.12g} to {new:.12g}: its process was started again in it"
+            yield f"{name} went from {old:.12g} to {new:.12g}: its process restarted during the gap"
 
 
 def _alerts(

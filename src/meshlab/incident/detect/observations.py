@@ -96,7 +96,7 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
         elif _stands(one, watch):
             kind, text = (
                 "chain-stands",
-                f"{one.component} answers, and falls behind for {duration(round(one.length))}",
+                f"{one.component} responds but falls behind for {duration(round(one.length))}",
             )
         elif one.state is State.SYNCING:
             kind = "chain-behind"

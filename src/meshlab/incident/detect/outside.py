@@ -7,10 +7,10 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.detect.interface import (
-    UNNAMED,
     Evidence,
     Finding,
     distinct,
+    each_burst,
     machine_of,
     places,
     span,
@@ -21,74 +21,12 @@ from meshlab.incident.detect.words import first, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
-_OUTSIDE = {
-    "aws": (
-        "the API of AWS",
-        r"(?:ec2|sts|autoscaling|elasticloadbalancing)[\w.-]*\.amazonaws\.com|listing AWS instances"
-        r"|from cloud provider|describing (?:instances|volumes)|api error (?:RequestLimitExceeded|Unavailable)",
-    ),
-    "kms": (
-        "the service that keeps the keys of its disks",
-        r"KMS endpoint|(?:un)?seal KMS passphrase",
-    ),
-    "discovery": (
-        "the discovery service",
-        r"DiscoveryServiceController|discovery service|discovery\.talos\.dev",
-    ),
-    "omni": ("Omni", r"siderolink\.\w+Controller|v1alpha1\.EventsSinkController|omni\.siderolabs"),
-    "dhcp": ("a DHCP server", r"DHCP request/renew failed"),
-    "time-server": (
-        "its time server",
-        r"NTP (?:server|quer)|time query error|time\.SyncController|pool\.ntp\.org",
-    ),
-}
-"""Services outside of a cluster: what to call them, and the words by which programs name them in their errors.
-
-Words of kubelet and the AWS SDK, of Talos 1.0 to 1.14 (controllers' names, internal/pkg/encryption).
-"""
-_SERVICE = re.compile(
-    "|".join(f"(?P<{name.replace('-', '_')}>{words})" for name, (_, words) in _OUTSIDE.items())
-)
-_FAILED = (
-    "timeout",
-    "refused",
-    "dns",
-    "certificate",
-    "clock",
-    "lease",
-    "unhealthy",
-    "overload",
-    "crash",
-    "pending",
-)
-"""Kinds of lines in which a service may turn out to be away."""
 _NO_WAY = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
 BOOTS_S = 60.0
 """Seconds after which a machine that boots has its addresses, or will not get any by itself."""
 NOTICED_S = 275.0
 """Omni calls a machine disconnected so long after its last handshake."""
-MOST_TOLD = 6
 _WAITS = ("warning", "error", "critical")
-
-
-def away(evidence: Evidence) -> Iterator[Finding]:
-    """A service outside of the cluster that is not reached: what runs goes on without it, and what asks it waits.
-
-    Whether it is away or only not reached from here these lines do not tell: who else asks it in vain does.
-    """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of(*_FAILED)):
-        if row.severity not in _WAITS or row.actor == "vault" or _NO_WAY.search(row.text):
-            continue
-        if named := _SERVICE.search(row.text):
-            of[str(named.lastgroup).replace("_", "-")].append(row)
-    for name, rows in sorted(of.items()):
-        who = sorted({row.component or row.actor for row in rows} - {""})
-        start, end = span(rows)
-        text = f"{first(who) or 'a program'} did not reach {_OUTSIDE[name][0]} ({times(len(rows))})"
-        yield Finding(
-            "provider-away", name, text, start, end, State.UNREACHABLE, places(rows), "outside-away"
-        )
 
 
 def unconnected(evidence: Evidence) -> Iterator[Finding]:
@@ -107,40 +45,41 @@ def unconnected(evidence: Evidence) -> Iterator[Finding]:
         lasted = end[0] - start[1] if end else 0.0
         if max(lasted, *(number(row, "uptime") for row in rows)) >= BOOTS_S:
             text = (
-                f"{machine} has no way into the network: its own kernel refuses to send ({times(len(rows))})"
+                f"{machine} has no route: connections fail with 'network is unreachable' ({times(len(rows))})"
             )
             yield Finding("timeout", machine, text, start, end, State.UNREACHABLE, places(rows), "no-way-out")
 
 
 def unanswered(evidence: Evidence) -> Iterator[Finding]:
-    """Addresses that a program asks again and again without an answer, where no other rule knows whose they are.
-
-    etcd, Vault and the lease of a kubelet have rules of their own.
-    """
+    """Destinations to which connections repeatedly fail. etcd and Vault have their own rules."""
     of: dict[tuple[str, str], list[Row]] = defaultdict(list)
     for row in distinct(evidence.of("timeout", "refused")):
-        own = row.actor in ("etcd", "vault") or _SERVICE.search(row.text)
+        own = row.actor in ("etcd", "vault") or _NO_WAY.search(row.text)
         if row.severity in _WAITS and row.keys.get("peer") and not own:
             of[str(row.keys["peer"]), row.kind].append(row)
-    for (address, kind), rows in sorted(of.items())[:MOST_TOLD]:
-        who = sorted({row.component or row.actor for row in rows} - {""})
-        if len(rows) > 1:
-            how = "was refused a connection by" if kind == "refused" else "got no answer from"
-            text = f"{first(who) or 'a program'} {how} {evidence.name(address)} ({times(len(rows))})"
-            start, end = span(rows)
-            component = who[0] if who else "a program"
-            yield Finding(kind, component, text, start, end, State.DEGRADED, places(rows), "no-answer")
-
-
-def omni_link(evidence: Evidence) -> Iterator[Finding]:
-    """Machines that Omni has no tunnel to: they run, and cannot be seen or changed through it."""
-    rows = [row for row in distinct(evidence.of("peer-lost")) if row.keys.get("component") == "siderolink"]
-    if rows:
-        peers = sorted({str(row.keys["peer"]) for row in rows if row.keys.get("peer")})
-        text = f"Omni does not reach {first(peers, 2) or 'a machine'} through SideroLink ({times(len(rows))})"
-        text += ": a machine that runs needs no Omni, and one that is off looks the same"
-        start, end = span(rows)
-        yield Finding("peer-lost", UNNAMED, text, start, end, State.DEGRADED, places(rows), "omni-link")
+    for (address, kind), rows in each_burst(of):
+        if len(rows) < 2:
+            continue
+        host, _, port = address.rpartition(":")
+        local = address.startswith(("127.", "localhost", "[::1]", "/"))
+        target = machine_of(rows[0]) if local else evidence.name(address)
+        # A row's component may be the node that the line is about, so the program identifies the caller.
+        callers = first(sorted({row.actor for row in rows} - {""}))
+        text = f"connections{f' from {callers}' * bool(callers)} to {address}"
+        text += "" if target in address else f" on {target}"
+        text += f" {'were refused' if kind == 'refused' else 'got no response'} ({times(len(rows))})"
+        details = {"host": host, "port": port} if port.isdecimal() and not local else {}
+        yield Finding(
+            kind,
+            target,
+            text,
+            *span(rows),
+            State.DEGRADED,
+            places(rows),
+            "no-answer",
+            count=len(rows),
+            details=details,
+        )
 
 
 def disconnected(evidence: Evidence) -> Iterator[Finding]:
@@ -158,19 +97,10 @@ def disconnected(evidence: Evidence) -> Iterator[Finding]:
     for machine, said in sorted(last.items()):
         lives = [row for row in states if row.keys.get("holder") == machine and row.t_lo > said.t_hi]
         if lives and said.keys["connected"] is False:
-            text = f"Omni calls {machine} disconnected, and its kubelet renewed its lease after that: it runs"
+            text = f"Omni reports {machine} as disconnected, but its kubelet has renewed its lease since"
             proof = places([said, lives[-1]])
             start = said.t_lo - NOTICED_S, said.t_hi
             yield Finding("peer-lost", machine, text, start, None, State.DEGRADED, proof, "omni-link")
-
-
-def loop(evidence: Evidence) -> Iterator[Finding]:
-    """A name server that ends itself because what it passes on comes back to it (CoreDNS' plugin ``loop``)."""
-    rows = [row for row in distinct(evidence.of("dns")) if row.keys.get("loop")]
-    if rows:
-        text = f"CoreDNS ends itself ({times(len(rows))}): the name server that it asks asks it again, a loop"
-        start, end = span(rows)
-        yield Finding("dns", "coredns", text, start, end, State.DOWN, places(rows), "dns-loop")
 
 
 def unresolved(evidence: Evidence) -> Iterator[Finding]:
@@ -180,17 +110,14 @@ def unresolved(evidence: Evidence) -> Iterator[Finding]:
     earlier: one such name alone tells of its pod, not of the name server.
     """
     of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.rows):
-        asks = (row.kind == "dns" and not row.keys.get("loop")) or row.keys.get("failure") == "dns"
-        if asks and not _NO_WAY.search(row.text):
+    for row in distinct(row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure"))):
+        if not _NO_WAY.search(row.text):
             of[row.component or row.actor].append(row)
-    for who, rows in sorted(of.items()):
-        if all(_SERVICE.search(row.text) for row in rows):
-            continue
+    for who, rows in each_burst(of):
         names = sorted({str(row.keys["asked"]) for row in rows if row.keys.get("asked")})
         asked = sorted({str(row.keys["resolver"]) for row in rows if row.keys.get("resolver")})
         text = f"{who or 'a program'} cannot resolve {first(names) or 'names'}"
-        text += f" (asked {first(asked)}, {times(len(rows))})" if asked else f" ({times(len(rows))})"
+        text += f" (resolver {first(asked)}, {times(len(rows))})" if asked else f" ({times(len(rows))})"
         start, end = span(rows)
         fault = "name-gone" if len(names) == 1 and not any(row.keys.get("servfail") for row in rows) else ""
         yield Finding("dns", who, text, start, end, State.DEGRADED, places(rows), fault)

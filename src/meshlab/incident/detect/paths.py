@@ -44,10 +44,10 @@ def largest(evidence: Evidence) -> Iterator[Finding]:
             continue
         packet = int(most.keys.get("packet", most.keys["size"] + HEADERS))
         told = next((int(row.keys["mtu"]) for row in failed if row.keys.get("mtu")), 0)
-        text = f"the path to {evidence.name(target)} takes packets of {packet} bytes"
+        text = f"the path to {evidence.name(target)} carries packets of {packet} bytes"
         text += " and no larger ones" if least.keys["size"] == most.keys["size"] + 1 else " at least"
-        text += f": of pings {most.keys['size']} passes, {least.keys['size']} does not"
-        text += f"; who sends more is told so (mtu {told})" if told else ", and nobody is told"
+        text += f": ping size {most.keys['size']} passes, {least.keys['size']} does not"
+        text += f"; senders receive an error (mtu {told})" if told else ", and senders receive no error"
         text += "; small requests work" + _quick(passed)
         text += _interfaces(evidence, packet)
         late = _late(evidence, target, rows)
@@ -72,7 +72,7 @@ def _interfaces(evidence: Evidence, packet: int) -> str:
     wide = sorted(name for name, size in sizes.items() if size > packet)
     if not narrow or not wide:
         return ""
-    return f"; {joined(narrow)} takes {packet}, {joined(wide)} up to {max(sizes.values())}"
+    return f"; {joined(narrow)} has MTU {packet}, {joined(wide)} up to {max(sizes.values())}"
 
 
 def _late(evidence: Evidence, target: str, rows: Sequence[Row]) -> list[Row]:
@@ -125,9 +125,13 @@ def one_way(evidence: Evidence) -> Iterator[Finding]:
             text = f"packets from {source} to {target} are lost, those from {target} to {source} pass: {how}"
             yield Finding("one-way-path", pair, text, start, None, State.DEGRADED, places(rows))
         elif len(rows) >= MANY and all(row.keys["asks"] for row in rows):
-            text = f"{other} gives no answer to {one}, which asked {times(len(rows))}"
+            text = f"{other} does not respond to {one}, which tried {times(len(rows))}"
             heard = other in {row.component for row in rows}
-            text += f"; the questions come in at {other}" if heard else "; which way is lost is not seen"
+            text += (
+                f"; the requests arrive at {other}"
+                if heard
+                else "; the capture does not show which direction is dropped"
+            )
             yield Finding("timeout", pair, text, start, None, State.DEGRADED, places(rows))
 
 
@@ -139,13 +143,13 @@ def _lost(one: str, other: str, rows: Sequence[Row], captured: set[str]) -> tupl
     for where, (asks, answers) in at.items():
         again = [after for before, after in pairwise(asks) if _soon(before, after)]
         if where != one and len(again) >= MANY - 1 and len(answers) >= len(asks) - 1:
-            return other, one, f"{other} answers each time, and {one} asks again ({len(asks)} times)"
+            return other, one, f"{other} responds each time, but {one} retries ({len(asks)} times)"
     if {one, other} <= captured and len(at[one][0]) >= MANY:
         sent, heard = len(at[one][0]), len(at[other][0])
         if len(at[other][1]) >= MANY and not at[one][1]:
-            return other, one, f"{len(at[other][1])} answers left {other}, none came in at {one}"
+            return other, one, f"{len(at[other][1])} responses left {other}, none arrived at {one}"
         if not heard and at[one][1]:
-            return one, other, f"{sent} left {one}, none came in at {other}"
+            return one, other, f"{sent} left {one}, none arrived at {other}"
     return None
 
 

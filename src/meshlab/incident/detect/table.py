@@ -1,8 +1,8 @@
-"""The rules that find facts in evidence."""
+"""Run the detectors: the catalogue's signatures, and Python rules for logic that spans several lines."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from meshlab.incident.detect import (
@@ -15,15 +15,18 @@ from meshlab.incident.detect import (
     metrics,
     outside,
     paths,
+    signatures,
     ways,
 )
 from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds, stores
-from meshlab.incident.detect.etcd import clients, disk, leaders, learners, members, peers, storage
-from meshlab.incident.detect.interface import UNNAMED, Evidence, Finding, Rule
+from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
+from meshlab.incident.detect.interface import UNNAMED, Evidence, Finding, Rule, distinct, fault_of, span
 from meshlab.incident.detect.kubernetes import api, nodes, pods
-from meshlab.incident.detect.machines import ends, hardware, instances, kills, talos
-from meshlab.incident.detect.vault import audit, seals, servers, terms
+from meshlab.incident.detect.machines import instances, kills, talos
+from meshlab.incident.detect.subjects import identify
 from meshlab.incident.detect.vault import peers as peers_of_vault
+from meshlab.incident.detect.vault import seals, servers, terms
+from meshlab.incident.store.rows import Row
 
 RULES: tuple[Rule, ...] = (
     # etcd
@@ -36,35 +39,27 @@ RULES: tuple[Rule, ...] = (
     members.changed,
     members.compared,
     members.other_cluster,
-    members.misjoined,
     members.came_back_empty,
-    members.too_few,
     learners.stuck,
     peers.unreached,
     peers.by_metrics,
     storage.nospace,
-    storage.full_disk,
     storage.corrupt,
     storage.damaged,
-    clients.unserved,
-    clients.ahead,
     # Vault
     terms.changes,
     terms.disruptive_rejoin,
     servers.removed,
     servers.one_way,
     seals.sealed,
-    seals.keeper_away,
     seals.empty,
-    seals.foreign,
     peers_of_vault.unreached,
     peers_of_vault.ended,
     peers_of_vault.in_vain,
     peers_of_vault.misaddressed,
-    audit.blocked,
     # clocks and certificates
     clocks.too_new,
-    certificates.refused,
+    certificates.expired,
     certificates.shown,
     clocks.off,
     clocks.was_set,
@@ -72,36 +67,15 @@ RULES: tuple[Rule, ...] = (
     talos.killed,
     talos.restarted,
     talos.unwell,
-    hardware.full,
-    hardware.broken,
-    hardware.stood_still,
-    hardware.failed,
-    hardware.slow,
-    hardware.crowded,
-    hardware.files,
-    hardware.ports,
-    ends.last_words,
-    ends.again,
     mesh.pair_down,
     mesh.handshakes,
     # Kubernetes
     nodes.node_deleted,
     api.client_fault,
     api.one_api_server,
-    api.webhooks,
-    api.overloaded,
-    api.without_lease,
-    api.strangers,
-    api.unanswered,
     nodes.cut_off,
-    nodes.runtime_hangs,
     nodes.runtime_untold,
-    nodes.without_network,
-    pods.waiting,
-    pods.evicted,
-    pods.pressed,
-    pods.ending,
-    pods.probed,
+    pods.transient,
     # what changed
     changes.lane,
     # instances of AWS
@@ -116,13 +90,10 @@ RULES: tuple[Rule, ...] = (
     harmless.probes,
     measures.false_alarms,
     # the network, and services outside of the cluster
-    outside.away,
-    outside.omni_link,
     outside.disconnected,
     outside.unconnected,
     outside.unanswered,
     outside.unresolved,
-    outside.loop,
     paths.largest,
     paths.one_way,
     ways.slow,
@@ -133,31 +104,58 @@ RULES: tuple[Rule, ...] = (
     rewinds.unclean,
     refusals.too_old,
     refusals.same_block,
-    refusals.incompatible,
     stores.full,
-    stores.damaged,
     stores.other_state,
-    stores.twice,
     heights.standing,
     limits.reached,
     limits.slow_snapshots,
     partners.missing,
 )
 
-_QUOTES = ("ended", "certificate-shown", "no-answer", "killed")
-"""Faults of findings that quote what others may explain."""
+_GENERIC = (outside.unanswered, outside.unresolved)
+"""Rules that see only the lines that no signature claims."""
+_VAGUE = ("ended", "certificate-shown", "no-answer", "killed")
+"""Faults that are reported only if no other finding rests on the same lines."""
 
 
 def findings(evidence: Evidence, rules: Sequence[Rule] = RULES) -> tuple[Finding, ...]:
-    """Gives all that the rules find, in the order of time; what has no time comes last.
+    """Return the findings of the signatures and of `rules` in time order, undated ones last."""
+    claims = [one for one in evidence.matched if one.role in ("fault", "harmless")]
+    visible = evidence.without(one for one in claims if one.role == "harmless" or not one.fault.group)
+    unclaimed = evidence.without(one for one in claims if not one.matcher.signature.fallback)
+    rows = {row.evidence: row for row in evidence.rows}
+    found = [
+        _with_evidence(one, rows)
+        for rule in rules
+        for one in rule(unclaimed if rule in _GENERIC else visible)
+    ]
+    # A Python rule that reports the same kind from the same line has seen more context than a signature.
+    covered = {(one.kind, line) for one in found if _is_specific(one) for line in one.proof}
+    excused = {line for one in found if one.kind == measures.FALSE for line in one.proof}
+    found += [one for one in signatures.detect(evidence, excused) if (one.kind, one.proof[0]) not in covered]
+    known = {line for one in found if one.fault not in _VAGUE for line in one.proof}
+    return in_order(
+        replace(one, details={**identify(one.component, evidence), **one.details}) if fault_of(one) else one
+        for one in found
+        if one.fault not in _VAGUE or known.isdisjoint(one.proof)
+    )
 
-    What only quotes a program is told where no fact that says more rests on the same lines.
-    """
-    found = [finding for rule in rules for finding in rule(evidence)]
-    found = [one if one.component else replace(one, component=UNNAMED) for one in found]
-    known = {line for one in found if one.fault not in _QUOTES for line in one.proof}
-    found = [one for one in found if one.fault not in _QUOTES or known.isdisjoint(one.proof)]
-    return in_order(found)
+
+def _with_evidence(finding: Finding, rows: Mapping[str, Row]) -> Finding:
+    """Fill in the time of a finding's latest line, and whether two programs or nodes corroborate it."""
+    proof = [rows[line] for line in finding.proof if line in rows]
+    witnesses = {(row.component, row.actor): row.source for row in distinct(proof)}
+    return replace(
+        finding,
+        component=finding.component or UNNAMED,
+        last=finding.end or span(proof)[1] or finding.start,
+        corroborated=finding.corroborated or len(set(witnesses.values())) > 1,
+    )
+
+
+def _is_specific(finding: Finding) -> bool:
+    """A sealed server is a state, whose reason a signature may give."""
+    return (finding.fault or finding.kind) not in (*_VAGUE, "sealed")
 
 
 def in_order(found: Iterable[Finding]) -> tuple[Finding, ...]:

@@ -78,6 +78,6 @@ def _finding(
         (number(row, "high") for pair in slow for row in ways[pair] if row.kind != "slow"), default=0.0
     )
     between = first([f"{one} and {other}" for one, other in sorted(slow)])
-    text = f"what goes between {between} is up to {duration(round(most, 3))} on its way"
-    text += f", and otherwise at most {duration(round(usual, 3))}" if usual > 0 else ""
+    text = f"network latency between {between} is up to {duration(round(most, 3))}"
+    text += f", and normally at most {duration(round(usual, 3))}" if usual > 0 else ""
     return Finding("slow", component, text, *lasted(rows), State.DEGRADED, places(rows), "slow-way")

@@ -50,10 +50,11 @@ def between(low: float, high: float) -> str:
     return f"{duration(round(low, 1))} to {duration(round(high, 1))}"
 
 
-def short(text: str, most: int = 240) -> str:
-    """Gives the beginning of what was said, on one line."""
+def short(text: str, most: int = 300) -> str:
+    """Return a text on one printable line. A long one loses its middle, because errors end with their reason."""
     line = " ".join(text.split())
-    return line if len(line) <= most else f"{line[:most]} …"
+    line = line if len(line) <= most else f"{line[: most // 2]} … {line[-most // 2 :]}"
+    return "".join(filter(str.isprintable, line))
 
 
 def first(names: Sequence[str], most: int = 4) -> str:

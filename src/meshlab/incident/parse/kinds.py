@@ -37,6 +37,7 @@ KINDS: dict[str, str] = {
     "booted": "a machine booted",
     "stalled": "a processor, a task or a whole machine stood still for a while",
     "hardware": "a disk, its file system, memory or a processor reports errors",
+    "io-error": "a file operation failed with an I/O error or on a read-only file system",
     "pending": "something waits for a place, an image, a volume or a network",
     "evicted": "a pod was sent away from its machine",
     "lease": "a controller or node took, lost or could not renew its lease",

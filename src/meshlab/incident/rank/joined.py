@@ -13,13 +13,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from meshlab.incident.catalogue.interface import CAUSE, SIGN
-from meshlab.incident.catalogue.played import BEHIND
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
 from meshlab.incident.detect.table import findings
+from meshlab.incident.episodes.consequences import fault_of, parts_of
 from meshlab.incident.parse.names import Names
 from meshlab.incident.rank import ranking
-from meshlab.incident.rank.consequences import fault_of, parts_of
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named, explain
 from meshlab.incident.rank.simulation.hypotheses import Progress
@@ -81,15 +80,15 @@ def _with_named(found: Explanation, facts: _Facts, played: set[str]) -> Explanat
         one
         for one in ranking.rank(facts.found, facts.evidence).causes
         if not (reason and reason.proof == one.finding.proof)
-        if facts.falls_behind(one.finding) or (_key(one.finding) not in played and one.fault.told > SIGN)
+        if facts.falls_behind(one.finding) or (_key(one.finding) not in played and one.fault.prior > SIGN)
     ]
-    unseen = [one for one in causes if one.fault.told >= CAUSE or _key(one.finding) in UNNOTICED]
+    unseen = [one for one in causes if one.fault.prior >= CAUSE or _key(one.finding) in UNNOTICED]
     following = [sign for one in unseen for sign in one.explains]
     unseen = [one for one in unseen if one.finding not in following] or unseen
     of_unknown = [
         one.probability * share if (share := facts.share_told(one)) >= 0.5 else 0.0 for one in causes
     ]
-    of_nothing = [one.fault.told / len(unseen) if one in unseen else 0.0 for one in causes]
+    of_nothing = [one.fault.prior / len(unseen) if one in unseen else 0.0 for one in causes]
     answered = [one.probability * facts.is_all_that_was_found(one) for one in causes]
     of_all = [ANSWERED * one / sum(answered) if one else 0.0 for one in answered]
     rest = 1 - sum(of_all)
@@ -206,11 +205,11 @@ class _Facts:
 
     def weight(self, one: Finding) -> float:
         """Gives how many times likelier a line makes the fault that it names."""
-        return 1 + FAULTS[_key(one)].told / ranking.BY_ITSELF
+        return 1 + FAULTS[_key(one)].prior / ranking.BY_ITSELF
 
     def favour(self, fault: Simulated, word: str) -> float:
         """Gives how many times likelier the lines make a fault."""
-        telling = (one for one in self.naming(fault, word) if FAULTS[_key(one)].told > SIGN)
+        telling = (one for one in self.naming(fault, word) if FAULTS[_key(one)].prior > SIGN)
         return max(map(self.weight, telling), default=1.0)
 
     def naming(self, fault: Simulated, word: str, when: tuple[float, float] | None = None) -> list[Finding]:
@@ -231,7 +230,7 @@ class _Facts:
         return [
             one
             for one in self.found
-            if fault_of(one) and _key(one) in (word, *BEHIND.get(word, ())) and is_on(one)
+            if fault_of(one) and _key(one) in (word, *FAULTS[word].explained_by) and is_on(one)
             if not self._is_watched(one) and self._near(one, *(when or self._trouble))
         ]
 
@@ -259,6 +258,6 @@ class _Facts:
         seen = (sign for sign in explains if self._is_watched(sign) and sign.start[1] <= one.start[1])
         at = self._at(min(seen, key=lambda sign: sign.start, default=one))
         ends: Sequence[str] = one.component.split("--")
-        name = FAULTS[_key(one)].name.format(" and ".join(ends))
+        name = FAULTS[_key(one)].describe(one.component)
         follows = tuple(dict.fromkeys((sign.kind, sign.component) for sign in explains))
         return Named(_key(one), name, tuple(ends), one.text, one.proof, at, probability, follows)

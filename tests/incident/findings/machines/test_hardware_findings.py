@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-from found_in import found
+from found_in import faults, found
 
 from meshlab.incident.detect import outside
 from meshlab.incident.detect.chains import stores
-from meshlab.incident.detect.machines import ends, hardware
 
 
 def kernel(second: int, text: str) -> str:
@@ -19,20 +18,22 @@ def agave(second: int, module: str, text: str) -> str:
 
 def test_a_volume_that_does_not_answer_is_slow_and_one_that_reports_errors_is_broken() -> None:
     slow = kernel(1, "nvme nvme1: I/O 12 QID 3 timeout, aborting")
-    (finding,) = found(hardware.slow, {"kern.log": slow})
+    (finding,) = found(faults("slow-disk"), {"kern.log": slow})
     assert (finding.component, finding.kind) == ("m-1", "slow-disk")
-    assert not found(hardware.broken, {"kern.log": slow})
+    assert not found(faults("hardware", "filesystem"), {"kern.log": slow})
     broken = kernel(2, "blk_update_request: I/O error, dev nvme1n1, sector 2048")
-    assert found(hardware.broken, {"kern.log": broken})[0].kind == "hardware"
+    assert found(faults("hardware", "filesystem"), {"kern.log": broken})[0].kind == "hardware"
 
 
 def test_errors_that_memory_corrected_by_itself_are_no_broken_hardware() -> None:
-    assert not found(hardware.broken, {"kern.log": kernel(1, "EDAC MC0: 1 CE memory read error")})
+    assert not found(
+        faults("hardware", "filesystem"), {"kern.log": kernel(1, "EDAC MC0: 1 CE memory read error")}
+    )
 
 
 def test_a_machine_that_stood_still_says_for_how_long() -> None:
     (finding,) = found(
-        hardware.stood_still, {"kern.log": kernel(9, "soft lockup - CPU#3 stuck for 22s! [etcd:7]")}
+        faults("stalled"), {"kern.log": kernel(9, "soft lockup - CPU#3 stuck for 22s! [etcd:7]")}
     )
     assert finding.text == "m-1 stood still once, for up to 22 s"
 
@@ -41,20 +42,21 @@ def test_a_full_disk_is_told_of_whoever_writes_to_it() -> None:
     node = agave(
         1, "solana_core::window_service", 'RocksDb(Error { message: "IO error: No space left on device" })'
     )
-    (chain,) = found([stores.full, hardware.full], {"agave.log": node})
+    (chain,) = found(faults("full-disk"), {"agave.log": node})
     assert (chain.component, chain.fault) == ("solana", "full-disk")
     vault = '2026-05-02T03:04:05.250Z [ERROR] storage.raft: failed to take snapshot: error="no space left on device"\n'
-    (server,) = found([stores.full, hardware.full], {"vault-0.log": vault})
+    (server,) = found(faults("full-disk"), {"vault-0.log": vault})
     assert (server.component, server.fault) == ("vault-0", "full-disk")
 
 
 def test_a_damaged_database_is_told_from_a_program_that_just_ended() -> None:
     place = "core/src/validator.rs:599:9"
     damaged = f"thread 'main' panicked at 'Failed to open ledger: Corruption: SST file is ahead', {place}\n"
-    (finding,) = found([stores.damaged, ends.last_words], {"agave.log": damaged})
+    (finding,) = found([faults("damaged-chain", "bad-snapshot"), faults("ended")], {"agave.log": damaged})
     assert finding.fault == "damaged-chain"
     (ended,) = found(
-        [stores.damaged, ends.last_words], {"agave.log": f"thread 'main' panicked at 'no port', {place}\n"}
+        [faults("damaged-chain", "bad-snapshot"), faults("ended")],
+        {"agave.log": f"thread 'main' panicked at 'no port', {place}\n"},
     )
     assert (ended.fault, "no port" in ended.text) == ("ended", True)
 
@@ -67,13 +69,13 @@ def test_a_validator_with_another_state_and_one_that_runs_twice() -> None:
     twice = agave(
         1, "solana_gossip::cluster_info", "duplicate running instances of the same validator node: 2g6S"
     )
-    assert found(stores.twice, {"agave.log": twice})[0].fault == "duplicate-identity"
-    assert not found(stores.twice, {"agave.log": log})
+    assert found(faults("duplicate-identity"), {"agave.log": twice})[0].fault == "duplicate-identity"
+    assert not found(faults("duplicate-identity"), {"agave.log": log})
 
 
 def test_a_kernel_that_fails_is_told_once_by_its_first_words() -> None:
     log = kernel(1, "BUG: unable to handle page fault for address: 08") + kernel(1, "Oops: 0002 [#1] SMP")
-    (finding,) = found([hardware.failed, ends.last_words], {"kern.log": log})
+    (finding,) = found([faults("kernel-failed"), faults("ended")], {"kern.log": log})
     assert (finding.fault, finding.component) == ("kernel-failed", "m-1")
     assert finding.text.startswith("the kernel of m-1 failed: BUG: unable to handle")
 

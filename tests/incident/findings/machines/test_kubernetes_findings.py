@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from found_in import NOTHING_DRAWN, found
+from found_in import NOTHING_DRAWN, faults, found
 
 from meshlab.incident.detect.interface import Evidence
-from meshlab.incident.detect.kubernetes import api, nodes, pods
+from meshlab.incident.detect.kubernetes import api, nodes
 from meshlab.incident.store.rows import Row
 
 CONTROLLER = "system:serviceaccount:kube-system:cloud-controller-manager"
@@ -113,15 +113,15 @@ def test_conditions_that_were_copied_without_their_node_tell_of_it_all_the_same(
         "DiskPressure", "False", "KubeletHasNoDiskPressure   kubelet has no disk pressure"
     )
     down = stands("Ready", "False", "KubeletNotReady   container runtime is down")
-    (finding,) = found(nodes.runtime_hangs, {"node.txt": well + down})
+    (finding,) = found(faults("runtime-hangs"), {"node.txt": well + down})
     assert finding.text == "the container runtime of a machine is down, as its kubelet has it"
-    assert not found(nodes.runtime_hangs, {"node.txt": well})
+    assert not found(faults("runtime-hangs"), {"node.txt": well})
 
 
 def test_a_line_of_the_kubelet_whose_time_was_cut_out_says_the_same() -> None:
     said = "eviction manager: must evict pod(s) to reclaim ephemeral-storage"
     cut = f"kubelet[7]: I0502 eviction_manager.go:340] {said}\n"
-    (finding,) = found(pods.evicted, {"journal.txt": cut})
+    (finding,) = found(faults("evicted"), {"journal.txt": cut})
     assert "low on ephemeral-storage" in finding.text
 
 
@@ -138,13 +138,15 @@ def test_a_node_that_frees_what_it_can_runs_low() -> None:
     events = (
         "Events:\n  Warning  EvictionThresholdMet  5m (x9 over 2d)  kubelet  Attempting to reclaim memory\n"
     )
-    (finding,) = found([pods.evicted, pods.pressed], {"node.txt": events})
+    (finding,) = found([faults("evicted"), faults("runs-low")], {"node.txt": events})
     assert finding.text == "a machine runs low on memory, and frees what it can (9 times)"
 
 
 def test_who_shows_no_certificate_that_the_api_takes_is_a_stranger_to_it() -> None:
     why = 'nodes is forbidden: User "system:anonymous" cannot create resource "nodes"'
     line = "E0502 03:04:05.000000 7 kubelet_node_status.go:94] Unable to register node with API server: {}\n"
-    (finding,) = found(api.strangers, {"kubelet.log": line.format(why)})
+    (finding,) = found(faults("unknown-client"), {"kubelet.log": line.format(why)})
     assert (finding.component, finding.fault) == ("kubelet", "unknown-client")
-    assert not found(api.strangers, {"kubelet.log": line.format(why.replace("system:anonymous", "ann"))})
+    assert not found(
+        faults("unknown-client"), {"kubelet.log": line.format(why.replace("system:anonymous", "ann"))}
+    )

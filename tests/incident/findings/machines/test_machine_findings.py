@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from itertools import permutations
 
-from found_in import found
+from found_in import faults, found
 
 from meshlab.incident.detect import mesh
-from meshlab.incident.detect.machines import ends, hardware, kills, talos
+from meshlab.incident.detect.machines import kills, talos
 from meshlab.model import Topology
 
 KILLED = (
@@ -151,14 +151,16 @@ def test_a_service_that_fails_its_check_when_it_is_last_heard_of() -> None:
 
 def test_a_kernel_without_room_for_connections_says_which_table_is_full() -> None:
     full = "[Sat May  2 03:04:05 2026] nf_conntrack: nf_conntrack: table full, dropping packet\n"
-    (finding,) = found(hardware.crowded, {"dmesg.txt": full * 3})
+    (finding,) = found(faults("connections-full"), {"dmesg.txt": full * 3})
     assert (finding.component, finding.fault) == ("a machine", "connections-full")
     assert "nf_conntrack" in finding.text
 
 
 def test_images_that_are_deleted_in_vain_leave_a_disk_full() -> None:
     vain = "failed to garbage collect required amount of images. Wanted to free 900 bytes, but freed 0 bytes"
-    (finding,) = found(hardware.full, {"kubelet.log": f"E0502 03:04:05.000000 7 kubelet.go:1] {vain}\n"})
+    (finding,) = found(
+        faults("full-disk"), {"kubelet.log": f"E0502 03:04:05.000000 7 kubelet.go:1] {vain}\n"}
+    )
     assert "nearly full" in finding.text and "freed 0 bytes" in finding.text
 
 
@@ -185,12 +187,12 @@ def test_handshakes_that_nobody_answers_tell_of_both_ends_and_blame_none() -> No
 
 def test_a_panic_below_a_line_of_klog_is_the_last_word_of_its_program() -> None:
     log = "I0502 03:04:05.000000       1 main.go:7] begins\npanic: no watcher: too many open files\n\ngoroutine 1:\n"
-    (finding,) = found(hardware.files, {"watcher.log": log})
+    (finding,) = found(faults("open-files"), {"watcher.log": log})
     assert (finding.fault, finding.text.endswith("panic: no watcher: too many open files")) == (
         "open-files",
         True,
     )
-    assert not found(hardware.files, {"watcher.log": log.replace("too many open files", "no idea")})
+    assert not found(faults("open-files"), {"watcher.log": log.replace("too many open files", "no idea")})
 
 
 def test_a_node_without_memory_names_no_process() -> None:
@@ -203,14 +205,18 @@ def test_a_damaged_file_system_is_no_broken_disk() -> None:
     damaged = "[    6.1] XFS (sda6): Corruption warning: Metadata has LSN ahead. Please unmount and run xfs_repair\n"
     broken = "[    6.200000] I/O error, dev sda, sector 7\n"
     damaged = damaged.replace("6.1]", "6.100000]")
-    assert [one.fault for one in found(hardware.broken, {"dmesg.txt": damaged})] == ["filesystem"]
-    assert [one.fault for one in found(hardware.broken, {"dmesg.txt": damaged + broken})] == [""]
+    assert [one.fault for one in found(faults("hardware", "filesystem"), {"dmesg.txt": damaged})] == [
+        "filesystem"
+    ]
+    assert [
+        one.fault for one in found(faults("hardware", "filesystem"), {"dmesg.txt": damaged + broken})
+    ] == [""]
 
 
 def test_a_service_that_systemd_starts_again_and_again_is_told_with_its_count() -> None:
     counted = (
         "Jul 19 20:28:34 m-1 systemd[1]: web.service: Scheduled restart job, restart counter is at {}.\n"
     )
-    (finding,) = found(ends.again, {"journal.txt": counted.format(7) + counted.format(8)})
+    (finding,) = found(faults("crash"), {"journal.txt": counted.format(7) + counted.format(8)})
     assert finding.text == "web of m-1 ends again and again: systemd started it 8 times"
-    assert not found(ends.again, {"journal.txt": counted.format(1)})
+    assert not found(faults("crash"), {"journal.txt": counted.format(1)})

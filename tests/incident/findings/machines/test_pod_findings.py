@@ -5,9 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import found
+from found_in import faults, found
 
-from meshlab.incident.detect.kubernetes import api, nodes, pods
+from meshlab.incident.detect.kubernetes import nodes
 from meshlab.model import Topology
 
 
@@ -20,6 +20,16 @@ def klog(second: int, text: str, file: str = "dispatcher.go:142") -> str:
     return f"E0502 03:04:{second:02}.120301    2077 {file}] {text}\n"
 
 
+WAITING = faults(
+    "network-plugin",
+    "addresses-used-up",
+    "volume-held",
+    "volume",
+    "image",
+    "no-place",
+    "pod-security",
+    "false-alarm",
+)
 SANDBOX = "Failed to create pod sandbox: rpc error: failed to setup network for sandbox: "
 
 
@@ -44,7 +54,7 @@ SANDBOX = "Failed to create pod sandbox: rpc error: failed to setup network for 
     ],
 )
 def test_what_a_pod_waits_for_is_told(reason: str, message: str, fault: str) -> None:
-    (finding,) = found(pods.waiting, {"events.txt": event(reason, "geth-0", message)})
+    (finding,) = found(WAITING, {"events.txt": event(reason, "geth-0", message)})
     assert (finding.component, finding.fault) == ("geth-0", fault)
 
 
@@ -78,14 +88,14 @@ def test_a_pod_that_is_placed_at_once_or_when_a_node_joins_met_no_fault(
     others: list[tuple[int, str, str]], fault: str
 ) -> None:
     events = told(60, "FailedScheduling", "geth-0") + "".join(told(*one) for one in others)
-    (finding,) = found(pods.waiting, {"events.json": events})
+    (finding,) = found(WAITING, {"events.json": events})
     assert (finding.kind, finding.fault) == ("pending" if fault else "false-alarm", fault)
 
 
 def test_the_pods_of_a_workload_are_not_lost_among_others_that_wait(cluster: Topology) -> None:
     names = ("ethereum-0", "tron-0", "tron-1", "web-0", "web-1")
     events = "".join(told(60, "FailedScheduling", name) for name in names)
-    waiting = found(pods.waiting, {"events.json": events}, cluster)
+    waiting = found(WAITING, {"events.json": events}, cluster)
     assert [one.component for one in waiting] == ["pods", "ethereum-0", "tron"]
 
 
@@ -93,16 +103,18 @@ def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:
     low = event(
         "Evicted", "geth-0", "The node was low on resource: ephemeral-storage. Container geth used 9Ki"
     )
-    (finding,) = found(pods.evicted, {"events.txt": low})
+    (finding,) = found(faults("evicted"), {"events.txt": low})
     assert "low on ephemeral-storage: geth-0" in finding.text
-    assert not found(pods.evicted, {"events.txt": event("Evicted", "geth-0", "drained by ada")})
+    assert not found(faults("evicted"), {"events.txt": event("Evicted", "geth-0", "drained by ada")})
 
 
 def test_a_pod_that_is_started_again_and_again_is_a_sign_and_no_cause() -> None:
     again = event("BackOff", "geth-0", "Back-off restarting failed container geth in pod geth-0_chains")
-    (finding,) = found(pods.ending, {"events.txt": again})
+    (finding,) = found(faults("ends-again"), {"events.txt": again})
     assert finding.fault == "ends-again"
-    assert not found(pods.ending, {"events.txt": event("BackOff", "geth-0", "Back-off pulling image")})
+    assert not found(
+        faults("ends-again"), {"events.txt": event("BackOff", "geth-0", "Back-off pulling image")}
+    )
 
 
 def test_webhooks_without_an_answer_are_one_fact_with_their_names() -> None:
@@ -110,16 +122,16 @@ def test_webhooks_without_an_answer_are_one_fact_with_their_names() -> None:
         klog(second, f'failed calling webhook "{name}": Post "https://hook.example/?timeout=3s": EOF')
         for second, name in ((1, "b.example"), (2, "a.example"), (3, "a.example"))
     )
-    (finding,) = found(api.webhooks, {"kube-apiserver.log": log})
+    (finding,) = found(faults("webhook"), {"kube-apiserver.log": log})
     assert "a.example and b.example do not answer the API server as webhooks (3 times: EOF)" in finding.text
 
 
 def test_a_controller_without_its_lease_is_told_from_a_kubelet() -> None:
     lost = klog(1, "failed to renew lease kube-system/kube-scheduler: timed out", "leaderelection.go:283")
-    (finding,) = found(api.without_lease, {"kube-scheduler.log": lost})
+    (finding,) = found(faults("leads-no-more"), {"kube-scheduler.log": lost})
     assert finding.fault == "leads-no-more"
     kubelet = klog(1, "failed to update lease, error: timed out", "kubelet.go:187")
-    assert not found(api.without_lease, {"kubelet.log": kubelet})
+    assert not found(faults("leads-no-more"), {"kubelet.log": kubelet})
 
 
 def renews(second: int, why: str) -> str:
@@ -137,31 +149,31 @@ def test_a_kubelet_on_a_closed_connection_needs_no_forty_seconds_to_be_known() -
     refused = "dial tcp 192.0.2.9:6443: connect: connection refused"
     log = {"kubelet.log": renews(1, refused) + renews(2, refused)}
     assert not found(nodes.cut_off, log)
-    (away,) = found(api.unanswered, log)
+    (away,) = found(faults("api-away"), log)
     assert "the API at 192.0.2.9:6443 refuses connections" in away.text
 
 
 def test_a_runtime_that_was_never_heard_yet_is_just_starting() -> None:
     skips = "skipping pod synchronization - [PLEG is not healthy: pleg "
     hangs = klog(1, f"{skips}was last seen active 3m5.3s ago; threshold is 3m0s]", "kubelet.go:1778")
-    (finding,) = found(nodes.runtime_hangs, {"kubelet-m-1.log": hangs})
+    (finding,) = found(faults("runtime-hangs"), {"kubelet-m-1.log": hangs})
     assert "for 3 min 5 s when it was first said" in finding.text
     starts = klog(1, f"{skips}has yet to be successful]", "kubelet.go:1778")
-    assert not found(nodes.runtime_hangs, {"kubelet-m-1.log": starts})
+    assert not found(faults("runtime-hangs"), {"kubelet-m-1.log": starts})
 
 
 def test_a_node_without_a_network_plugin_is_told_as_such() -> None:
     log = klog(
         1, '"Container runtime network not ready" networkReady="NetworkReady=false"', "kubelet.go:2855"
     )
-    (finding,) = found(nodes.without_network, {"kubelet.log": log})
+    (finding,) = found(faults("network-plugin"), {"kubelet.log": log})
     assert finding.fault == "network-plugin"
 
 
 def test_a_plugin_that_gets_no_range_of_addresses_says_so() -> None:
     refused = 'failed to register network: failed to acquire lease: node "m-1" pod cidr not assigned'
     (finding,) = found(
-        nodes.without_network, {"flannel.log": f"E0502 03:04:05.000000 1 network.go:102] {refused}\n"}
+        faults("network-plugin"), {"flannel.log": f"E0502 03:04:05.000000 1 network.go:102] {refused}\n"}
     )
     assert (finding.component, finding.text.endswith(refused)) == ("m-1", True)
 
@@ -172,7 +184,7 @@ def test_an_event_that_was_copied_without_its_pod_names_nobody() -> None:
         "  ----     ------              ----  ----                     -------\n"
         '  Warning  FailedAttachVolume  15s   attachdetach-controller  Multi-Attach error for volume "pvc-1"\n'
     )
-    (finding,) = found(pods.waiting, {"describe.txt": copied})
+    (finding,) = found(WAITING, {"describe.txt": copied})
     assert (finding.component, finding.text[:6]) == ("pods", "a pod ")
 
 
@@ -184,13 +196,13 @@ Events:
   Warning  FailedAttachVolume      71s   attachdetach-controller  Multi-Attach error for volume "pvc-1" Volume is in use
 """
     came = '  Normal   SuccessfulAttachVolume  55s   attachdetach-controller  succeeded for volume "pvc-{}"\n'
-    assert [one.kind for one in found(pods.waiting, {"pod.txt": held + came.format(1)})] == ["false-alarm"]
-    assert [one.fault for one in found(pods.waiting, {"pod.txt": held + came.format(2)})] == ["volume-held"]
+    assert [one.kind for one in found(WAITING, {"pod.txt": held + came.format(1)})] == ["false-alarm"]
+    assert [one.fault for one in found(WAITING, {"pod.txt": held + came.format(2)})] == ["volume-held"]
 
 
 def test_a_reserved_name_tells_of_a_runtime_that_is_still_busy() -> None:
     event = '  Warning  Failed  12m (x2 over 12m)  kubelet  Error: failed to reserve container name "web_0"'
-    (finding,) = found(nodes.runtime_hangs, {"pod.txt": f"{event}\n"})
+    (finding,) = found(faults("runtime-hangs"), {"pod.txt": f"{event}\n"})
     assert (finding.component, finding.fault) == ("a machine", "runtime-hangs")
 
 
@@ -203,7 +215,7 @@ Roles:              worker
   Ready  False   Sat, 02 May 2026 13:54:18 +0000  Sat, 02 May 2026 03:04:05 +0000  KubeletNotReady  PLEG is not\
  healthy: pleg was last seen active 10h50m13s ago; threshold is 3m0s
 """
-    (finding,) = found(nodes.runtime_hangs, {"node.txt": node})
+    (finding,) = found(faults("runtime-hangs"), {"node.txt": node})
     assert (finding.component, "10.8 h" in finding.text) == ("m-1", True)
 
 
@@ -223,31 +235,31 @@ b604b8cc7f6b6   4d2edfd10d3e3   3 minutes ago    Running   web    0         71af
     ],
 )
 def test_tables_tell_who_ends_again_and_again(table: str) -> None:
-    (finding,) = found(pods.ending, {"pods.txt": table})
+    (finding,) = found(faults("ends-again"), {"pods.txt": table})
     assert (finding.component, finding.text) == ("web-1", "web-1 ends again and again (7 times)")
 
 
 def test_a_runtime_that_does_not_say_how_its_containers_are_hangs() -> None:
     late = "rpc error: code = DeadlineExceeded desc = context deadline exceeded"
     asked = klog(5, f'ContainerStatus "0a1b" from runtime service failed: {late}', "remote_runtime.go:278")
-    assert found(nodes.runtime_hangs, {"kubelet.log": asked})[0].fault == "runtime-hangs"
+    assert found(faults("runtime-hangs"), {"kubelet.log": asked})[0].fault == "runtime-hangs"
     made = asked.replace("ContainerStatus", "RunPodSandbox")
-    assert not found(nodes.runtime_hangs, {"kubelet.log": made}), "that waits for the network, too"
+    assert not found(faults("runtime-hangs"), {"kubelet.log": made}), "that waits for the network, too"
 
 
 def test_probes_that_fail_many_times_are_told_and_a_few_are_not() -> None:
     failed = "  Warning  Unhealthy  6m (x{} over 2d)  kubelet  Readiness probe failed: connection refused\n"
-    (finding,) = found(pods.probed, {"pod.txt": failed.format(113)})
+    (finding,) = found(faults("probes-fail"), {"pod.txt": failed.format(113)})
     assert (finding.fault, "113 times" in finding.text) == ("probes-fail", True)
-    assert not found(pods.probed, {"pod.txt": failed.format(3)})
+    assert not found(faults("probes-fail"), {"pod.txt": failed.format(3)})
 
 
 def test_an_eviction_manager_needs_not_say_what_was_low() -> None:
     sent = 'I0502 03:04:05.120301    2077 eviction_manager.go:627] "Eviction manager: pod is evicted successfully"'
-    (finding,) = found(pods.evicted, {"kubelet.log": f'{sent} pod="chains/geth-0"\n'})
+    (finding,) = found(faults("evicted"), {"kubelet.log": f'{sent} pod="chains/geth-0"\n'})
     assert "low on something: geth-0" in finding.text
     refused = klog(
         7, "Failed to admit pod geth-1_chains(b63b) - node has conditions: [DiskPressure]", "e.go:159"
     )
-    (finding,) = found(pods.evicted, {"kubelet.log": refused})
+    (finding,) = found(faults("evicted"), {"kubelet.log": refused})
     assert finding.text == "1 pod was refused by a node that was low on DiskPressure: geth-1"

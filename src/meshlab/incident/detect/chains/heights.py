@@ -46,8 +46,8 @@ def standing(evidence: Evidence) -> Iterator[Finding]:
             continue
         same = max(stands, key=_length)
         first, last = same[0], same[-1]
-        text = f"{called(first.row, node)} answers, but stands at {first.unit} {first.height}"
-        text += f"{at(first.row, 'since')}, for {duration(round(_length(same)))} at least"
+        text = f"{called(first.row, node)} responds but is stuck at {first.unit} {first.height}"
+        text += f"{at(first.row, 'since')}, for at least {duration(round(_length(same)))}"
         head = max((whole(one.row, "head") for one in same), default=0)
         text += f"; the network is at {head}" if head > first.height else ""
         proof = places([first.row, last.row, *(one.row for one in same)])

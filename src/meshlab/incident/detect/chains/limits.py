@@ -18,9 +18,9 @@ MANY = 3
 SOON_S = 60.0
 """A crash this soon after a limit was reached comes of it."""
 _MEANS = {
-    "vm.max_map_count": "it may map no more files into memory (vm.max_map_count), which the kernel calls"
-    ' "Cannot allocate memory" however much is free',
-    "open files": "it may open no more files",
+    "vm.max_map_count": "it ran out of memory mappings (vm.max_map_count), which the kernel reports as"
+    ' "Cannot allocate memory" even when memory is free',
+    "open files": "it ran out of file descriptors",
 }
 
 
@@ -36,20 +36,18 @@ def reached(evidence: Evidence) -> Iterator[Finding]:
             if row.kind in ("overload", "crash") and row.keys.get("limit") in _MEANS:
                 of[str(row.keys["limit"])].append(row)
         for limit, hits in of.items():
-            text = (
-                f"{called(hits[0], node)} ran into a limit of its system {times(len(hits))}: {_MEANS[limit]}"
-            )
+            text = f"{called(hits[0], node)} hit a system limit {times(len(hits))}: {_MEANS[limit]}"
             told = [
                 row for row in _there(evidence, node, "state", "unhealthy") if row.keys.get("limit") == limit
             ]
             current = next((whole(row, "current") for row in told), 0)
             recommended = max((whole(row, "recommended") for row in told), default=0)
-            text += f"; it is {current}" if current else ""
+            text += f"; the limit is {current}" if current else ""
             text += f", {recommended} is recommended" if recommended > current else ""
             free = [row for row in _there(evidence, node, "sample") if number(row, "available_percent")]
             text += f"; {number(free[-1], 'available_percent'):g} % of the memory was free" if free else ""
             crash = _ended(rows, hits[-1])
-            text += "; it ended by it" if crash else ""
+            text += "; the process then exited" if crash else ""
             start, end = span(hits)
             if crash:
                 again = next((row for row in rows if row.kind == "started" and _after(crash, row)), None)
@@ -69,8 +67,8 @@ def slow_snapshots(evidence: Evidence) -> Iterator[Finding]:
         if len(slow) < MANY or rows[-1] is not slow[-1]:
             continue
         best = max(number(row, "speed") for row in slow)
-        text = f"{called(slow[0], node)} gave up {len(slow)} downloads of a snapshot: at best {size(best)}/s"
-        text += f", where it wants {size(number(slow[-1], 'needed'))}/s; it has none yet"
+        text = f"{called(slow[0], node)} aborted {len(slow)} snapshot downloads: at best {size(best)}/s"
+        text += f", below its minimum of {size(number(slow[-1], 'needed'))}/s; it has no snapshot yet"
         start, end = span(slow)
         yield Finding("snapshot", component(evidence, node), text, start, end, State.DOWN, places(slow))
 

@@ -37,7 +37,7 @@ def missing(evidence: Evidence) -> Iterator[Finding]:
             continue
         alone = [row for row in rows if row.keys.get("lacks") == "peers"]
         if len(alone) >= MANY and not any(row.dated for row in rows):
-            text = f"{called(alone[0], node)} stands: it has no peers ({times(len(alone))})"
+            text = f"{called(alone[0], node)} is stalled: it has no peers ({times(len(alone))})"
             name, proof = component(evidence, node), places(alone)
             yield Finding("chain-stands", name, text, state=State.SYNCING, proof=proof)
         of: dict[str, list[Row]] = defaultdict(list)
@@ -49,12 +49,12 @@ def missing(evidence: Evidence) -> Iterator[Finding]:
             waited = any(row.keys.get("waited") for row in told)
             if not waited and max(gap(told[0], told[-1])[0], behind) < LASTS_S:
                 continue
-            text = f"{called(told[0], node)} stands{at(told[0], 'since')}: "
+            text = f"{called(told[0], node)} has been stalled{at(told[0], 'since')}: "
             does = "answer" if whom == "execution client" else "call"
             text += "it has no peers" if whom == "peers" else f"its {whom} does not {does} it"
             text += f" ({times(len(told))}{at(told[-1], 'until')})"
             ended = _ended(rows, told[0]) if whom == "consensus client" else None
-            text += f"; {program(ended)} had ended{at(ended)}" if ended else ""
+            text += f"; {program(ended)} had exited{at(ended)}" if ended else ""
             proof = places([told[0], *([ended] if ended else []), *told])
             yield Finding(
                 "chain-stands", component(evidence, node), text, moment(told[0]), None, State.SYNCING, proof

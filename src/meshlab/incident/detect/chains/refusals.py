@@ -69,33 +69,19 @@ def too_old(evidence: Evidence) -> Iterator[Finding]:
         if not unknown or not (behind or (refused and refused.again)):
             continue
         fork = unknown[0].keys["too_old"] == "fork"
-        what = "the fork that the network has taken" if fork else "a rule that the network has put in force"
+        what = "the network's current fork" if fork else "an active protocol rule"
         error = unknown[0].keys.get("error") or unknown[0].keys.get("cause")
         who = called(unknown[0], node)
         text = f"{who} {_stands(refused, rows) if refused else _follows_not(behind)}"
-        text += f"; {program(unknown[0])}{_version(rows, unknown[-1])} does not know {what}"
+        text += f"; {program(unknown[0])}{_version(rows, unknown[-1])} does not support {what}"
         text += f" ({error})" if error else ""
-        text += f": it is too old, an upgrade is what helps{_consequence(rows)}"
+        text += f": it needs an upgrade{_consequence(rows)}"
         silent = [row for row in rows if row.kind == "timeout"]
         start, _ = span(refused.rows if refused else (*unknown, *behind, *silent))
         over = moment(refused.over) if refused and refused.over else None
         proof = places([unknown[0], *(refused.rows[::-1] if refused else ()), *behind, *silent, *unknown])
         kind = "missed-fork" if fork else "missed-upgrade"
         yield Finding(kind, component(evidence, node), text, start, over, State.SYNCING, proof)
-
-
-def incompatible(evidence: Evidence) -> Iterator[Finding]:
-    """A node that one peer after another sends away for its version: it finds nobody to follow until it is upgraded.
-
-    A single one may be old itself (``ReasonCode.INCOMPATIBLE_VERSION`` of java-tron).
-    """
-    refused = [row for row in evidence.of("peer-lost") if row.keys.get("refused")]
-    for node, rows in nodes(evidence, refused).items():
-        if len(rows) >= MANY:
-            text = f"{called(rows[0], node)} is too old: its peers send it away for its version ({times(len(rows))})"
-            start, _ = span(rows)
-            name, proof = component(evidence, node), places(rows)
-            yield Finding("missed-upgrade", name, text, start, None, State.SYNCING, proof)
 
 
 def same_block(evidence: Evidence) -> Iterator[Finding]:
@@ -114,14 +100,16 @@ def same_block(evidence: Evidence) -> Iterator[Finding]:
             continue
         text = f"{called(refused.rows[0], node)} {_stands(refused, rows)}"
         reason = max((str(row.keys.get("error", "")) for row in refused.rows), key=len)
-        text += f"; the reason that it gives: {reason}" if reason else ""
+        text += f"; reported reason: {reason}" if reason else ""
         own = {row.actor for row in refused.rows}
         versions = list(
             dict.fromkeys(
                 str(row.keys["version"]) for row in rows if row.keys.get("version") and row.actor in own
             )
         )
-        text += f"; versions {joined(versions)} do so alike" if len(versions) > 1 and not refused.over else ""
+        text += (
+            f"; versions {joined(versions)} behave the same" if len(versions) > 1 and not refused.over else ""
+        )
         start, over = moment(refused.rows[0]), moment(refused.over) if refused.over else None
         proof = places([refused.rows[0], *refused.rows[::-1]])
         fault = "too-slow" if "OUT_OF_TIME" in reason else ""
@@ -154,7 +142,7 @@ def _refused(rows: Sequence[Row]) -> _Refused | None:
 def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
     """Says at which block a node stands, since when, and that it tried again."""
     first, last = refused.rows[0], refused.rows[-1]
-    stands, refuses = ("stood", "refused") if refused.over else ("stands", "refuses")
+    stands, refuses = ("was stuck", "rejected") if refused.over else ("is stuck", "rejects")
     block = f"{refused.unit} {refused.block}"
     text = f"{stands} at {refused.unit} {refused.block - 1}{at(first, 'since')}: it {refuses} {block}"
     if refused.again:
@@ -168,12 +156,12 @@ def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
             text += at(last)
         elif at(last):
             text += f" on {day(last.time)}{at(last)}"
-    return text + (f"; it went on{at(refused.over, 'by')}" if refused.over else "")
+    return text + (f"; it resumed{at(refused.over, 'by')}" if refused.over else "")
 
 
 def _follows_not(behind: Sequence[Row]) -> str:
     slots = max((whole(row, "behind") for row in behind), default=0)
-    return "does not follow" + (f", {slots:,} slots ({long(slots * SLOT_S)}) behind" if slots else "")
+    return "is out of sync" + (f", {slots:,} slots ({long(slots * SLOT_S)}) behind" if slots else "")
 
 
 def _version(rows: Sequence[Row], unknown: Row) -> str:
@@ -190,5 +178,5 @@ def _consequence(rows: Sequence[Row]) -> str:
     if not silent:
         return ""
     asked = sorted({row.actor for row in rows if row.actor in _EXECUTES and row.kind != "crash"})
-    there = f": {joined(asked)} runs" if asked else ""
+    there = f": {joined(asked)} is running" if asked else ""
     return f"; the timeouts of the engine call ({times(len(silent))}) are a consequence{there}"

@@ -71,10 +71,10 @@ def unclean(evidence: Evidence) -> Iterator[Finding]:
             text = f"{called(one.back[0], node)} "
             text += f"{_how(ended)}{_late(rows, ended)} and " if ended else ""
             if one.lost_state:
-                text += f"lost the state that it held in memory: head state missing at block {one.start:,}"
-                text += f"; it went back {blocks:,} blocks, to {one.landed:,}" if one.landed else ""
+                text += f"lost its in-memory state: head state missing at block {one.start:,}"
+                text += f"; it rewound {blocks:,} blocks, to {one.landed:,}" if one.landed else ""
             else:
-                text += f"went back {blocks:,} blocks, from {one.start:,} to {one.landed:,}"
+                text += f"rewound {blocks:,} blocks, from {one.start:,} to {one.landed:,}"
             replayed = next((age for row in one.after if (age := number(row, "behind_s"))), 0.0)
             text += f", and replays {long(replayed)} of the chain" if replayed else ""
             done = _caught_up(one.after)
@@ -123,14 +123,14 @@ def _how(row: Row) -> str:
         "killed": f"was killed{f' with signal {signal}' if signal else ''}{when}",
         "oom-kill": f"was killed by the kernel{when}, out of memory,",
         "crash": f"crashed{when}",
-        "booted": f"ended without being stopped, as its machine booted{when},",
+        "booted": f"was interrupted when its machine rebooted{when},",
     }.get(row.kind, f"stopped{when}")
 
 
 def _late(rows: Sequence[Row], ended: Row) -> str:
     """Says that a process was killed because it had not stopped in time: the usual cause, and mended by more of it."""
     late = [row for row in rows if "phase" in row.keys and _near(row, ended)]
-    return ", as it had not stopped in the time that it was given," if late and ended.kind == "killed" else ""
+    return " after its grace period expired" if late and ended.kind == "killed" else ""
 
 
 def _caught_up(after: Sequence[Row]) -> Row | None:
@@ -146,9 +146,9 @@ def _pace(after: Sequence[Row]) -> str:
     nearer = number(told[0], "behind_s") - number(told[-1], "behind_s")
     passed = told[-1].time - told[0].time
     if nearer <= 0:
-        return "; it does not get nearer to the head"
+        return "; it is not catching up"
     left = number(told[-1], "behind_s") * passed / nearer
-    return f"; at the pace of its log it needs {long(left)} more"
+    return f"; at this rate it needs {long(left)} more"
 
 
 def long(seconds: float) -> str:

@@ -90,4 +90,4 @@ def spare(count: int, away: int = 0) -> str:
     more = count - away - (count // 2 + 1)
     if more < 0:
         return f"{count // 2 + 1} are needed, so there is no quorum"
-    return f"{more} more may fail" if more else "the next loss ends it"
+    return f"{more} more may fail" if more else "one more failure loses quorum"

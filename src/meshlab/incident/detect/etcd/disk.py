@@ -6,7 +6,17 @@ from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.detect.etcd.leaders import terms
-from meshlab.incident.detect.interface import Evidence, Finding, distinct, lasted, places, span
+from meshlab.incident.detect.interface import (
+    BURST_GAP_S,
+    Evidence,
+    Finding,
+    bursts,
+    distinct,
+    each_burst,
+    lasted,
+    places,
+    span,
+)
 from meshlab.incident.detect.words import counted, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -31,7 +41,7 @@ def slow_disk(evidence: Evidence) -> Iterator[Finding]:
         if row.actor == "etcd":
             of[row.component].append(row)
     led = terms(evidence) if of else []
-    for machine, rows in sorted(of.items()):
+    for machine, rows in each_burst(of):
         syncs = distinct(row for row in rows if row.took)
         late = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
         if syncs:
@@ -41,12 +51,11 @@ def slow_disk(evidence: Evidence) -> Iterator[Finding]:
             )
             text = f"the disk of {machine} is slow: etcd waited {waited}"
         elif late >= LATE_S:
-            text = f"{machine} had no time to lead: its disk, which etcd takes for the likeliest, or its processor"
-            text += " kept it waiting"
+            text = f"etcd on {machine} was delayed by a slow disk or a busy CPU"
         else:
             continue
         if late:
-            text += f"; it led, and its heartbeats went out up to {duration(late)} late"
+            text += f"; as leader, it sent heartbeats up to {duration(late)} late"
         rows = syncs or [row for row in rows if row.keys.get("late")]
         dated = [row for row in rows if row.dated]
         fault = "" if syncs else "late-heartbeats"
@@ -64,22 +73,37 @@ def slow_disk(evidence: Evidence) -> Iterator[Finding]:
             if len(followed) > 1:
                 text += f", the first of {counted(len(followed), 'such election')}"
         proof = places([*sorted(rows, key=lambda row: -row.took), *(term.since for term in followed)])
-        yield Finding("slow-disk", machine, text, start, end, State.DEGRADED, proof, fault)
+        yield Finding("slow-disk", machine, text, start, end, State.DEGRADED, proof, fault, count=len(rows))
 
 
 def slow_answers(evidence: Evidence) -> Iterator[Finding]:
     """Requests that etcd took long for, where it says nothing of its disk: that, its processor, or large requests."""
-    if any(row.actor == "etcd" for row in evidence.of("slow-disk")):
-        return
+    disk = [row for row in evidence.of("slow-disk") if row.actor == "etcd"]
     of: dict[str, list[Row]] = defaultdict(list)
     for row in distinct(evidence.of("slow")):
         if row.actor == "etcd":
             of[row.component].append(row)
-    for machine, rows in sorted(of.items()):
-        longest = max(row.took for row in rows)
-        if len(rows) > 1 and longest >= SLOW_S:
-            who = "etcd" if machine in ("", "etcd") else f"etcd of {machine}"
-            text = f"{who} answers slowly: it took up to {duration(longest)}"
-            text += f" ({times(len(rows))})"
-            start, end = span(rows)
-            yield Finding("slow", machine, text, start, end, State.DEGRADED, places(rows), "slow-answers")
+    for machine, rows in each_burst(of):
+        # A busy member logs requests over 100 ms all day; only the slowest ones delimit a burst.
+        for slow in bursts(row for row in rows if row.took >= SLOW_S) if len(rows) > 1 else ():
+            start, end = span(slow)
+            if any(
+                row.t_hi >= start[0] - BURST_GAP_S and row.t_lo <= (end or start)[1] + BURST_GAP_S
+                for row in disk
+            ):
+                continue
+            slow.sort(key=lambda row: -row.took)
+            where = "" if machine in ("", "etcd") else f" on {machine}"
+            text = f"etcd requests{where} took up to {duration(slow[0].took)}"
+            text += f" (over {duration(SLOW_S)} {times(len(slow))})"
+            yield Finding(
+                "slow",
+                machine,
+                text,
+                start,
+                end,
+                State.DEGRADED,
+                places(slow),
+                "slow-answers",
+                count=len(slow),
+            )

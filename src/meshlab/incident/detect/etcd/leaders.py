@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places
+from meshlab.incident.detect.interface import Evidence, Finding, bursts, gap, moment, places
 from meshlab.incident.detect.words import between, counted, first, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -72,26 +72,34 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
         for term in terms(evidence)
         if _itself(term.since) or (term.before and term.before != term.leader)
     ]
+    by_row = {id(term.since): term for term in changed}
+    for rows in bursts(term.since for term in changed):
+        yield from _elections(
+            evidence, sorted((by_row[id(row)] for row in rows), key=lambda term: term.number)
+        )
+
+
+def _elections(evidence: Evidence, changed: Sequence[Term]) -> Iterator[Finding]:
     if len(changed) > MOST_TOLD:
         yield _many(changed)
         return
     for term in changed:
         since = term.since
         lost = _lost(evidence, term)
-        text = f"{term.leader} leads etcd from term {term.number} on"
+        text = f"{term.leader} became etcd leader in term {term.number}"
         if term.before and term.before != term.leader:
-            text += f", in place of {term.before}{', which handed over' * _handed_over(evidence, since)}"
+            text += f", replacing {term.before}{' by leadership transfer' * _handed_over(evidence, since)}"
         elif not term.before and (peers := _peers_lost(evidence, since)):
-            text += f", elected after it lost {joined(peers)}"
+            text += f", after losing contact with {joined(peers)}"
         if lost is None:
             yield Finding(
                 "election", "etcd", text, moment(since), moment(since), None, places([since, *term.rows])
             )
             continue
-        text += f"; nobody led for {between(*gap(lost, since))}"
+        text += f"; there was no leader for {between(*gap(lost, since))}"
         state = State.NO_LEADER
         if lost.kind == "no-quorum":
-            text += f": {evidence.name(lost.keys.get('member', lost.component))} stepped down, too few answered it"
+            text += f": {evidence.name(lost.keys.get('member', lost.component))} lost quorum and stepped down"
             state = State.NO_QUORUM
         yield Finding(
             "election", "etcd", text, moment(lost), moment(since), state, places([lost, since, *term.rows])
@@ -116,10 +124,10 @@ def leaderless(evidence: Evidence) -> Iterator[Finding]:
     begun = min(without.values(), key=lambda row: row.time)
     names = first(sorted(without))
     together = len(without) == len(last) > 1
-    text = f"{names} {'knows' if len(without) == 1 else 'know'} no leader of etcd until the log ends"
+    text = f"{names} still had no etcd leader at the end of the log"
     quorum = any(row.kind == "no-quorum" for row in without.values())
     if quorum:
-        text += ": too few members answered"
+        text += ": too few members responded"
     state = None if not together else State.NO_QUORUM if quorum else State.NO_LEADER
     component = next(iter(without)) if len(without) == 1 else "etcd"
     yield Finding("no-leader", component, text, moment(begun), None, state, places(without.values()))

@@ -36,12 +36,12 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     names = sorted(learners)
     text = f"{joined(names)} {'is a learner' if len(names) == 1 else 'are learners'} without a vote"
     if lasted > 0:
-        text += f", and was not promoted in the {duration(round(lasted))} that the evidence shows"
+        text += f", and was not promoted in the {duration(round(lasted))} covered by the evidence"
     others = sorted(waiting.keys() - learners.keys())
     if others:
         text += f"; {joined(others)} {'waits' if len(others) == 1 else 'wait'} for it"
     if blocked:
-        text += '; etcd takes no other meanwhile ("too many learner members")'
+        text += '; etcd accepts no further learner ("too many learner members")'
     known = configurations(evidence)
     if known and known[-1].voters:
         voters = len(known[-1].voters)

@@ -38,10 +38,10 @@ def removed_alive(evidence: Evidence) -> Iterator[Finding]:
             row for row in _changes(evidence, "removed") if evidence.name(row.keys["member"]) == machine
         ]
         who = "a member" if machine == "etcd" else machine
-        text = f"{who} was removed from etcd's members while it ran"
+        text = f"{who} was removed from etcd's members while it was running"
         text += f",{who_did}" if (who_did := _by(removals)) else ""
         if any(row.keys.get("expelled") for row in rows):
-            text += ': it is told that "the member has been permanently removed from the cluster"'
+            text += ': it logs "the member has been permanently removed from the cluster"'
         start, _ = span(removals or rows)
         starts = [
             row
@@ -49,7 +49,7 @@ def removed_alive(evidence: Evidence) -> Iterator[Finding]:
             if row.component == machine and row.keys.get("service") == "etcd" and row.t_hi > start[0]
         ]
         if len(starts) > 1:
-            text += f"; its etcd was started {times(len(starts))} since, and ends each time"
+            text += f"; its etcd was started {times(len(starts))} since and exits each time"
         known = configurations(evidence)
         back = bool(known) and machine in {evidence.name(voter) for voter in known[-1].voters}
         if known:
@@ -107,7 +107,7 @@ def compared(evidence: Evidence) -> Iterator[Finding]:
         went = sorted(evidence.name(one) for one in early.voters - last.voters - explained)
         if came or went:
             text = f"etcd's voters known before: {len(early.voters)}, after: {len(last.voters)}"
-            text += f"; {joined(came)} came" * bool(came) + f"; {joined(went)} went" * bool(went)
+            text += f"; {joined(came)} joined" * bool(came) + f"; {joined(went)} left" * bool(went)
             proof = places([last.rows[0], early.rows[0]])
             text += f"; {margin(len(last.voters))}"
             # Who came in the place of one that went may be its successor, under a name that nobody knows.
@@ -118,25 +118,13 @@ def compared(evidence: Evidence) -> Iterator[Finding]:
     idle = [row for row in idle if row.keys["member"] not in explained]
     if idle:
         names = joined(sorted(evidence.name(row.keys["member"]) for row in idle))
-        text = f"{names} never started as a member of etcd, and counts as a voter all the same"
+        text = f"{names} never started as a member of etcd but still counts as a voter"
         text += f"; {margin(len(last.voters), len(idle))}"
         state, proof = State.DEGRADED, places(idle)
         dead = tuple(sorted(str(row.keys["member"]) for row in idle))
         yield Finding(
             "membership", "etcd", text, state=state, proof=proof, fault="members-differ", dead_voters=dead
         )
-
-
-def too_few(evidence: Evidence) -> Iterator[Finding]:
-    """A member that cannot leave, or come, because too few of those that are listed run (``--strict-reconfig-check``).
-
-    So it is where the only member is told to leave: when its machine is upgraded or reset.
-    """
-    rows = [row for row in evidence.of("membership") if row.keys.get("few")]
-    if rows:
-        text = f"etcd refused to change its members: {rows[0].keys['few']} ({times(len(rows))})"
-        start, end = span(rows)
-        yield Finding("membership", "etcd", text, start, end, None, places(rows), "too-few-started")
 
 
 def changed(evidence: Evidence) -> Iterator[Finding]:
@@ -169,7 +157,7 @@ def other_cluster(evidence: Evidence) -> Iterator[Finding]:
         ids = {str(row.keys[key]) for row in rows for key in (*_THEIRS, *_OURS) if row.keys.get(key)}
         machines = sorted({row.component for row in rows})
         start, _ = span(rows)
-        text = f"{first(machines)} and a peer refuse each other: they are of different etcd clusters"
+        text = f"{first(machines)} and a peer reject each other: they belong to different etcd clusters"
         text += f" ({joined(sorted(ids))})"
         proof = places(rows)
         yield Finding("membership", "etcd", text, start, None, State.DEGRADED, proof, "second-cluster")
@@ -177,23 +165,6 @@ def other_cluster(evidence: Evidence) -> Iterator[Finding]:
 
 _THEIRS, _OURS = ("remote-peer-cluster-id", "theirs"), ("local-member-cluster-id", "ours")
 """Fields with the ids of two clusters that meet: those of etcd's JSON, and those of its text."""
-
-
-def misjoined(evidence: Evidence) -> Iterator[Finding]:
-    """Members that end at their start, as they are configured for another membership than the cluster has.
-
-    ``has already been bootstrapped``: it was a member, and comes without its data. ``member count is unequal``: its
-    list of members is not that of the others (server/etcdserver/bootstrap.go).
-    """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.of("membership"):
-        if row.actor == "etcd" and row.keys.get("refused"):
-            of[row.component].append(row)
-    for machine, rows in sorted(of.items()):
-        where = f" on {machine}" if machine != "etcd" else ""
-        text = f"etcd{where} does not start: {rows[0].keys['refused']}"
-        start, _ = span(rows)
-        yield Finding("membership", machine, text, start, None, State.DOWN, places(rows), "misjoined")
 
 
 def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
@@ -211,7 +182,7 @@ def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
     for member, told in of.items():
         away, removed, added = told[0]
         machine = evidence.name(member)
-        text = f"{machine} came back with an empty data directory: it had not left etcd"
+        text = f"{machine} restarted with an empty data directory without leaving etcd"
         text += f", and its old member {member} was replaced by a new one"
         # After a long time away, the empty disk is how it was mended.
         start = moment(away if removed.time - away.time <= _BOOTS_S else removed)

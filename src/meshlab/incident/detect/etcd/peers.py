@@ -54,11 +54,11 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
     rows = [first[name] for name in names]
     start, _ = span(rows)
     reporters = sorted({row.component for said in away.values() for row in said})
-    text = f"{joined(reporters)} lost {joined(names)} as {'members' * (len(names) > 1) or 'a member'} of etcd"
+    text = f"{joined(reporters)} lost contact with etcd on {joined(names)}"
     led = [term for term in terms(evidence) if term.since.time > max(row.time for row in rows)]
     if led:
-        leader = f"{led[-1].leader} leads since (term {led[-1].number})"
-        text += f" and {'goes' if len(reporters) == 1 else 'go'} on: {leader}"
+        leader = f"{led[-1].leader} has been leader since (term {led[-1].number})"
+        text += f"; {leader}"
     count = voters(evidence)
     if count and (led or len(reporters) > count // 2):
         text += f"; {margin(count, len(names))}"
@@ -98,8 +98,8 @@ def by_metrics(evidence: Evidence) -> Iterator[Finding]:
         if not others:
             continue
         back = any(row.keys["target"] == target and row.time >= lost.time for row in read)
-        text = f"Prometheus reads nothing of etcd on {lost.component}, and at that time"
-        text += f" {joined(sorted({row.component for row in others}))} lost a peer or saw another leader"
+        text = f"scrapes of etcd on {lost.component} began to fail when"
+        text += f" {joined(sorted({row.component for row in others}))} lost a peer or saw a leader change"
         start, last = (lost.t_lo - SCRAPES_S, lost.t_hi), lost.time + lost.took
         end = (last - SCRAPES_S, last + SCRAPES_S) if back else None
         yield Finding("peer-lost", lost.component, text, start, end, State.DEGRADED, places([lost, *others]))

@@ -32,26 +32,13 @@ def nospace(evidence: Evidence) -> Iterator[Finding]:
     if not rows:
         return
     members = sorted({evidence.name(row.keys["member"]) for row in rows if row.keys.get("member")})
-    who = f" of {joined(members)}" if members else ""
-    text = f"etcd refuses writes: alarm NOSPACE{who}; reads and elections go on"
+    who = f" on {joined(members)}" if members else ""
+    text = f"etcd rejects writes: alarm NOSPACE{who}; reads and elections still work"
     if holes := _holes(evidence, [*evidence.of("state"), *rows]):
-        text += f"; {holes}, and goes only when each member is defragmented, one at a time, and the alarm disarmed"
+        text += f"; {holes}; defragment one member at a time, then disarm the alarm"
     start, _ = span(rows)
     end, ended = _disarmed(evidence, "NOSPACE")
     yield Finding("nospace", "etcd", text, start, end, State.DEGRADED, places([*rows, *ended]))
-
-
-def full_disk(evidence: Evidence) -> Iterator[Finding]:
-    """A disk without space under etcd: the member cannot write its log and ends. That is no alarm of etcd's."""
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.of("nospace"):
-        if row.actor == "etcd" and row.keys.get("device"):
-            of[row.component].append(row)
-    for machine, rows in sorted(of.items()):
-        text = f"the disk that etcd writes to on {machine} is full (no space left on device)"
-        yield Finding(
-            "nospace", machine, text, span(rows)[0], None, State.DEGRADED, places(rows), "full-disk"
-        )
 
 
 def corrupt(evidence: Evidence) -> Iterator[Finding]:
@@ -66,7 +53,7 @@ def corrupt(evidence: Evidence) -> Iterator[Finding]:
     alarmed = sorted({evidence.name(row.keys["member"]) for row in rows if row.keys.get("member")} - {"0"})
     text = "the members of etcd hold different data"
     if alarmed:
-        text += f": alarm CORRUPT of {joined(alarmed)}, and all requests are refused until it is replaced and disarmed"
+        text += f": alarm CORRUPT on {joined(alarmed)} blocks all requests until it is disarmed"
     end, ended = _disarmed(evidence, "CORRUPT")
     component = alarmed[0] if len(alarmed) == 1 else "etcd"
     yield Finding("corrupt", component, text, span(rows)[0], end, State.DEGRADED, places([*rows, *ended]))
@@ -88,19 +75,22 @@ def damaged(evidence: Evidence) -> Iterator[Finding]:
         cut = [row for row in evidence.of("state") if row.keys.get("cut") and _just_before(row, lost)]
         if lost:
             counted, last = lost[0].keys["counted"], lost[0].keys.get("last", 0)
-            text = (
-                f"the log of etcd on {machine} ends at entry {last}, and it had acknowledged entry {counted}"
-            )
+            text = f"the etcd log on {machine} ends at entry {last}, but it had acknowledged entry {counted}"
             text += (
-                ": it could not read the next record, and cut its log there"
+                ": it could not read the next record and truncated its log there"
                 if cut
-                else ": what it had written was lost, deleted or replaced while it stayed a member"
+                else ": its data was lost, deleted or replaced while it remained a member"
             )
         else:
-            text = f"the data of etcd on {machine} is damaged or incomplete ({rows[0].keys['damage']})"
-            text += ": it cannot start with it"
+            text = f"the etcd data on {machine} is corrupt or incomplete ({rows[0].keys['damage']})"
+            text += ", so the member cannot start"
         fault = "lost-log" if lost and not cut else ""
-        proof = places([*rows, *cut[-1:]])
+        exits = [
+            row
+            for row in evidence.about(machine)
+            if row.kind == "crash" and row.keys.get("service") == "etcd"
+        ]
+        proof = places([*rows[:3], *cut[-1:], *exits[-1:], *rows])
         yield Finding("corrupt", machine, text, span(rows)[0], None, State.DEGRADED, proof, fault)
 
 
@@ -141,10 +131,10 @@ def _holes(evidence: Evidence, rows: Sequence[Row]) -> str:
     whole = str(sizes[fullest]["db size"])
     used = str(sizes[fullest].get("in use", "")).partition(" (")[0]
     if used and size[fullest] > HOLES * size_of(used) > 0:
-        return f"in use on {fullest} are {used} of {whole}: the rest is fragmentation"
+        return f"{used} of {whole} is in use on {fullest}: the rest is fragmentation"
     if size[fullest] > HOLES * size[leanest] > 0:
         data = sizes[leanest]["db size"]
-        return f"{fullest} has {whole} for what takes {data} on {leanest}: the rest is fragmentation"
+        return f"{fullest} uses {whole} for data that takes {data} on {leanest}: the rest is fragmentation"
     return ""
 
 

@@ -15,8 +15,7 @@ from meshlab.incident.detect.interface import (
     span,
     spells,
 )
-from meshlab.incident.detect.words import first, short, times
-from meshlab.incident.parse.timestamps import span as span_of
+from meshlab.incident.detect.words import first, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration
@@ -57,14 +56,14 @@ def node_deleted(evidence: Evidence) -> Iterator[Finding]:
             text += f", {_seconds(gap(*registered)[0])} after it had registered"
         reasons = {row.keys.get("reason") for row in rows}
         if "DeletingNode" in reasons:
-            text += ", as the cloud did not know its instance"
+            text += ", because the cloud provider did not find its instance"
         _, last = span(rows)
         alive = [
             one for one in evidence.about(machine) if one.actor == "kubelet" and last and one.t_lo > last[0]
         ]
         if alive:
-            text += "; its kubelet goes on"
-            text += ", and finds no node" * any(
+            text += "; its kubelet is still running"
+            text += " and cannot find its Node" * any(
                 row.kind == "state" and row.severity == "error" and row.keys.get("node") for row in alive
             )
         proof = places([*rows, *(registered[:1] if registered else ()), *alive[:1]])
@@ -123,10 +122,10 @@ def cut_off(evidence: Evidence) -> Iterator[Finding]:
     for machine, rows in ((name, spell) for name in sorted(of) for spell in spells(of[name], AGAIN_S)):
         start, end = span(rows)
         lasted = gap(rows[0], rows[-1])[0]
-        whose = "the kubelet" if machine == "kubelet" else f"kubelet of {machine}"
+        whose = "the kubelet" if machine == "kubelet" else f"the kubelet on {machine}"
         stale = [row for row in rows if row.keys.get("stale")]
         if len(stale) > 1:
-            text = f"{whose} goes on using a connection to the API that is closed ({times(len(stale))})"
+            text = f"{whose} keeps using a closed connection to the API server ({times(len(stale))})"
             text += ": it cannot renew its lease until it is restarted"
             yield Finding(
                 "lease", machine, text, start, None, State.DEGRADED, places(stale), "stale-connection"
@@ -134,24 +133,6 @@ def cut_off(evidence: Evidence) -> Iterator[Finding]:
         elif lasted >= LOST_S:
             text = f"{whose} could not renew its lease for {duration(round(lasted))}"
             yield Finding("lease", machine, text, start, end, State.DEGRADED, places(rows))
-
-
-def runtime_hangs(evidence: Evidence) -> Iterator[Finding]:
-    """A kubelet whose container runtime does not answer: the machine runs, and Kubernetes takes the node for not ready.
-
-    "Down" it calls one whose state it could not learn for 30 s (pkg/kubelet/runtime.go).
-
-    It asks for the state of all containers every second, and gives up after three minutes (pkg/kubelet/pleg). A name
-    that is reserved is that of a container which it asked for before, and gave up waiting for (containerd#4604).
-    """
-    for machine, rows in _of_kubelet(evidence, "unhealthy", "runtime").items():
-        start, end = span(rows)
-        down = all("untime is down" in row.text for row in rows)
-        text = f"the container runtime of {machine} "
-        text += "is down, as its kubelet has it" if down else "does not answer its kubelet in time"
-        if length := next((row.keys["runtime"] for row in rows if span_of(str(row.keys.get("runtime")))), ""):
-            text += f": for {duration(round(span_of(str(length)) or 0.0))} when it was first said"
-        yield Finding("unhealthy", machine, text, start, end, State.DEGRADED, places(rows), "runtime-hangs")
 
 
 def runtime_untold(evidence: Evidence) -> Iterator[Finding]:
@@ -165,27 +146,9 @@ def runtime_untold(evidence: Evidence) -> Iterator[Finding]:
             of[machine_of(row)].append(row)
     for machine, rows in ((name, spell) for name in sorted(of) for spell in spells(of[name], AGAIN_S)):
         if (lasted := gap(rows[0], rows[-1])[0]) >= UNTOLD_S:
-            text = f"the kubelet of {machine} does not learn how its container runtime stands,"
-            text += f" {duration(round(lasted))} after it had begun to ask"
+            text = f"the container runtime status check on {machine} had not completed"
+            text += f" after {duration(round(lasted))}"
             start, end = span(rows)
             yield Finding(
                 "unhealthy", machine, text, start, end, State.DEGRADED, places(rows), "runtime-hangs"
             )
-
-
-def without_network(evidence: Evidence) -> Iterator[Finding]:
-    """A node whose network plugin is not ready: it gets no pods but those that use the machine's own network."""
-    for machine, rows in _of_kubelet(evidence, "pending", "network").items():
-        start, end = span(rows)
-        text = f"the pods of {machine} have no network: its plugin is not ready ({times(len(rows))})"
-        text += f": {short(rows[-1].text)}"
-        yield Finding("pending", machine, text, start, end, State.DEGRADED, places(rows), "network-plugin")
-
-
-def _of_kubelet(evidence: Evidence, kind: str, field: str) -> Mapping[str, list[Row]]:
-    """Gives what kubelets say of a part of their node, by the machine."""
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of(kind)):
-        if any(name.rstrip("_") == field and value for name, value in row.keys.items()):
-            of[machine_of(row)].append(row)
-    return dict(sorted(of.items()))

@@ -29,22 +29,22 @@ NOTICED_S = 120.0
 _WHY = {
     "rebalance": "to rebalance the group {group} over its zones",
     "refresh": "to refresh the instances of the group {group}",
-    "unhealthy": "because a health check of it failed",
-    "spot": "because AWS wants its capacity back",
-    "lifetime": "because it had reached the age that the group {group} allows",
-    "schedule": "because a schedule made the group {group} smaller",
-    "policy": "because a scaling policy made the group {group} smaller",
-    "request": "because somebody asked for it",
+    "unhealthy": "because it failed a health check",
+    "spot": "because AWS reclaimed its Spot capacity",
+    "lifetime": "because it reached the maximum instance lifetime of the group {group}",
+    "schedule": "because a schedule scaled in the group {group}",
+    "policy": "because a scaling policy scaled in the group {group}",
+    "request": "at a user's request",
 }
 """Why a group ends an instance, by what the reader found in its cause."""
 _HEALTHY = ("rebalance", "refresh", "lifetime", "schedule", "policy", "request")
 """Reasons for which a group ends instances that are well."""
 _BY = {
     "itself": ("instance", "was shut down from within"),
-    "group": ("terminated-by-asg", "is ended by its Auto Scaling group; why, the evidence does not say"),
-    "spot": ("terminated-by-aws", "was a spot instance, and AWS took it back"),
-    "aws": ("terminated-by-aws", "was ended by AWS itself"),
-    "request": ("instance", "was ended by a call of the API; whose, the evidence does not say"),
+    "group": ("terminated-by-asg", "was terminated by its Auto Scaling group for an unknown reason"),
+    "spot": ("terminated-by-aws", "was a Spot instance that AWS reclaimed"),
+    "aws": ("terminated-by-aws", "was terminated by AWS"),
+    "request": ("instance", "was terminated by an API call from an unknown caller"),
 }
 
 
@@ -97,7 +97,7 @@ def ended(evidence: Evidence) -> Iterator[Finding]:
         if end.gone.actor == "termination-handler":  # it speaks before the end
             continue
         back = _back(evidence, end)
-        word = "stopped" if end.gone.keys["became"] == "stopped" else "ended"
+        word = "stopped" if end.gone.keys["became"] == "stopped" else "terminated"
         until = moment(back) if back else None
         off = f"{name} is off: its instance was {word}"
         yield Finding("instance", name, off, moment(end.gone), until, State.DOWN, places([end.gone]))
@@ -120,7 +120,7 @@ def who(evidence: Evidence, end: End) -> tuple[str, str]:
     """Gives the kind of an end, and who did it and why."""
     activity, call = end.activity, end.call
     why = str(activity.keys.get("why", "")) if activity else ""
-    word = "stopped" if end.gone.keys["became"] == "stopped" else "ended"
+    word = "stopped" if end.gone.keys["became"] == "stopped" else "terminated"
     if call and not call.keys.get("service") and why in ("", "request"):
         return (
             "terminated-by-person",
@@ -131,14 +131,14 @@ def who(evidence: Evidence, end: End) -> tuple[str, str]:
         reason = _WHY.get(why, "").format(group=activity.keys["group"])
         text = f"{GROUPS} {word} {end.name}{at(activity)}" + (f" {reason}" if reason else "")
         if why in _HEALTHY and not failed:
-            text += ": it was healthy, this is not a hardware fault"
+            text += ": it was healthy, so this is not a hardware fault"
         checks = sorted({str(row.keys["check"]) for row in failed if row.keys.get("check")})
         return "terminated-by-asg", text + (
             f" ({', '.join(checks)})" if checks and why == "unhealthy" else ""
         )
     if call:
         kind = "terminated-by-asg" if call.keys["actor"] == GROUPS else "terminated-by-aws"
-        return kind, f"{call.keys['actor']} {word} {end.name}{at(call)}; why, the evidence does not say"
+        return kind, f"{call.keys['actor']} {word} {end.name}{at(call)} for an unknown reason"
     by = next((str(row.keys["by"]) for row in end.rows if row.keys.get("by")), "")
     if by in _BY:
         kind, text = _BY[by]
@@ -147,11 +147,11 @@ def who(evidence: Evidence, end: End) -> tuple[str, str]:
     if spot:
         return (
             "terminated-by-aws",
-            f"AWS took the spot instance of {end.name} back, and had said so{at(spot)}",
+            f"AWS reclaimed the Spot instance of {end.name} after a notice{at(spot)}",
         )
     if plan:
         return "terminated-by-aws", f"AWS {word} {end.name} as it had announced: {plan.keys['event']}"
-    return "instance", f"the instance of {end.name} was {word}; who did it, the evidence does not say"
+    return "instance", f"the instance of {end.name} was {word}; the evidence does not show by whom"
 
 
 def impaired(evidence: Evidence) -> Iterator[Finding]:
@@ -170,9 +170,9 @@ def impaired(evidence: Evidence) -> Iterator[Finding]:
         checks = sorted({str(row.keys["check"]) for row in rows if row.keys.get("check")})
         plans = sorted({str(row.keys["event"]) for row in rows if _is(row, _PLANS)})
         text = (
-            f"{name} fails the checks of AWS ({first(checks)})"
+            f"{name} fails its EC2 status checks ({first(checks)})"
             if checks
-            else f"{name} is to be taken out by AWS"
+            else f"{name} has a scheduled EC2 event"
         )
         text += f"; announced: {first(plans)}" if plans else ""
         start, _ = span([row for row in rows if row.kind == "unhealthy"] or rows)
@@ -190,7 +190,8 @@ def refused(evidence: Evidence) -> Iterator[Finding]:
     if rows and not any(rows[-1].dated and gap(rows[-1], row)[0] > 0 for row in got):
         why = sorted({str(row.keys["launch"]) for row in rows})
         groups = sorted({str(row.keys["group"]) for row in rows if row.keys.get("group")})
-        text = f"AWS starts no instance{f' for {first(groups)}' * bool(groups)} ({times(len(rows))}): {first(why)}"
+        text = f"AWS cannot launch an instance{f' for {first(groups)}' * bool(groups)}"
+        text += f" ({times(len(rows))}): {first(why)}"
         start, end = span(rows)
         name = groups[0] if len(groups) == 1 else "the cluster"
         yield Finding("pending", name, text, start, end, State.DEGRADED, places(rows), "no-instance")
@@ -234,13 +235,13 @@ def _successor(evidence: Evidence, end: End, taken: Collection[int]) -> Row | No
 def _in_its_place(evidence: Evidence, new: Row, member: bool) -> str:
     """Says what came instead of a member of etcd, and that it is none: nobody adds it by itself."""
     instance, name = str(new.keys.get("instance", "")), new.component
-    text = f"; in its place came {name if name == instance else f'{name} ({instance})'}"
+    text = f"; it was replaced by {name if name == instance else f'{name} ({instance})'}"
     told = [row for row in evidence.rows if row.actor == "etcd" and row.dated and gap(new, row)[0] > 0]
     keys = ("whom", "member", "name", "urls")
     named = (row.keys[key] for row in evidence.of("membership") for key in keys if row.keys.get(key))
     if not member or not told or any(evidence.name(one) == name for one in named):
         return text
-    return f"{text}, which is no member of etcd: no line adds it"
+    return f"{text}, which the logs do not show joining etcd"
 
 
 def _was_member(evidence: Evidence, end: End) -> bool:

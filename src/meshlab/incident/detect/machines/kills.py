@@ -11,7 +11,9 @@ from meshlab.incident.detect.chains.nodes import Node, chain, chain_of, componen
 from meshlab.incident.detect.interface import (
     Evidence,
     Finding,
+    bursts,
     distinct,
+    each_burst,
     gap,
     moment,
     places,
@@ -45,18 +47,18 @@ def by_kernel(evidence: Evidence) -> Iterator[Finding]:
     One kill is told in several files and by several programs: the kernel's line with the process id counts
     (mm/oom_kill.c). A machine whose uptime goes on has not booted in between, whatever its processes did.
     """
-    for (where, process), kills in sorted(_kills(evidence).items()):
+    for (where, process), kills in _series(evidence):
         first, last = kills[0][0], kills[-1][0]
         whom = f"{process} on {where}" if where else process
         text = f"{whom} was killed by the kernel {times(sum(map(_count, kills)))}: "
         limited = all(kill[0].keys.get("limit") == "cgroup" for kill in kills)
-        text += "out of memory" + (", as its container had reached its limit" if limited else "")
+        text += "out of memory" + (" at its container's limit" if limited else "")
         used = max(number(kill[0], "rss") for kill in kills)
         text += f" ({size(used)} in use)" if used else ""
         name = chain_of(evidence, process, where)
         births = _births(evidence, where, name, process)
         lived = _lives(kills, births)
-        text += f"; it had lived {lived}" if lived else ""
+        text += f"; it had run for {lived}" if lived else ""
         text += _cleaned(evidence, process, kills, births)
         text += _ran_on(evidence, where, first, last)
         start, end = span([first, last])
@@ -78,10 +80,10 @@ def without_memory(evidence: Evidence) -> Iterator[Finding]:
     for row in distinct(evidence.of("overload")):
         if _INVOKED in row.text:
             of[machine(evidence, row), str(row.keys.get("process", ""))].append(row)
-    for (where, process), rows in sorted(of.items()):
+    for (where, process), rows in each_burst(of):
         text = f"there was no memory left for {process or 'a program'}"
         text += f"{f' on {where}' * bool(where)} ({times(len(rows))})"
-        text += ": the kernel looked for whom to kill, and these lines do not say whom"
+        text += ": the OOM killer ran, but the logs do not name its victim"
         start, end = span(rows)
         yield Finding("oom-kill", where or process, text, start, end, State.DEGRADED, places(rows))
 
@@ -106,9 +108,9 @@ def by_others(evidence: Evidence) -> Iterator[Finding]:
         ):
             process = next((str(row.keys[key]) for key in ("process", "unit") if row.keys.get(key)), "")
             of[where, process.removesuffix(".service") or row.component].append(row)
-    for (where, process), rows in sorted(of.items()):
+    for (where, process), rows in each_burst(of):
         text = f"{process}{f' on {where}' * (where not in ('', process))} was killed with SIGKILL {times(len(rows))}"
-        text += "; no line says that the kernel did it"
+        text += "; the logs show no OOM kill"
         name = chain_of(evidence, process, where)
         about = component(evidence, Node(name, where)) if name else where or process
         yield Finding("killed", about, text, *span(rows), None, places(rows), "killed")
@@ -119,6 +121,14 @@ def _explains(one: Row, killed: Row) -> bool:
     if one.kind == "booted" and one.dated and killed.dated:
         return abs(one.time - killed.time) <= SOON_S
     return _near(one, killed)
+
+
+def _series(evidence: Evidence) -> Iterator[tuple[tuple[str, str], list[Kill]]]:
+    """Yield kills by machine, process and burst. A chain node takes hours to fill its memory, so its kills are one."""
+    for (where, process), kills in sorted(_kills(evidence).items()):
+        by_row, rows = {id(kill[0]): kill for kill in kills}, [kill[0] for kill in kills]
+        for run in [rows] if chain_of(evidence, process, where) else bursts(rows):
+            yield (where, process), [by_row[id(row)] for row in run]
 
 
 def _kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:
@@ -232,11 +242,11 @@ def _ran_on(evidence: Evidence, where: str, first: Row, last: Row) -> str:
         for one, after in pairwise(up)
     )
     if fell or any(row.kind == "booted" for row in told):
-        return f"; {where} itself booted anew"
+        return f"; {where} rebooted"
     if len(up) < 2:
         return ""
     least, most = gap(up[0], up[-1])
     ran = number(up[-1], "uptime") - number(up[0], "uptime")
     if least > SAME_S and most - least < APART_S and abs((least + most) / 2 - ran) <= APART_S:
-        return f"; {where} itself ran on: its uptime does"
+        return f"; {where} stayed up, according to its uptime"
     return ""

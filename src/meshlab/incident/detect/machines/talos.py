@@ -10,6 +10,7 @@ from meshlab.incident.detect.interface import (
     Finding,
     as_said,
     distinct,
+    each_burst,
     moment,
     places,
     span,
@@ -40,13 +41,14 @@ def killed(evidence: Evidence) -> Iterator[Finding]:
     for row in distinct(evidence.of("killed")):
         if row.keys.get("controller") == CONTROLLER or row.keys.get("resource") == "OOMAction":
             of[row.component].append(row)
-    for machine, rows in sorted(of.items()):
+    for machine, rows in each_burst(of):
         kills = [row for row in rows if row.keys.get("cgroup")] or rows
         victims = sorted({name for row in rows for name in _programs(row.keys.get("processes"))})
         whom = first(victims) or "a pod"
         where = f" on {machine}" if machine != "talos" else ""
-        text = f"Talos' out-of-memory controller ({CONTROLLER}) killed {whom}{where} {times(len(kills))} with SIGKILL"
-        text += ", not the kernel"
+        text = (
+            f"the Talos OOM controller ({CONTROLLER}) killed {whom}{where} {times(len(kills))} with SIGKILL"
+        )
         start, end = span(kills)
         free = _free(evidence, machine, kills)
         if free:
@@ -63,24 +65,26 @@ def restarted(evidence: Evidence) -> Iterator[Finding]:
     A runner that ended ``without error`` was not asked to end either (pkg/system/runner/restart). One start after an
     end is how a service is restarted, and how a machine boots.
     """
-    starts: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("started")):
-        if row.actor == "talos" and row.keys.get("pid"):
-            starts[row.component, str(row.keys["service"])].append(row)
-    for (machine, service), rows in sorted(starts.items()):
-        ends = [
-            row
-            for row in distinct(evidence.of("stopped", "crash"))
-            if row.component == machine and row.keys.get("service") == service and row.actor == "talos"
-        ]
+    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
+    for row in distinct(evidence.of("started", "stopped", "crash")):
+        if (
+            row.actor == "talos"
+            and row.keys.get("service")
+            and (row.kind != "started" or row.keys.get("pid"))
+        ):
+            of[row.component, str(row.keys["service"])].append(row)
+    for (machine, service), rows in each_burst(of):
+        starts = [row for row in rows if row.kind == "started"]
+        ends = [row for row in rows if row.kind != "started"]
         unasked = [row for row in ends if _UNASKED in row.text]
-        if len(unasked) < LOOPS - 1 and (len(rows) < LOOPS or len(ends) < LOOPS - 1):
+        if len(unasked) < LOOPS - 1 and (len(starts) < LOOPS or len(ends) < LOOPS - 1):
             continue
-        start, end = span([*rows, *ends])
-        text = f"{service} of {machine} does not stay up: it was started {times(len(rows))}"
+        start, end = span(rows)
+        text = f"{service} on {machine} keeps restarting: it started {times(len(starts))}"
         text += f" within {duration(round(end[0] - start[0]))}" if end and end[0] > start[0] else ""
-        text += f", and ended {times(len(ends))}"
-        yield Finding("crash", machine, text, start, end, State.DEGRADED, places([*ends[:1], *rows]))
+        text += f" and exited {times(len(ends))}"
+        proof = places([(unasked or ends)[-1], *starts])
+        yield Finding("crash", machine, text, start, end, State.DEGRADED, proof, count=len(starts))
 
 
 def unwell(evidence: Evidence) -> Iterator[Finding]:
@@ -96,7 +100,7 @@ def unwell(evidence: Evidence) -> Iterator[Finding]:
     for (machine, service), row in sorted(last.items()):
         if row.kind == "unhealthy" and not row.keys.get("learner"):
             why = short(str(row.keys.get("last") or row.text).partition("failed: ")[2], 160)
-            text = f"{service} of {machine} runs and fails its check{f': {why}' if why else ''}"
+            text = f"{service} on {machine} is running but fails its health check{f': {why}' if why else ''}"
             fault = "etcd-mute" if service == "etcd" else ""
             component = "etcd" if service == "etcd" else machine
             yield Finding(

@@ -6,7 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterator
 
-from meshlab.incident.detect.interface import Evidence, Finding, distinct, places, span
+from meshlab.incident.detect.interface import Evidence, Finding, bursts, distinct, places, span
 from meshlab.incident.detect.vault.pods import called, peer, said
 from meshlab.incident.detect.words import first, times
 from meshlab.incident.parse.parsers.interface import objects
@@ -36,16 +36,19 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
     for server, peers in sorted(lost.items()):
         if len(peers) == 1:
             ((other, rows),) = peers.items()
+            rows = bursts(rows)[-1]
             if len(rows) >= MANY or rows[0].took >= AWAY_S:
-                text = f"{called(evidence, server)} does not reach {called(evidence, other)} ({times(len(rows))})"
-                text += ", and no line says that it does again"
+                text = (
+                    f"{called(evidence, server)} cannot reach {called(evidence, other)} ({times(len(rows))})"
+                )
+                text += ", and the logs show no recovery"
                 start, _ = span(rows)
                 yield Finding(
                     "peer-lost", other, text, start, None, State.DEGRADED, places(rows), "vault-peer"
                 )
         elif len(peers) >= MANY:
-            rows = [row for some in peers.values() for row in some]
-            text = f"{called(evidence, server)} gets no answer from {first(sorted(peers))} in time ({times(len(rows))})"
+            rows = bursts(row for some in peers.values() for row in some)[-1]
+            text = f"requests from {called(evidence, server)} to {first(sorted(peers))} time out ({times(len(rows))})"
             start, end = span(rows)
             state, proof = State.DEGRADED, places(rows)
             yield Finding("timeout", server, text, start, end, state, proof, "peers-unreached")
@@ -75,8 +78,8 @@ def ended(evidence: Evidence) -> Iterator[Finding]:
     if not gone:
         return
     rows = [row for some in gone.values() for row in some]
-    text = f"nobody listens where {first([called(evidence, name) for name in gone])} should"
-    text += f" (connection refused, {times(len(rows))}), and no line says that this ends"
+    text = f"nothing listens on the Raft port of {first([called(evidence, name) for name in gone])}"
+    text += f" (connection refused, {times(len(rows))}), and the logs show no recovery"
     start, _ = span(rows)
     component, fault = (next(iter(gone)), "vault-ended") if len(gone) == 1 else ("vault", "vaults-ended")
     yield Finding("peer-lost", component, text, start, None, State.DEGRADED, places(rows), fault)
@@ -106,9 +109,7 @@ def misaddressed(evidence: Evidence) -> Iterator[Finding]:
                     listed[server].append(row)
                 well = well or (bool(address) and not _LOOPBACK.match(address) and address[:1] != "[")
     for server, rows in sorted(listed.items()) if well else ():
-        text = (
-            f"{server} is listed at 127.0.0.1: the other servers of Vault find themselves there, and not it"
-        )
+        text = f"{server} advertises a loopback address, so its Vault peers connect to themselves instead"
         start, _ = span(rows)
         yield Finding("peer-lost", server, text, start, None, State.DEGRADED, places(rows), "vault-loopback")
 
@@ -123,7 +124,7 @@ def in_vain(evidence: Evidence) -> Iterator[Finding]:
             of.clear()
     rows = [row for some in of.values() for row in distinct(some)]
     if len(rows) > MANY:
-        text = f"{first([called(evidence, name) for name in sorted(of)])} called elections that nobody won"
-        text += f" ({times(len(rows))}): Vault has no leader that a log knows"
+        text = f"{first([called(evidence, name) for name in sorted(of)])} started elections without a winner"
+        text += f" ({times(len(rows))}): the logs show no Vault leader"
         start, _ = span(rows)
         yield Finding("no-leader", "vault", text, start, None, State.NO_LEADER, places(rows))

@@ -18,7 +18,12 @@ def called(evidence: Evidence, component: str) -> str:
 
 def pod(evidence: Evidence, machine: str) -> str:
     """Gives the pod of Vault that stands on a machine; nothing where the evidence does not say it."""
-    return next((name for name in evidence.names.machines.get(machine, ()) if _POD.fullmatch(name)), "")
+    return next((name for name in evidence.machines.get(machine, ()) if _POD.fullmatch(name)), "")
+
+
+def is_pod(name: str) -> bool:
+    """Return whether a name is that of a Vault or OpenBao pod."""
+    return _POD.fullmatch(name) is not None
 
 
 def said(evidence: Evidence, *kinds: str) -> list[Row]:

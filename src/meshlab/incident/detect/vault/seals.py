@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.detect.interface import (
@@ -16,53 +15,12 @@ from meshlab.incident.detect.interface import (
     span,
 )
 from meshlab.incident.detect.vault.pods import called
-from meshlab.incident.detect.words import first, short, times
+from meshlab.incident.detect.words import first
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
 _JOINS = re.compile(r"\bjoin\b")
 """What a server says of its way into the cluster, whether it gets there or not."""
-
-
-def keeper_away(evidence: Evidence) -> Iterator[Finding]:
-    """Servers that unseal themselves with a key of another service (a KMS, another Vault), and do not get it.
-
-    They do not open when they start; one that is open goes on, as it needs the service only for new keys. Shares of the
-    key are of no use to them: what people hold are recovery keys.
-    """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(
-        evidence.of("crash", "sealed", "unhealthy", "timeout", "dns", "refused", "certificate")
-    ):
-        if row.actor == "vault" and row.keys.get("keeper"):
-            of[row.component].append(row)
-    if not of:
-        return
-    rows = [row for some in of.values() for row in some]
-    names = [called(evidence, name) for name in sorted(of)]
-    text = f"{first(names)} {'does' if len(of) == 1 else 'do'} not get the key that unseals"
-    text += f" {'it' if len(of) == 1 else 'them'}: the service that keeps it refuses, or is not reached"
-    text += f" ({times(len(rows))}): {short(str(rows[-1].keys.get('error') or rows[-1].text))}"
-    start, _ = span(rows)
-    component = next(iter(of)) if len(of) == 1 else "vault"
-    yield Finding("sealed", component, text, start, None, State.SEALED, places(rows), "keeper-away")
-
-
-def foreign(evidence: Evidence) -> Iterator[Finding]:
-    """Servers whose data the keys do not fit: they are those of another initialization, or a share was a wrong one.
-
-    So ends who initializes a second server where it should have joined the first, or gives Vault the storage of another
-    one (hashicorp/vault#3140, #16542).
-    """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("sealed")):
-        if row.keys.get("foreign") or row.keys.get("foreign_"):
-            of[row.component].append(row)
-    for name, rows in sorted(of.items()):
-        text = f"the keys that {called(evidence, name)} was given do not fit the data that it holds"
-        text += f" ({times(len(rows))}): {short(rows[-1].text)}"
-        start, _ = span(rows)
-        yield Finding("sealed", name, text, start, None, State.SEALED, places(rows), "other-keys")
 
 
 def empty(evidence: Evidence) -> Iterator[Finding]:
@@ -80,7 +38,9 @@ def empty(evidence: Evidence) -> Iterator[Finding]:
         return
     names = sorted({row.component for row in rows})
     text = first([called(evidence, name) for name in names])
-    text += f" {'holds' if len(names) == 1 else 'hold'} no data of Vault: never initialized, or lost"
+    text += (
+        f" {'holds' if len(names) == 1 else 'hold'} no Vault data: it was never initialized or has been lost"
+    )
     start, _ = span(rows)
     component = names[0] if len(names) == 1 else "vault"
     yield Finding("sealed", component, text, start, None, State.SEALED, places(rows), "uninitialized")
@@ -104,5 +64,5 @@ def sealed(evidence: Evidence) -> Iterator[Finding]:
             last[row.component] = row
     rows = {name: row for name, row in sorted(last.items()) if row.kind == "sealed"}
     for name, row in rows.items():
-        text = f"{called(evidence, name)} is sealed, and is not seen to be opened again"
+        text = f"{called(evidence, name)} is sealed, and the logs show no later unseal"
         yield Finding("sealed", name, text, moment(row), None, State.SEALED, places([row]))

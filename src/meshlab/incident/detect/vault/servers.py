@@ -38,19 +38,19 @@ def removed(evidence: Evidence) -> Iterator[Finding]:
         dead = [row for row in rows if row.keys.get("dead")]
         gone = (dead or rows)[0]
         machine = _who(evidence, peer(evidence, gone), gone)
-        text = f"{called(evidence, machine)} was removed from Vault's servers"
+        text = f"{called(evidence, machine)} was removed from the Vault cluster"
         if dead:
             joining, more = _joining(evidence, machine, added, gone)
             text += f" by autopilot{joining}"
         else:
             more = _asked(evidence, gone)
-            text += " at somebody's request (raft remove-peer)" if more else "; by whom is not known"
+            text += " on request (raft remove-peer)" if more else "; the logs do not show by whom"
         out = [
             row
             for row in said(evidence, "membership")
             if row.component == machine and row.keys.get("outside") and not back
         ]
-        text += "; it knows that it is no member, and does not come back by itself" * bool(out)
+        text += "; it reports that it is not a member and will not rejoin by itself" * bool(out)
         text += "; it was added again" * bool(back)
         start = moment(added if dead and added and gone.time - added.time < JOINS_S else gone)
         end = moment(back) if back else None
@@ -90,7 +90,9 @@ def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> 
         sent = max(int(row.keys.get("bytes") or row.keys.get("read_bytes") or 0) for row in copied)
         text += f", while it received a snapshot{f' of {size(sent)}' * bool(sent)}"
         if took > waited:
-            text += f": that took {duration(round(took))}, longer than autopilot lets a server be silent"
+            text += (
+                f": the transfer took {duration(round(took))}, longer than autopilot's last-contact threshold"
+            )
     return text, [added, *copied[-1:]]
 
 
@@ -139,7 +141,7 @@ def one_way(evidence: Evidence) -> Iterator[Finding]:
         dialled = next((str(row.keys["dialled"]) for row in rows if row.keys.get("dialled")), server)
         sealed = [row for row in said(evidence, "sealed") if row.component == server]
         from_ = called(evidence, _leader(evidence, leader, server))
-        text = f"{from_} does not reach {called(evidence, server)}"
+        text = f"{from_} cannot reach {called(evidence, server)}"
         text += f" (dial tcp {dialled}: i/o timeout, {times(len(rows))})"
         text += f", while {server} reaches it: the way back works"
         if sealed and not any(row.component == server for row in said(evidence, "unsealed")):

@@ -51,8 +51,8 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
         yield from found
     last = _first(one for one in said(evidence, *_LOST[:2]) if one.time > since)
     if last is not None:
-        why = ": it reached too few of the others" if last.kind == "no-quorum" else ""
-        text = f"{called(evidence, last.component)} leads Vault no more{why}, and no log shows who does"
+        why = " after losing quorum" if last.kind == "no-quorum" else ""
+        text = f"{called(evidence, last.component)} stepped down as Vault leader{why}, and the logs show no successor"
         yield Finding("no-leader", "vault", text, moment(last), None, None, places([last]))
 
 
@@ -78,15 +78,15 @@ def _missing(evidence: Evidence, row: Row) -> str:
 
 def _changed(evidence: Evidence, before: str, lost: Row | None, row: Row) -> Finding:
     """Gives one change of the active server: by the line that says its loss, where there is one."""
-    text = f"{called(evidence, row.component)} leads Vault"
-    text += " again" if before == row.component else f" in place of {called(evidence, before)}"
+    text = f"{called(evidence, row.component)} became Vault leader"
+    text += " again" if before == row.component else f", replacing {called(evidence, before)}"
     if lost is None:
         return Finding("election", "vault", text, moment(row), moment(row), None, places([row]))
-    text += f"; Vault answered nobody for {between(*gap(lost, row))}"
-    text += " after it was missed" if lost.kind == "leader-lost" else ""
+    text += f"; Vault was unavailable for {between(*gap(lost, row))}"
+    text += " after the heartbeat timeout" if lost.kind == "leader-lost" else ""
     state = State.NO_LEADER
     if lost.kind == "no-quorum":
-        text += f": {called(evidence, before)} reached too few of the others and stepped down"
+        text += f": {called(evidence, before)} lost quorum and stepped down"
         state = State.NO_QUORUM
     return Finding("election", "vault", text, moment(lost), moment(row), state, places([lost, row]))
 
@@ -109,7 +109,7 @@ def disruptive_rejoin(evidence: Evidence) -> Iterator[Finding]:
             told[pair] = deposed.time
     for findings in found.values():
         if len(findings) > MOST_TOLD:
-            text = f"{findings[0].text}; the same was seen {len(findings)} times"
+            text = f"{findings[0].text}; this happened {len(findings)} times"
             yield replace(findings[0], text=text, end=findings[-1].end or findings[-1].start)
         else:
             yield from findings
@@ -130,13 +130,13 @@ def _rejoined(evidence: Evidence, deposed: Row, leader: str, follower: str) -> F
     asks = [one for one in its if one.kind in ("campaign", "leader-lost")]
     if back is None and not away and not any(deposed.time - one.time > IN_VAIN_S for one in asks):
         return None
-    text = f"{called(evidence, follower)}, a follower, {'was restarted' if back else 'was away'}"
+    text = f"{called(evidence, follower)}, a follower, {'was restarted' if back else 'was unreachable'}"
     asked = _first(one for one in asks if back is None or one.time > back.time)
     if back and asked:
         silent = duration(round(asked.time - back.time, 1))
-        text += f", heard nothing from the leader for {silent} after its return,"
-    text += f" and called an election: {called(evidence, leader)} found that its peer has a newer term"
-    text += " and stepped down, though nothing was wrong with it"
+        text += f", received no heartbeat for {silent} afterwards,"
+    text += f" and started an election: {called(evidence, leader)} found that its peer has a newer term"
+    text += " and stepped down, although it was healthy"
     served = _first(
         one for one in evidence.near(deposed.time, 0.0, SAME_S, "healthy") if one.keys.get("active")
     )

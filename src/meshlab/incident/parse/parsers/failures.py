@@ -75,8 +75,10 @@ FAILURES = Words(
         ),
         (r"(?P<files>too many open files)", "overload", "error"),
         (r"(?P<database>database space) exceeded", "nospace", "critical"),
+        # The kernel also reports exhausted inotify watches and cgroups as ENOSPC.
+        (r"(?:inotify|fsnotify|/sys/fs/cgroup).{0,500}no space left on device", "limit", "error"),
         (r"no space left on device|[Dd]isk quota exceeded", "nospace", "critical"),
-        (r"read-only file system|input/output error", "hardware", "critical"),
+        (r"read-only file system|input/output error", "io-error", "error"),
         (
             r"Too large resource version: (?P<wanted>\d+), current: (?P<newest>\d+)",
             "client-fault",

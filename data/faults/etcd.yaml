@@ -1,0 +1,391 @@
+# Faults of etcd. The format is described in docs/faults.md.
+
+slow-disk:
+  title: the disk of {component} is slow
+  role: cause
+  severity: major
+  leads-to: [election, no-leader, lease, unhealthy, peer-lost, timeout, hardware, stalled, slow]
+  explained-by: [hardware]
+  signatures:
+    - program: [kernel]
+      event: [slow-disk]
+      level: error
+      matches: 'May  2 03:04:05 node-1 kernel: nvme nvme1: I/O 12 QID 3 timeout, aborting'
+      ignores: 'May  2 03:04:05 node-1 kernel: nvme nvme1: 4/0/0 default/read/poll queues'
+  check: talosctl -n {address} read /proc/pressure/io
+  advice:
+    do: reduce the I/O load on {component}, or give etcd a dedicated disk with a 99th percentile fsync latency below 10 ms
+    why: a leader that waits for its disk sends heartbeats late and loses leadership
+    never: 'do not just raise the election timeout: API writes would still wait for the disk'
+  scenario: 'stall-disk: master-1, for: 1m'
+  names-scenario: true
+  injection:
+    effect: stall-disk master-1
+
+late-heartbeats:
+  title: the etcd leader on {component} sends heartbeats late (slow disk or busy CPU)
+  kind: slow-disk
+  role: intermediate
+  severity: minor
+  leads-to: [election, no-leader, lease, unhealthy, peer-lost, timeout]
+  check: talosctl -n {address} read /proc/pressure/io
+  advice:
+    do: check disk and CPU pressure on {component}, and move workloads that compete with etcd
+    why: a leader writes to disk before it sends heartbeats, and late heartbeats trigger elections
+    never: 'do not just raise the election timeout: API writes would still wait'
+  injection:
+    effect: throttle etcd master-1
+    symptoms: inject-log late-heartbeats master-1
+    log:
+      by: etcd
+      source: "etcd-io/etcd 3.6.4, server/etcdserver/raft.go [S]"
+      lines: |
+        {"level":"warn","ts":"$iso","caller":"etcdserver/raft.go:369","msg":"leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk","to":"3b9c6f21d07e5a84","heartbeat-interval":"100ms","expected-duration":"200ms","exceeded-duration":"488.2ms"}
+
+slow-answers:
+  title: etcd requests are slow on {component}
+  kind: slow
+  role: symptom
+  severity: minor
+  leads-to: [election, no-leader, lease, unhealthy, timeout]
+  check: talosctl -n {address} read /proc/pressure/io
+  advice:
+    do: check disk and CPU pressure, and look for clients that send large list requests
+    why: each write waits for a majority of disks, and a large list delays other requests
+    never: do not just raise client timeouts
+  injection:
+    effect: throttle etcd master-1
+    symptoms: inject-log slow-answers master-1
+    limitation: not reported once a member has logged a slow disk or late heartbeats, as on a busy host
+    log:
+      by: etcd
+      source: "etcd-io/etcd 3.6.4, server/etcdserver/txn/util.go [S]"
+      times: 3
+      lines: |
+        {"level":"warn","ts":"$iso","caller":"txn/util.go:93","msg":"apply request took too long","took":"2.41s","expected-duration":"100ms","prefix":"read-only range ","request":"key:\"/registry/pods/\" range_end:\"/registry/pods0\" ","response":"range_response_count:9120 size:81203311"}
+
+nospace:
+  title: '{component} exceeded its database quota and rejects writes'
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [lease, unhealthy, audit-blocked, crash]
+  check: talosctl etcd alarm list
+  advice:
+    do: compact, defragment the members one at a time (the leader last), disarm the alarm, then raise the quota
+    why: compaction alone frees no disk space, and the alarm stays until it is disarmed
+    never: 'do not defragment all members at once: a member blocks while it is defragmented'
+  scenario: 'fill: etcd'
+  names-scenario: true
+  injection:
+    effect: fill etcd
+
+corrupt:
+  title: etcd data is corrupt on {component}
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [election, no-leader, lease, unhealthy, crash, peer-lost, diskless]
+  check: talosctl -n {address} logs etcd
+  advice:
+    do: check that the other members are healthy and have quorum, and take a snapshot from one of them
+    why: a member can get an intact copy from the others
+    never: do not restore a snapshot while the others have quorum
+    destructive: remove {component} from etcd, wipe its EPHEMERAL partition and let it rejoin
+  scenario: 'fail: etcd, machine: master-2'
+  injection:
+    effect: member spoil master-2
+
+lost-log:
+  title: '{component} lost its etcd log and restarted with its old member id'
+  kind: corrupt
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [election, no-leader, lease, unhealthy, crash, peer-lost, diskless]
+  check: talosctl -n {address} logs etcd
+  advice:
+    do: check that the other members have quorum, and that the data directory of {component} is mounted
+    why: the others rely on entries that it acknowledged and no longer has
+    never: do not restart it with its old identity, or restore a snapshot while the others have quorum
+    destructive: remove {component} from etcd, wipe its EPHEMERAL partition and let it join as a new member
+  scenario: 'fail: etcd, machine: master-2'
+  injection:
+    effect: member forget master-2
+
+misjoined:
+  title: the initial cluster configured on {component} does not match etcd's membership
+  kind: membership
+  role: cause
+  severity: major
+  state: down
+  persistent: true
+  leads-to: [election, no-leader, lease, unhealthy, crash, peer-lost, membership, diskless]
+  signatures:
+    - error: 'member \S+ has already been bootstrapped|member count is unequal|unmatched member while checking PeerURLs|could(?:n''t| not) find local name|does not include the local member'
+      matches: 'discovery failed: member 8e9e05c52164694d has already been bootstrapped'
+      ignores: etcd data directory is not empty
+  confirmation:
+    - error: 'service\[etcd\].*(?:going to restart|failed)'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Waiting): Error running Containerd(etcd), going to restart forever'
+  check: talosctl etcd members
+  advice:
+    do: compare its initial cluster setting with the member list
+    why: etcd bootstraps a member only once, and only if both lists agree
+    never: 'do not start it with --force-new-cluster: that creates a second cluster'
+    destructive: remove its old member entry, wipe its data and let it rejoin
+  injection:
+    effect: member misjoin master-2
+
+removed-alive:
+  title: '{component} was removed from etcd while it was running'
+  kind: membership
+  role: cause
+  severity: major
+  persistent: true
+  leads-to: [crash, peer-lost, membership, election, no-leader, lease, unhealthy]
+  check: talosctl etcd members
+  advice:
+    do: confirm that {component} is missing from the member list and that the others are healthy
+    why: its data belongs to a removed member, so etcd exits at every start
+    never: 'do not bootstrap it or restore a snapshot: the other members have the data'
+    destructive: wipe EPHEMERAL on {component} only, with talosctl reset --system-labels-to-wipe=EPHEMERAL, so that it rejoins
+    destructive-commands: talosctl -n {address} reset --system-labels-to-wipe=EPHEMERAL --graceful=false --reboot
+  scenario: 'remove: etcd, machine: master-2'
+  names-scenario: true
+  injection:
+    effect: member remove master-2
+
+zombie-voters:
+  title: removed etcd members count as voters again since {component} was upgraded
+  kind: membership
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [peer-lost, membership, election, no-leader, lease, unhealthy]
+  check: talosctl -n {address} etcd members
+  advice:
+    do: roll {component} back to its previous etcd version, upgrade all members to 3.5.26 first, then remove the stale members
+    why: etcd 3.6 reads membership from the v3 store, where older versions left removed members
+    never: 'do not upgrade a second member: the stale voters count towards quorum'
+  scenario: 'add-voter: etcd'
+  injection:
+    effect: member ghost master-1
+
+members-differ:
+  title: the member list of {component} differs from the running members
+  kind: membership
+  role: intermediate
+  severity: major
+  persistent: true
+  leads-to: [peer-lost, election, no-leader, lease, unhealthy]
+  explained-by: [zombie-voters]
+  check: talosctl etcd members
+  advice:
+    do: remove members that no longer exist, one at a time, before adding any
+    why: every dead voter counts towards quorum
+  scenario: 'add-voter: etcd'
+  names-scenario: true
+  injection:
+    effect: member ghost master-1
+
+too-few-started:
+  title: '{component} rejects membership changes because too few members are running'
+  kind: membership
+  role: intermediate
+  severity: major
+  state: none
+  leads-to: [membership, crash, unhealthy]
+  signatures:
+    - error: re-configuration failed due to not enough started members
+      component: etcd
+      matches: 'failed to remove member 17: etcdserver: re-configuration failed due to not enough started members'
+      ignores: 'etcdserver: member not found'
+  check: talosctl etcd members
+  advice:
+    do: start or remove the listed members that are not running; upgrade a single-member cluster in place
+    why: etcd rejects a change that would lose quorum
+    never: do not wipe a node that holds the only copy
+  injection:
+    symptoms: inject-log too-few-started master-1
+    log:
+      by: kernel
+      source: "etcd-io/etcd 3.6.4, api/v3rpc/rpctypes/error.go; siderolabs/talos 1.12.0, v1alpha1_server.go, v1alpha1_controller.go, internal/pkg/etcd/etcd.go; go-retry 0.3.3 [S]"
+      lines: |
+        [talos] upgrade failed: error running phase 4 in upgrade sequence: task 1/1: failed, failed to leave cluster: 1 error(s) occurred:
+            failed to remove member 5218892699632570834: etcdserver: re-configuration failed due to not enough started members
+
+second-cluster:
+  title: '{component} is split into two clusters with different ids'
+  kind: membership
+  role: cause
+  severity: critical
+  persistent: true
+  leads-to: [peer-lost, membership, election, no-leader, lease, unhealthy]
+  check: talosctl etcd members
+  advice:
+    do: compare the member lists of all control plane nodes to find the cluster that has the data
+    why: a second bootstrap or a restore creates a new cluster id
+    never: do not bootstrap again
+    destructive: wipe EPHEMERAL on the nodes of the other cluster and let them rejoin
+  injection:
+    effect: member bootstrap master-2
+
+learner-stuck:
+  title: '{component} is stuck as an etcd learner'
+  role: cause
+  severity: major
+  persistent: true
+  leads-to: [membership, unhealthy]
+  check: talosctl etcd members
+  advice:
+    do: promote {component}, or remove it and let it join again, before anybody else joins
+    why: etcd allows one learner at a time, and a learner has no vote
+    never: do not bootstrap {component}
+  scenario: 'remove: etcd, machine: master-2'
+  injection:
+    effect: member learner master-2
+
+diskless:
+  title: '{component} restarted with an empty disk'
+  role: intermediate
+  severity: major
+  persistent: true
+  leads-to: [peer-lost, membership, sealed, election, no-leader, lease, unhealthy]
+  check: talosctl -n {address} etcd status
+  advice:
+    do: remove the old member {component} from etcd and Vault first, then let it rejoin
+    why: it has no data, and its old member still counts towards quorum
+    never: do not bootstrap it
+  scenario: 'lose-disk: master-2'
+  injection:
+    effect: member wipe master-2
+
+members-ended:
+  title: '{component} exited on all its nodes'
+  kind: crash
+  role: intermediate
+  severity: critical
+  persistent: true
+  leads-to: [crash, peer-lost, election, no-leader, lease, unhealthy]
+  explained-by: [oom-kill, killed-by-oom-controller, crash, killed, open-files, limit, evicted, vault-ended, corrupt, lost-log, removed-alive, full-disk, damaged-chain, missed-fork, missed-upgrade, certificate, not-yet-valid, certificate-name, certificate-authority, certificate-shown]
+  check: talosctl -n {address} logs etcd
+  advice:
+    do: read the last log lines of one member, and revert the latest change made to all of them
+    why: members that exit together share a setting, certificate or release
+    never: 'do not restore a snapshot or wipe a member: the data is still there'
+  scenario: 'fail: etcd'
+  injection:
+    effect: kill etcd
+
+etcd-mute:
+  title: requests to {component} fail or time out
+  kind: no-leader
+  role: symptom
+  severity: critical
+  during-boot: true
+  leads-to: [election, no-leader, lease, unhealthy, timeout]
+  signatures:
+    - not-program: [etcd]
+      error: 'etcdserver: (?:request timed out|unhealthy cluster|no leader)'
+      component: etcd
+      min-count: 2
+      matches: 'E0502 03:04:05.000000 7 status.go:71] apiserver received an error: etcdserver: request timed out'
+      ignores: 'E0502 03:04:05.000000 7 status.go:71] apiserver received an error: etcdserver: leader changed'
+    - program: [etcd]
+      event: [timeout, no-leader]
+      error: 'etcdserver: (?:request timed out|unhealthy cluster|no leader)'
+      component: etcd
+      min-count: 2
+      matches: '{"level":"warn","ts":"2026-05-02T03:04:05.120Z","caller":"etcdserver/server.go:1","msg":"failed to revoke lease","error":"etcdserver: request timed out"}'
+  check: talosctl etcd status
+  advice:
+    do: check how many members respond, how fast, and whether they agree on the leader
+    why: writes need a leader and a responsive majority
+    never: do not remove members while too few respond
+  injection:
+    symptoms: inject-log etcd-mute master-1
+    log:
+      by: kube-apiserver
+      source: "kubernetes/apiserver 0.34.1, pkg/endpoints/handlers/responsewriters/status.go; apimachinery, pkg/util/runtime/runtime.go [S]"
+      times: 3
+      lines: |
+        E$klog status.go:71] "Unhandled Error" err="apiserver received an error that is not an metav1.Status: rpctypes.EtcdError{code:0xe, desc:\"etcdserver: request timed out\"}: etcdserver: request timed out" logger="UnhandledError"
+
+revision-back:
+  title: '{component} serves older resource versions than its clients have seen'
+  kind: client-fault
+  role: intermediate
+  severity: major
+  leads-to: [unhealthy, timeout]
+  signatures:
+    - error: 'Too large resource version: \d+, current: \d+'
+      component: kubernetes-api
+      matches: 'E0502 03:04:05.000000 7 reflector.go:205] failed to list *v1.Pod: Timeout: Too large resource version: 9102, current: 71'
+      ignores: 'too old resource version: 71 (9102)'
+  check: kubectl get --raw '/readyz?verbose'
+  advice:
+    do: if etcd was restored, restart the API servers, then controllers and kubelets; otherwise find the lagging API server
+    why: clients wait for a version that arrives much later or never
+    never: do not restore again without etcdutl's --bump-revision
+  injection:
+    symptoms: inject-log revision-back master-1
+    log:
+      by: kubelet
+      source: "kubernetes/apiserver 0.34.1, pkg/storage/errors.go; client-go, tools/cache/reflector.go [S]"
+      times: 3
+      lines: |
+        E$klog reflector.go:205] "Failed to watch" err="failed to list *v1.Pod: Timeout: Too large resource version: 910244, current: 7120" logger="UnhandledError" reflector="pkg/kubelet/config/apiserver.go:66" type="*v1.Pod"
+
+peer-lost:
+  title: '{component} is unreachable from its etcd peers'
+  role: symptom
+  severity: major
+  persistent: true
+  during-boot: true
+  leads-to: [election, no-leader, lease, unhealthy]
+  check: talosctl -n {address} services
+  advice:
+    do: check whether {component} is powered off, its etcd has exited, or the network path is broken
+    why: its peers only report that they cannot reach it
+    never: do not restart another member in the meantime
+  scenario: 'fail: etcd, machine: master-2'
+  injection:
+    effect: kill etcd --machine master-2
+
+etcd-request-too-large:
+  title: '{component} rejects an oversized request'
+  kind: limit
+  role: cause
+  severity: minor
+  leads-to: [pending]
+  source: etcd, api/v3rpc/rpctypes/error.go
+  signatures:
+    - error: 'etcdserver: request is too large'
+      component: etcd
+      matches: 'failed to update ConfigMap: etcdserver: request is too large'
+      ignores: 'etcdserver: too many requests'
+  check: kubectl get --raw /readyz/etcd
+  advice:
+    do: find the object named in the error, and shrink or split it
+    why: etcd limits a request to 1.5 MiB by default
+    never: 'do not raise max-request-bytes far: large values slow every write'
+
+etcd-version:
+  title: the etcd version on {component} is incompatible with its cluster or data
+  kind: crash
+  role: cause
+  severity: critical
+  state: down
+  persistent: true
+  leads-to: [crash, peer-lost, unhealthy, no-leader, election, lease, refused]
+  source: etcd, server/etcdserver/api/membership
+  signatures:
+    - error: cluster cannot be downgraded|invalid downgrade; server version|incompatible with current running cluster
+      matches: invalid downgrade; server version is lower than determined cluster version
+      ignores: updated cluster version from 3.5 to 3.6
+  check: talosctl etcd status
+  advice:
+    do: run the previous etcd version on {component}, and change one minor version at a time
+    why: etcd refuses to start on data from a newer minor version
+    never: do not delete its data directory

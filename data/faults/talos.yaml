@@ -1,0 +1,258 @@
+# Faults of Talos. The format is described in docs/faults.md.
+
+killed-by-oom-controller:
+  title: the Talos OOM controller killed pods on {component}
+  role: cause
+  severity: major
+  leads-to: [lease, unhealthy, crash]
+  check: talosctl -n {address} get oomactions
+  advice:
+    do: raise or disable the trigger expression of OOMConfig, or upgrade Talos; look at disk I/O on {component}
+    why: the controller acts on memory pressure, which heavy I/O raises even when memory is free
+  scenario: 'restart: vault, machine: master-2'
+  injection:
+    effect: restart vault --machine master-2
+    symptoms: inject-log killed-by-oom-controller master-2
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.12.0, internal/app/machined/pkg/controllers/runtime/oom.go [S]"
+      lines: |
+        [talos] Sending SIGKILL to cgroup {"controller": "runtime.OOMController", "cgroup": "/sys/fs/cgroup/kubepods/burstable/pod1"}
+
+talos-away:
+  title: '{component} is running but its Talos API is unreachable'
+  kind: timeout
+  role: cause
+  severity: major
+  persistent: true
+  check:
+    - nc -vz {address} 50000
+    - omnictl get machinestatuslinks
+  advice:
+    do: check the SideroLink tunnel of {component} and any firewall in front of port 50000
+    why: its pods respond through Kubernetes, but its etcd and disks cannot be inspected
+    never: do not replace or reset {component}, or remove its member
+  injection:
+    effect: unlink worker-1
+
+omni-link:
+  title: Omni has no tunnel to {component}
+  kind: peer-lost
+  role: cause
+  severity: major
+  leads-to: [unhealthy, provider-away, timeout]
+  signatures:
+    - event: [peer-lost]
+      error: '"component":\s*"siderolink"'
+      component: a machine
+      matches: '{"level":"error","ts":1777691045.1,"caller":"device/send.go:138","msg":"peer(AbCd…WxYz) - Failed to send handshake initiation: no known endpoint for peer","component":"siderolink"}'
+      ignores: '{"level":"info","ts":1777691045.1,"caller":"siderolink/manager.go:1","msg":"started","component":"siderolink"}'
+  check: omnictl get machinestatuslinks
+  advice:
+    do: check that the machine can reach Omni's SideroLink endpoint (UDP 50180, or 443 with gRPC tunnelling), then reboot it
+    why: the machine initiates the tunnel, and its cluster runs without Omni
+    never: do not remove the machine from its cluster
+  injection:
+    effect: unlink worker-1
+
+kubelet-serving-certificate:
+  title: the kubelet on {component} has no serving certificate
+  kind: certificate
+  role: cause
+  severity: major
+  during-boot: true
+  leads-to: [unhealthy, timeout]
+  source: siderolabs/talos#6736; kubelet, kubelet.go
+  signatures:
+    - operation: :10250
+      error: 'remote error: tls: internal error'
+      min-count: 3
+      matches: 'Get "https://192.0.2.7:10250/containerLogs/web": remote error: tls: internal error'
+      ignores: 'Get "https://192.0.2.7:443/": remote error: tls: internal error'
+    - error: no serving certificate available for the kubelet
+      min-count: 3
+      matches: 'http: TLS handshake error from 192.0.2.9:4100: no serving certificate available for the kubelet'
+  recovery:
+    - error: machine is running and ready
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] machine is running and ready'
+  check: kubectl get csr
+  advice:
+    do: verify and approve the pending kubelet-serving CSRs, and deploy an approver or turn off rotate-server-certificates
+    why: Kubernetes does not approve serving CSRs automatically, and logs, exec and metrics fail without one
+    never: do not approve requests from unknown nodes
+
+etcd-not-joined:
+  title: etcd on {component} is waiting to be bootstrapped or to join
+  kind: pending
+  role: intermediate
+  severity: critical
+  during-boot: true
+  leads-to: [refused, timeout, lease, unhealthy, crash]
+  source: Talos, system/services/etcd.go
+  signatures:
+    - error: etcd is waiting to join the cluster|failed to build initial etcd cluster
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] etcd is waiting to join the cluster, if this node is the first node in the cluster, please run `talosctl bootstrap`'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Waiting): Waiting for service "cri" to be "up"'
+  recovery:
+    - error: 'service\[etcd\]\(Running\)|bootstrap request received'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
+  check: talosctl -n {address} service etcd
+  advice:
+    do: for a new cluster, run talosctl bootstrap once on one node; otherwise check that {component} reaches the other control plane nodes on ports 2379 and 2380
+    why: Talos starts etcd only after a bootstrap or a successful join
+    never: do not bootstrap a cluster that already has data
+
+machine-config:
+  title: '{component} cannot load its machine configuration'
+  kind: config
+  role: cause
+  severity: critical
+  during-boot: true
+  leads-to: [unhealthy, pending, refused, timeout]
+  source: Talos, controllers/config/acquire.go
+  signatures:
+    - error: failed to (?:load|validate) config (?:via|from|acquired)|failed to validate on-disk config|error acquiring via platform|unknown keys found during decoding|failed to download config from
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"error": "failed to load config via platform metal: unknown keys found during decoding"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] downloading config'
+  recovery:
+    - error: machine config loaded successfully
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] machine config loaded successfully'
+  check: talosctl -n {address} logs controller-runtime
+  advice:
+    do: fix the quoted error, check the file with talosctl validate, and apply it again
+    why: Talos does not start its services without a valid configuration
+
+install-failed:
+  title: the Talos installation or upgrade failed on {component}
+  kind: install
+  role: intermediate
+  severity: critical
+  persistent: true
+  leads-to: [unhealthy, pending, refused]
+  source: Talos, v1alpha1_controller.go and v1alpha1_validation.go
+  signatures:
+    - error: 'error running phase \d+ in (?:install|upgrade) sequence|specified install disk does not exist|no disks? matched the expression'
+      unless: failed to leave cluster
+      fallback: true
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error running phase 2 in install sequence: task 1/1: failed, task "upgrade" failed: exit code 1'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] install sequence: done: 31s'
+  recovery:
+    - error: '(?:install|upgrade) sequence: done|machine is running and ready'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] upgrade sequence: done: 41s'
+  check: talosctl -n {address} get disks
+  advice:
+    do: check the installer image and that machine.install.disk names an existing disk of sufficient size
+    why: the node stays in maintenance mode or on its old version
+    never: do not upgrade further nodes until this one succeeds
+
+talos-volume:
+  title: Talos cannot provision or unlock a volume on {component}
+  kind: pending
+  role: intermediate
+  severity: critical
+  during-boot: true
+  leads-to: [unhealthy, pending, refused]
+  source: Talos, controllers/block and internal/pkg/encryption
+  signatures:
+    - error: no disks matched (?:selector )?for volume|error opening encrypted volume|no handlers available to get encryption keys|encryption key rejected|filesystem type mismatch
+      unless: KMS
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "u-data", "phase": "failed", "error": "no disks matched selector for volume"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "u-data", "phase": "provisioned -> ready"}'
+  check: talosctl -n {address} get volumestatus
+  advice:
+    do: check the volume's disk selector and free space or, if it is encrypted, its key provider (TPM, KMS or node id)
+    why: services that need the volume wait for it
+    never: 'do not wipe an encrypted volume: its data is intact if the key returns'
+
+talos-network-config:
+  title: Talos cannot apply a route, address or link on {component}
+  kind: config
+  role: intermediate
+  severity: major
+  during-boot: true
+  leads-to: [timeout, dns, provider-away]
+  source: Talos, controllers/network
+  signatures:
+    - operation: 'network\.(?:Route|Address|Link)SpecController'
+      error: error (?:adding|creating|enslaving|setting)
+      min-seconds: 120
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"controller": "network.RouteSpecController", "error": "error adding route: netlink receive: invalid argument"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] created route {"controller": "network.RouteSpecController"}'
+  check: talosctl -n {address} get routes
+  advice:
+    do: compare machine.network with the node's links and addresses; a gateway must be inside a configured subnet
+    why: the kernel rejects the setting, and Talos keeps retrying
+
+node-ip:
+  title: no address of {component} matches the configured subnets
+  kind: config
+  role: cause
+  severity: critical
+  during-boot: true
+  leads-to: [unhealthy, pending, refused, lease]
+  source: Talos, controllers/k8s/nodeip.go
+  signatures:
+    - error: no suitable node IP found|failed to validate nodeIP
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] no suitable node IP found, please make sure .machine.kubelet.nodeIP filters and pod/service subnets are set up correctly'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] node IP skipped, please use .machine.kubelet.nodeIP to provide explicit subnet for the node IP'
+  recovery:
+    - error: 'service\[kubelet\]\(Running\)'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[kubelet](Running): Health check successful'
+  check: talosctl -n {address} get addresses
+  advice:
+    do: correct kubelet.nodeIP.validSubnets or etcd.advertisedSubnets
+    why: the kubelet and etcd wait for a matching address
+
+subnet-overlap:
+  title: the addresses of {component} overlap the pod or service subnet
+  kind: config
+  role: cause
+  severity: major
+  leads-to: [config, unhealthy, pending, timeout, refused]
+  source: Talos, controllers/runtime/internal/diagnostics
+  signatures:
+    - error: host and Kubernetes pod/service CIDR addresses overlap
+      unless: resolved
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] new diagnostic {"message": "host and Kubernetes pod/service CIDR addresses overlap"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] diagnostic resolved {"id": "address-overlap"}'
+  check: talosctl -n {address} get diagnostics
+  advice:
+    do: choose pod and service subnets outside the node network
+    why: Talos ignores node addresses inside those subnets
+
+trustd-unreachable:
+  title: '{component} cannot get its Talos API certificate signed'
+  kind: certificate
+  role: intermediate
+  severity: major
+  during-boot: true
+  leads-to: [timeout, refused, unhealthy]
+  source: Talos, controllers/secrets/api.go
+  signatures:
+    - error: failed to sign API server CSR
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"controller": "secrets.APIController", "error": "failed to sign API server CSR: i/o timeout"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] generated new certificates {"controller": "secrets.APIController"}'
+  recovery:
+    - error: 'service\[apid\]\(Running\)'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[apid](Running): Health check successful'
+  check: talosctl -n {address} logs controller-runtime
+  advice:
+    do: check that {component} reaches the control plane on TCP 50001 and has this cluster's machine token
+    why: apid on a worker starts only after trustd signs its certificate
+
+kernel-module:
+  title: a kernel module cannot be loaded on {component}
+  kind: config
+  role: intermediate
+  severity: minor
+  leads-to: [pending, crash]
+  source: Talos, controllers/runtime/kernel_module_spec.go
+  signatures:
+    - operation: error loading module
+      error: module not found|key was rejected|no such device
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] controller failed {"error": "error loading module zfs: module not found"}'
+      ignores: 'May  2 03:04:05 node-1 kernel: loop: module loaded'
+  check: talosctl -n {address} get extensions
+  advice:
+    do: install the system extension that provides the module for this Talos version, or remove it from machine.kernel.modules
+    why: an upgrade with a different installer image drops extensions

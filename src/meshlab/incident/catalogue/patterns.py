@@ -1,0 +1,93 @@
+"""Signature patterns. RE2 matches in time linear in the text, so no pattern can backtrack."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from functools import lru_cache
+from typing import Any
+
+import re2
+
+from meshlab.incident.catalogue.interface import Signature
+
+MAX_INSTRUCTIONS = 1_000
+"""The largest compiled pattern; it bounds the cost per byte of log."""
+
+
+def _options(*, capture: bool) -> Any:
+    options = re2.Options()
+    options.encoding = re2.Options.Encoding.LATIN1  # logs need not be valid UTF-8
+    options.case_sensitive = options.log_errors = False
+    options.never_nl = True
+    options.never_capture = not capture
+    options.max_mem = (1 if capture else 64) << 20
+    return options
+
+
+def encoded(text: str) -> bytes:
+    """Return a text as the bytes that patterns match."""
+    return text.encode("utf-8", "replace")
+
+
+@lru_cache(4_096)
+def compiled(pattern: str) -> Any:
+    """Compile a pattern. Raises ValueError if it is invalid, too large, or matches every line."""
+    try:
+        result = re2.compile(encoded(f"(?m){pattern}"), _options(capture=True))
+        any_of([pattern])  # an unclosed \Q is valid alone, but would swallow the patterns after it
+    except re2.error as error:
+        reason = error.args[0]
+        reason = reason.decode("utf-8", "replace") if isinstance(reason, bytes) else str(reason)
+        raise ValueError(reason.replace("(?m)", "")[:200]) from None
+    if result.programsize > MAX_INSTRUCTIONS:
+        raise ValueError(f"it compiles to {result.programsize} instructions, the limit is {MAX_INSTRUCTIONS}")
+    if result.search(b""):
+        raise ValueError("it matches an empty line")
+    return result
+
+
+def any_of(patterns: Iterable[str]) -> Any:
+    """Compile one expression that matches wherever any of the patterns does."""
+    return re2.compile(encoded("|".join(f"(?m:{one})" for one in patterns)), _options(capture=False))
+
+
+def pattern_set(patterns: Iterable[str]) -> Any:
+    """Compile a set whose ``Match`` returns the indexes of all matching patterns in one pass."""
+    result = re2.Set.SearchSet(_options(capture=False))
+    for pattern in patterns:
+        result.Add(encoded(f"(?m){pattern}"))
+    result.Compile()
+    return result
+
+
+def required(signature: Signature) -> list[str]:
+    """Return the patterns that a record must contain."""
+    return [pattern for pattern in (signature.operation, signature.error) if pattern]
+
+
+def matches_text(signature: Signature, text: bytes) -> bool:
+    """Return whether a text satisfies the patterns of a signature."""
+    return all(compiled(pattern).search(text) for pattern in required(signature)) and not (
+        signature.unless and compiled(signature.unless).search(text)
+    )
+
+
+def group_names(signature: Signature) -> set[str]:
+    """Return the names of a signature's capture groups."""
+    return {_text(name) for pattern in required(signature) for name in compiled(pattern).groupindex}
+
+
+def captures(signature: Signature, text: bytes) -> dict[str, str]:
+    """Return the named groups that a signature captures in a text."""
+    found = (compiled(one).search(text) for one in required(signature) if compiled(one).groupindex)
+    return {
+        _text(name): _text(value)
+        for match in found
+        if match
+        for name, value in match.groupdict().items()
+        if value
+    }
+
+
+def _text(value: bytes | str) -> str:
+    return value.decode("utf-8", "replace") if isinstance(value, bytes) else value

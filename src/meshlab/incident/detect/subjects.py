@@ -1,0 +1,34 @@
+"""Identify the node or pod behind a component, for use in commands."""
+
+from __future__ import annotations
+
+import re
+
+from meshlab.incident.detect.interface import Evidence
+from meshlab.incident.detect.vault.pods import is_pod, pod
+from meshlab.incident.parse.names import is_address
+from meshlab.incident.store.topology import STANDS_IN
+
+_ROUTABLE = re.compile(r"(?!127\.|169\.254\.)\d+(?:\.\d+){3}")
+
+
+def identify(component: str, evidence: Evidence) -> dict[str, str]:
+    """Return the known ones of ``node``, ``address`` and ``pod``; for a pair, those of its first end.
+
+    ``address`` is the node's name unless exactly one IPv4 address is known for it.
+    """
+    name = component.split("--")[0]
+    if is_address(name):
+        return {"address": name}
+    if is_pod(name):
+        return {"pod": name}
+    machines = evidence.topology.machines if evidence.topology.origin != STANDS_IN else ()
+    if name not in evidence.machines and not any(one.name == name for one in machines):
+        return {}
+    addresses = [one for one in evidence.machines.get(name, ()) if _ROUTABLE.fullmatch(one)]
+    vault = pod(evidence, name)
+    return {
+        "node": name,
+        "address": addresses[0] if len(addresses) == 1 else name,
+        **({"pod": vault} if vault else {}),
+    }

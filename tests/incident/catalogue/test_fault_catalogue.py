@@ -1,0 +1,75 @@
+"""The built-in catalogue is valid, and every example is classified correctly after parsing."""
+
+from __future__ import annotations
+
+import re
+import shlex
+from collections import defaultdict
+
+import pytest
+from found_in import evidence
+
+from meshlab.incident.advise.actions import advice
+from meshlab.incident.catalogue.schema import RuleReader, fault_from_dict, fault_to_dict
+from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, GROUPS
+from meshlab.incident.detect.interface import UNNAMED, Finding
+from meshlab.incident.parse.kinds import KINDS
+from meshlab.model.spec import data_file
+
+
+def test_built_in_files_pass_the_checks_for_user_rules() -> None:
+    readers = [RuleReader.read(data_file(f"faults/{group}.yaml"), group) for group in GROUPS]
+    for reader in readers:
+        reader.verify(KINDS, {*KINDS, *FAULTS, *(one.kind for one in FAULTS.values())})
+    assert [str(problem) for reader in readers for problem in reader.problems] == []
+    assert sum(len(reader.faults) for reader in readers) == len(BUILT_IN.entries)
+
+
+def test_every_fault_with_signatures_has_a_counterexample() -> None:
+    entries = (one for one in BUILT_IN.entries.values() if one.signatures)
+    assert [one.id for one in entries if not any(signature.ignores for signature in one.signatures)] == []
+
+
+def test_examples_are_classified_as_stated_by_the_whole_catalogue() -> None:
+    examples = [
+        (matcher, text, text in matcher.signature.matches)
+        for matcher in BUILT_IN.matchers
+        for text in (*matcher.signature.matches, *matcher.signature.ignores)
+    ]
+    seen = evidence({f"{number}.log": f"{text}\n" for number, (_, text, _) in enumerate(examples)})
+    matched = defaultdict(list)
+    for match in seen.matched:
+        matched[int(match.row.source.removesuffix(".log"))].append(match.matcher)
+    wrong = [
+        (matcher.fault.id, text, [one.fault.id for one in matched[number]])
+        for number, (matcher, text, expected) in enumerate(examples)
+        if (matcher in matched[number]) != expected
+    ]
+    assert wrong == []
+
+
+@pytest.mark.parametrize("value", [None, "node-1", "x; reboot", "$(id)", "--all", "a'b"])
+def test_every_fault_has_commands_that_can_be_pasted(value: str | None) -> None:
+    details = dict.fromkeys(("node", "address", "pod", "namespace", "host", "port"), value) if value else {}
+    for fault in FAULTS.values():
+        finding = Finding(fault.kind, UNNAMED, "", fault=fault.id, details=details, corroborated=True)
+        commands = advice(finding)["commands"]
+        assert commands, fault.id
+        for command in commands:
+            assert not re.search(rf"[{{}};$]|{UNNAMED}|\s[A-Z]{{3,}}(\s|$)", command), command
+            if value != "node-1":
+                assert {value, "reset", "restart"}.isdisjoint(shlex.split(command)), command
+
+
+def test_steps_that_erase_data_are_marked_destructive() -> None:
+    unmarked = {
+        one.id: " ".join((one.advice.do, *one.advice.commands, *one.check)) for one in FAULTS.values()
+    }
+    assert [
+        name for name, text in unmarked.items() if re.search(r"\b(wipe|reset|replace|delete)\b", text)
+    ] == []
+
+
+def test_a_stored_definition_keeps_everything_but_the_signatures() -> None:
+    for fault in FAULTS.values():
+        assert fault_to_dict(fault_from_dict(fault_to_dict(fault))) == fault_to_dict(fault)
