@@ -22,6 +22,7 @@ from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, LogRecord, 
 from meshlab.incident.parse.parsers.kubernetes import Kubernetes, messages
 from meshlab.incident.parse.parsers.shapes import NUMBERS_THAT_TELL, Shapes
 from meshlab.incident.parse.parsers.table import READERS
+from meshlab.incident.parse.parsers.talos import Talos
 from meshlab.incident.parse.parsers.vault import Vault
 from meshlab.incident.parse.parsers.words import Words
 from meshlab.incident.parse.records import Pieces
@@ -46,10 +47,17 @@ VAULT = (
     "2026-07-01T08:00:05.600Z [INFO]  expiration: revoked lease: lease_id=auth/token/create/h1",
     "2026-07-01T08:00:06.700Z [DEBUG] storage.raft: raft: accepted connection: remote-address=10.9.0.4:50312",
 )
+TALOS = (
+    '2026-07-01T08:00:07.800Z DEBUG reconciled {"controller": "k8s.NodeApplyController", "size": 12}',
+    "2026/07/01 08:00:08.900001 machined/authz/authorizer authorized ([os:admin] includes [os:admin])",
+    "2026/07/01 08:00:09.000002 log.go:94: OK [/machine.MachineService/Memory] 41.5µs unary Success (peer=a)",
+    "type=BPF msg=audit(1782892810.100:7): prog-id=5 op=LOAD",
+)
 LINES = (
     [(Etcd(), line) for line in ETCD]
     + [(Kubernetes(), line) for line in KLOG]
     + [(Vault(), line) for line in VAULT]
+    + [(Talos(), line) for line in TALOS]
 )
 
 
@@ -105,7 +113,7 @@ def test_a_line_that_names_somebody_or_tells_of_an_error_is_read(reader: Reader,
 
 
 @settings(max_examples=300)
-@given(st.sampled_from((Etcd(), Kubernetes(), Vault())), spoiled([line for _, line in LINES]))
+@given(st.sampled_from((Etcd(), Kubernetes(), Vault(), Talos())), spoiled([line for _, line in LINES]))
 def test_a_glance_never_contradicts_reading(reader: Reader, line: str) -> None:
     line = line.replace("\n", " ")  # a line has no end within
     if glance := glanced(reader, line):

@@ -147,7 +147,9 @@ class Clocks:
         windows = [
             math.inf
             if shape.kind in self._kinds
-            else (ledger.of_note if shape.kind else ledger.others).window
+            else ledger.of_note.window
+            if shape.kind
+            else ledger.others.window * (shape.level != "debug")
             for shape in shapes
         ]
         wanted = run.glances.seconds[run.some] % QUARTER_S < np.array(windows)[codes]
@@ -174,7 +176,7 @@ class Clocks:
         for witness in self._words.get(said.program, ()):
             if re.search(witness.words, said.text):
                 witness.look(said, at, ledger)
-        if quarter < ledger.others.window:
+        if quarter < ledger.others.window and said.level != "debug":
             ledger.stands(piece.words().text, at, ledger.others)
 
     def _aside(self, piece: Piece, depth: int, inner: Stretch, streams: dict[_Form, Stream]) -> None:

@@ -49,7 +49,7 @@ class Stretch:
     known; for stamps without a date the days are in it too.
     """
 
-    __slots__ = ("back", "high", "line", "low", "name", "silences", "stream", "turn", "zone_s")
+    __slots__ = ("back", "high", "line", "low", "name", "shortest", "silences", "stream", "turn", "zone_s")
 
     def __init__(self, stream: Stream, name: str, line: int, seconds: float, back: int, turn: int) -> None:
         self.stream = stream
@@ -59,6 +59,7 @@ class Stretch:
         self.back = back
         self.turn = turn
         self.silences: list[Silence] = []
+        self.shortest = -math.inf
         self.zone_s: float | None = None
 
     @property
@@ -71,9 +72,12 @@ class Stretch:
 
     def silent(self, before: float, after: float) -> None:
         """Keeps a silence, if it is among the longest."""
+        if after - before < self.shortest:
+            return
         self.silences.append(Silence(before, after))
         if len(self.silences) > MOST_SILENCES:
             self.silences.remove(min(self.silences, key=lambda one: one.after - one.before))
+            self.shortest = min(one.after - one.before for one in self.silences)
 
 
 class Stream:
@@ -166,8 +170,8 @@ class Stream:
         found, counts, place = [], [], 0
         while place < len(seconds):
             stretch, end = self.read(seconds.item(place), lines.item(place)), place + 1
-            if stretch is self.now and self.last == seconds[place]:
-                usual = odd[bisect_right(odd, place)]
+            usual = odd[bisect_right(odd, place)]
+            if usual > end and stretch is self.now and self.last == seconds[place]:
                 end += int(seconds[end:usual].searchsorted(self.end))
                 self._go_on(seconds.item(end - 1))
             found.append(stretch)

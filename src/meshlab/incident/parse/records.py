@@ -303,9 +303,9 @@ class Pieces:
         self.tally.rows += 1
         place = (first.number, line.number - first.number + 1)
         length = line.offset + line.length - first.offset
-        pieces = [Piece(*one, *place, first.offset, length) for one in found]
-        yield from pieces[:-1]
-        self._last, self._text, self._around = pieces[-1], text, layers
+        for one in found[:-1]:
+            yield Piece(*one, *place, first.offset, length)
+        self._last, self._text, self._around = Piece(*found[-1], *place, first.offset, length), text, layers
 
     def _belongs(self, text: str) -> bool:
         """Tells whether a line within layers goes on from the one before."""

@@ -33,7 +33,7 @@ class Stamp(NamedTuple):
 
 
 _FULL = re.compile(
-    r"(\d{4})-(\d\d)-(\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d{1,9}))?\s?(Z|UTC|[+-]\d\d:?\d\d)?", re.ASCII
+    r"(\d{4}-\d\d-\d\d[T ]\d\d):([0-5]\d):([0-5]\d|60)(?:[.,](\d{1,9}))?\s?(Z|UTC|[+-]\d\d:?\d\d)?", re.ASCII
 )
 _MONTHS = {"Jan": 1, "Feb": 2, "Mar": 3, "Apr": 4, "May": 5, "Jun": 6} | {
     "Jul": 7,
@@ -94,14 +94,22 @@ def full(text: str, at: int = 0) -> Stamp | None:
     match = _FULL.match(text, at)
     if match is None:
         return None
-    day = midnight(text[at : at + 10])
-    clock = time_of_day(match[4], match[5], match[6], match[7])
-    if day is None or clock is None:
+    hour, minute, second, fraction, zone = match.groups()
+    begun = _hour(hour)
+    if begun is None:
         return None
-    zone = match[8]
+    seconds, resolution = begun + int(minute) * 60 + int(second), 1.0
+    if fraction:
+        seconds, resolution = seconds + float("." + fraction), _PLACES[len(fraction)]
     if zone is None:
-        return Stamp(day + clock, _place(match[7]), "zone")
-    return Stamp(day + clock - offset(zone), _place(match[7]))
+        return Stamp(seconds, resolution, "zone")
+    return Stamp(seconds if zone == "Z" else seconds - offset(zone), resolution)
+
+
+@lru_cache(_REMEMBERED)
+def _hour(text: str) -> float | None:
+    day, hour = midnight(text[:10]), int(text[11:])
+    return None if day is None or hour > 23 else day + hour * 3600
 
 
 def rfc3339(text: str) -> Stamp | None:

@@ -20,6 +20,7 @@ from meshlab.incident.store.conclusions import conclude, span
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.origin import file_origin, section_origin
 from meshlab.incident.store.rows import ALWAYS
+from meshlab.incident.store.spans import RING_BUFFER
 from meshlab.incident.store.store import FILE, Entry, Writer, entries, entry
 from meshlab.model import InputError
 
@@ -84,7 +85,7 @@ def ingest(
             if progress:
                 progress(source.name)
             about = about_node_file(source.name, nodes) or source.about
-            _store(pieces, source.name, about, writer, names, clocks)
+            _store(pieces, source, about, writer, names, clocks)
             tallies[source.name] = tally
     names.settle()
     settled = clocks.settled(lambda name: names.meant(name).component)
@@ -95,23 +96,25 @@ def ingest(
 
 def _store(
     pieces: Iterable[Piece | Run],
-    file: str,
+    source: Source,
     about: Mapping[str, str],
     writer: Writer[Entry],
     names: Names,
     clocks: Clocks,
 ) -> None:
     """Store the records of one file, and show them to `names` and `clocks`."""
-    origin, command = file_origin(about), about.get("command", "")
+    file, origin, command = source.name, file_origin(about), about.get("command", "")
     listing = command in ("talosctl processes", "talosctl mounts", "talosctl support")
-    ring_buffer = command.startswith("talosctl logs") and "program" in about
+    ring_buffer = source.size > RING_BUFFER and "program" in about
     for piece in pieces:
         if isinstance(piece, Run):
             writer.put(entries(piece, file, clocks.follow(piece, file, origin.clock), origin))
             continue
         if piece.form == SECTION:
             origin = section_origin(piece.said.fields, names) if piece.said.fields else file_origin(about)
-        elif piece.form == UNPARSED and (listing or (ring_buffer and piece.line == 1)):
+        elif piece.form == UNPARSED and (
+            listing or (ring_buffer and piece.line == 1 and not piece.said.stamp)
+        ):
             # Neither a script in a process list nor the remnant of an overwritten line reports a failure.
             piece = piece._replace(said=LogRecord(piece.said.text, level="debug" if listing else ""))
         machine = _machine(piece) if piece.outer else ""

@@ -34,10 +34,12 @@ def log_spans(folder: Path) -> dict[str, LogSpan]:
 
     spans: dict[str, LogSpan] = {}
     partial, booted = set[str](), set[str]()
-    for batch in joined(folder, ("file", "line", "offset", "form", "kind", "took")):
+    for batch in joined(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
         dated = compute.is_finite(batch["latest"])
         heads = batch.filter(compute.and_not(compute.equal(batch["line"], 1), dated)).to_pylist()
-        partial.update(row["file"] for row in heads if row["form"] == UNPARSED)
+        partial.update(
+            row["file"] for row in heads if row["form"] == UNPARSED and row["text"][:1] not in "{["
+        )
         booted.update(batch["file"].filter(compute.equal(batch["kind"], "booted")).to_pylist())
         lines = batch.filter(compute.and_(dated, compute.not_equal(batch["form"], OBJECT)))
         times = (lines["earliest"].to_numpy() + lines["latest"].to_numpy()) / 2 + lines["took"].to_numpy()

@@ -128,22 +128,27 @@ def templates(folder: Path) -> list[Template]:
 
 def _lines(folder: Path) -> Iterator[tuple[Any, ...]]:
     """Yield the stored columns, the node and the time of each record that belongs to a template."""
+    import numpy as np
+    import pyarrow as pa
+    import pyarrow.compute as compute
+
+    def among(column: pa.Array, *values: str) -> np.ndarray:
+        return np.asarray(compute.is_in(column, pa.array(values)))
+
     file, previous = "", math.nan
     for batch in joined(folder, (*_STORED, "form", "took")):
-        values = {name: batch[name].to_numpy(zero_copy_only=False).tolist() for name in batch.schema.names}
-        stored = zip(*(values[name] for name in _STORED), strict=True)
-        others = (
-            values[name] for name in ("form", "earliest", "latest", "took", "node", "component", "duplicate")
+        objects, markers = among(batch["form"], OBJECT), among(batch["form"], SECTION)
+        times = np.asarray(compute.add(batch["earliest"], batch["latest"])) / 2 + np.asarray(batch["took"])
+        begins = np.asarray(
+            compute.not_equal(batch["file"], pa.concat_arrays([pa.array([file]), batch["file"][:-1]]))
         )
-        for row, form, earliest, latest, took, node, component, duplicate in zip(
-            stored, *others, strict=True
-        ):
-            time, level, kind = (earliest + latest) / 2 + took, row[5], row[6]
-            if row[0] != file or form in (OBJECT, SECTION):
-                file, previous = row[0], math.nan
-            if math.isfinite(time):
-                previous = time
-            if duplicate or form == SECTION or (level == "debug" and not kind):
-                continue
-            if form != OBJECT or (level in SEVERITY and kind != "state"):
-                yield *row, node or component, previous
+        own = np.isfinite(times) | begins | objects | markers
+        times = np.append(times, previous)[np.maximum.accumulate(np.where(own, np.arange(len(own)), -1))]
+        file, previous = batch["file"][-1].as_py(), times[-1]
+        skipped = markers | (np.asarray(batch["duplicate"]) > 0)
+        skipped |= among(batch["level"], "debug") & among(batch["kind"], "")
+        skipped |= objects & (~among(batch["level"], *SEVERITY) | among(batch["kind"], "state"))
+        kept = batch.filter(pa.array(~skipped))
+        nodes = compute.if_else(compute.equal(kept["node"], ""), kept["component"], kept["node"])
+        values = *(kept[name] for name in _STORED), nodes, times[~skipped]
+        yield from zip(*(np.asarray(column).tolist() for column in values), strict=True)

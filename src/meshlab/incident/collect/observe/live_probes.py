@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 from meshlab.incident.collect.observe.api_door import ApiDoor, Reply
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
+from meshlab.model.profiles import PROFILES
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -440,7 +441,7 @@ class ChainProbe:
         }
 
 
-BLOCK_S = {"solana": 0.4, "ethereum": 12.0, "tron": 3.0}
+BLOCK_S = {name: profile.block_interval for name, profile in PROFILES.items() if profile.block_interval}
 _HEIGHT = {"solana": "getSlot", "ethereum": "eth_blockNumber"}
 TRON_BEHIND = 20
 """Blocks behind which a Tron node counts as syncing: about the distance to the solid block (parameters.md H)."""

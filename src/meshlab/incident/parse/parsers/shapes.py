@@ -21,6 +21,8 @@ NUMBERS_THAT_TELL = (b"x509", b"v3store", b":53: i/o timeout", b"controllerv2")
 """Words in which readers look for a certain digit: with another one they are other words."""
 _LIKE = bytes(ord("0") if byte in b"0123456789" else byte for byte in range(256))
 _SECOND = re.compile(r"\d\d:\d\d:(\d\d(?:\.\d+)?)", re.ASCII)
+_UNIX = re.compile(r"([\d.]+)")
+_CRI = re.compile(rb"\S+ std(?:out|err) [FP] ")
 _ZEROS = str.maketrans("123456789", 9 * "0")
 _KEPT = tuple((word, bytes(byte | 0x80 for byte in word)) for word in NUMBERS_THAT_TELL)
 """How they are written in a shape: in bytes that no text has."""
@@ -35,7 +37,7 @@ class Shape:
     reader, program, of, level, kind
         Those of what they say: see `LogRecord`. Nothing in them is in `NAMES`.
     stamp, clock
-        Where the stamp stands, and what gives its seconds; None where there is no such time.
+        Where the stamp stands, and what gives its seconds (`float` for Unix time); None if there is no such time.
     resolution, lacks
         Those of the stamp.
     took, unit
@@ -104,6 +106,9 @@ class Shapes:
         """Gives what a glance at each line tells."""
         import numpy as np
 
+        if _CRI.match(block.data):  # no reader has a shape for lines inside a runtime's prefix
+            nothing = np.full(block.count, -1, np.int32)
+            return Glances([], nothing, nothing, nothing, [], nothing)
         likes = block.array(0, block.count, alike(block.data)).dictionary_encode()
         which = likes.indices.to_numpy()
         one_of = np.empty(len(likes.dictionary), np.int64)
@@ -145,7 +150,7 @@ class Shapes:
             (one.start or 0, one.stop) if one else (0, 0) for one in (shape.stamp, shape.took, shape.name)
         ]
         head = text[: max(*(stop for _, stop in spans), *(place + 1 for place in shape.whole))]
-        second = _SECOND.search(text, *spans[0])
+        second = (_UNIX if shape.clock is float else _SECOND).search(text, *spans[0])
         if second is None or not head.isascii() or not written.startswith(head):
             return None
         shape.second = slice(*second.span(1))
@@ -165,14 +170,13 @@ def _fill(found: Glances, block: Lines, shape: Shape, rows: np.ndarray) -> None:
         places = np.arange(place.start or 0, place.stop)
         return np.asarray(data[begins + places]).view(f"S{len(places)}")[:, 0]
 
-    second, minutes = (
-        written(shape.second).astype(float),
-        written(slice(shape.stamp.start, shape.second.start)),
-    )
-    turns = np.flatnonzero(np.concatenate(([True], minutes[1:] != minutes[:-1])))
-    begun = [_minute(shape, block.line(place).text) for place in rows[turns].tolist()]
-    seconds = np.repeat(np.array(begun, float), np.diff(turns, append=len(rows))) + second
-    seconds[(second >= 60) | (data[begins + np.array(shape.whole, int)] == ord("0")).any(axis=1)] = np.nan
+    seconds = second = written(shape.second).astype(float)
+    if shape.clock is not float:
+        minutes = written(slice(shape.stamp.start, shape.second.start))
+        turns = np.flatnonzero(np.concatenate(([True], minutes[1:] != minutes[:-1])))
+        begun = [_minute(shape, block.line(place).text) for place in rows[turns].tolist()]
+        seconds = np.repeat(np.array(begun, float), np.diff(turns, append=len(rows))) + second
+        seconds[(second >= 60) | (data[begins + np.array(shape.whole, int)] == ord("0")).any(axis=1)] = np.nan
     found.seconds[rows] = seconds
     if shape.took:
         found.took[rows] = written(shape.took).astype(float) * shape.unit

@@ -15,12 +15,14 @@ import orjson
 
 from meshlab.incident.parse.parsers.failures import FAILURES
 from meshlab.incident.parse.parsers.host.reader import said_by
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, captured
+from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord, captured
+from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.sidero.machine import CHANGING, SERVICE_LOG, in_words, sequence, service
 from meshlab.incident.parse.parsers.sidero.resources import PEER_DOWN_S, resource
 from meshlab.incident.parse.parsers.sidero.talosctl import form, row
 from meshlab.incident.parse.parsers.words import Words
 from meshlab.incident.parse.timestamps import DAY_S, Stamp, full, span
+from meshlab.model.units import GO_UNITS
 
 _WORDS = Words(
     (
@@ -101,6 +103,11 @@ _RUNTIME = re.compile(
 )
 _GO_STAMP = re.compile(r"\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})? ")
 _CALL = re.compile(r"(?:\S+ )?(\w+) \[/[\w.]+/(\w+)\] (\S+) (?:unary|stream) (.*)", re.S)
+_ROUTINE = re.compile(
+    r"type=\S+ msg=audit\((?P<unix>\d+\.\d+):|(?P<time>[\d/-]{10}[T ][\d:.]+Z?) "
+    r"(?:DEBUG |(?:\S+ )?(?:\w+/authz/|OK \[\S+\] (?P<took>\d+(?:\.\d+)?)(?P<unit>[mµ]?s) ))",
+    re.ASCII,
+)
 _AUDIT = re.compile(r"type=\S+ msg=audit\((\d{10}\.\d{3}):\d+\):")
 _LEVELS = {"DEBUG": "debug", "INFO": "info", "WARN": "warning", "ERROR": "error"}
 _SERVICE = re.compile(r"service\[([^\]]+)\]\((\w+)\): (.*)", re.S)
@@ -157,6 +164,27 @@ class Talos(Family):
             return LogRecord(match[2], stamp, "", "", match[1], inner=match[2])
         return _printed(text)
 
+    def glance(self, text: str) -> Shape | None:
+        """Recognize debug lines, audit records and successful calls, which are most of a support bundle."""
+        routine = _ROUTINE.match(text)
+        record = self.line(text) if routine and "\\x" not in text and "\\u" not in text else None
+        if not (routine and record and record.stamp) or record.kind or not NAMES.isdisjoint(record.fields):
+            return None
+        if record.program == "auditd":
+            stamp = slice(*routine.span("unix"))
+            return (
+                None
+                if " denied " in text
+                else Shape(self.name, "auditd", record.level, "", stamp, float, 1e-3)
+            )
+        if "step" in record.fields or "sequence" in record.fields:
+            return None
+        stamp = slice(*routine.span("time"))
+        shape = Shape(self.name, "talos", record.level, "", stamp, _seconds, *record.stamp[1:])
+        if routine["took"]:
+            shape.took, shape.unit = slice(*routine.span("took")), GO_UNITS[routine["unit"]]
+        return shape
+
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "talos-time" in item:
             return (_delivered(item),)
@@ -177,6 +205,11 @@ class Talos(Family):
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         return row(cells)
+
+
+def _seconds(text: str) -> float | None:
+    stamp = full(text.replace("/", "-"))
+    return None if stamp is None else stamp.seconds
 
 
 def _clock(text: str) -> Stamp | None:

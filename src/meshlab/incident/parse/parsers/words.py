@@ -53,7 +53,7 @@ class Words:
         for place, (pattern, kind, severity) in enumerate(table):
             self._rows.append((re.compile(pattern, re.S), kind, severity))
             if (word := _FIRST_WORD.match(pattern)) and "|" not in _without_groups(pattern):
-                self._first.setdefault(word[1].encode(), []).append(place)
+                self._first.setdefault(_without_numbers(word[1]), []).append(place)
                 continue
             for text in plain_texts(pattern):
                 self._plain.setdefault(_without_numbers(text), []).append(place)
@@ -98,7 +98,9 @@ class Words:
 
 
 def _without_numbers(text: str) -> bytes:
-    return text.encode("utf-8", "replace").translate(None, b"0123456789")
+    return text.encode("utf-8", "replace").translate(
+        None, b"0123456789abcdef"
+    )  # container ids are hexadecimal
 
 
 def plain_texts(pattern: str) -> list[str]:
