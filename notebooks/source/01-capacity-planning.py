@@ -13,20 +13,30 @@
 # %% [markdown]
 # # Capacity planning
 #
-# Is this design available, fast and large enough, for how long, and at what cost? Set `SPEC` to your spec and run all
-# cells. Every answer is computed from the spec; no live system is contacted. Each result has `.to_frame()` for your own
-# analysis.
+# On what date does this cluster stop surviving the loss of a node or zone, and what is the cheapest fix? Set `SPEC` to
+# your spec and run all cells. No live system is contacted. Each result has `.to_frame()` for your own analysis.
 
 # %% tags=["parameters"]
 SPEC = None
 OUT = "../out"
 SCENARIOS = "../scenarios"  # your own scenario files, if any
 HORIZON = "24mo"  # how long the cluster has to last
+USAGE = None  # measurements: Prometheus JSON or CSV files, or a DataFrame
+PRICES = None  # a CSV file of your prices
 
 # %%
 import meshlab
 
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
+cluster = cluster.with_inputs(usage=USAGE, prices=PRICES)
+sizing = cluster.size_workers(HORIZON)
+sizing
+
+# %% [markdown]
+# *N+1 capacity* means that the pods of any one lost node, host or zone fit on the others. If a change is needed,
+# `sizing.fixed` is the cluster with it applied. The rest of this notebook examines the unchanged cluster.
+
+# %%
 cluster
 
 # %% [markdown]
@@ -127,6 +137,12 @@ capacity
 capacity.plot()
 
 # %% [markdown]
+# Each single loss today, with the pods that stay Pending and why:
+
+# %%
+capacity.n_plus_one()
+
+# %% [markdown]
 # ## Cost
 
 # %%
@@ -155,10 +171,10 @@ bigger.cost().plot()
 
 # %% [markdown]
 # `explore` evaluates every combination of the given choices. It rejects a design if a resource has more than a 10 %
-# chance of running out within the horizon.
+# chance of running out within the horizon, or if it lacks N+1 capacity at the horizon.
 
 # %%
-wanted = ("masters", "spare_workers", "worker_memory")
+wanted = ("workers", "worker_size", "masters", "spare_workers", "worker_memory")
 choices = {name: values for name, values in cluster.dimensions().items() if name in wanted}
 comparison = cluster.explore(horizon=HORIZON, samples=1000, **choices)
 comparison

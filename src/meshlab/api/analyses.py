@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from meshlab.api.analysis.availability import Availability
     from meshlab.api.analysis.capacity import Capacity, Cost
-    from meshlab.api.analysis.designs import Comparison, Sweep
+    from meshlab.api.analysis.designs import Comparison, Sweep, WorkerSizing
     from meshlab.api.analysis.failures import Simulation, SteadyState
     from meshlab.api.analysis.latency import Latencies
     from meshlab.api.analysis.report import CapacityReport
@@ -383,6 +383,33 @@ class Analyses(Design):
             aws = pricing_session(binding.target)
         return Cost(design, aws=aws, required=False, **arguments.sampling(samples, seed))
 
+    def size_workers(self, horizon: Duration = "24mo", *, on: date | str | None = None) -> WorkerSizing:
+        """Find when the cluster stops surviving the loss of a node, host or zone, and the cheapest fix.
+
+        Parameters
+        ----------
+        horizon
+            How long the fix has to last. Growth and prices come from the spec or from `with_inputs`.
+        on
+            The day to start from; by default today.
+
+        Raises
+        ------
+        InputError
+            An argument or one of your tables is invalid.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> cluster = meshlab.new_cluster("lab", cores=8, memory="16GiB", monthly_cost=40)
+        >>> sizing = cluster.add_workload("shop", replicas=6, memory="6GiB").size_workers()
+        >>> sizing.status, len(sizing.fixed.workers)
+        ('lost', 4)
+        """
+        from meshlab.api.analysis.designs import WorkerSizing
+
+        return WorkerSizing(self._with(self._valid), arguments.seconds("horizon", horizon), arguments.day(on))
+
     def explore(
         self,
         *,
@@ -409,7 +436,7 @@ class Analyses(Design):
         samples, seed
             Number of Monte Carlo samples, and the random seed.
         **dimensions
-            Values to try, such as ``masters=[3, 5]``; see `dimensions`. By default, the usual ones.
+            Values to try, such as ``workers=[4, 5]``; see `dimensions`. By default, the usual ones.
 
         Raises
         ------

@@ -49,7 +49,7 @@ class Design(Topology):
         return Imported.of(self).gaps
 
     def _with(self, topology: Topology) -> Self:
-        return replace(self, **topology_fields(topology))
+        return replace(self, **topology_fields(topology) | {"inputs": self.inputs})
 
     def add_machine(self, name: str, *, like: str | Component | None = None, **fields: Any) -> Self:
         """Return the cluster with one more machine.
@@ -144,7 +144,7 @@ class Design(Topology):
         return self._with(edits.add(self.topology, "links", {"between": ends, **fields}, None, where))
 
     def add_workload(
-        self, name: str, *, machines: arguments.Names, like: str | Component | None = None, **fields: Any
+        self, name: str, *, machines: arguments.Names = (), like: str | Component | None = None, **fields: Any
     ) -> Self:
         """Return the cluster with one more workload.
 
@@ -153,13 +153,13 @@ class Design(Topology):
         name
             Name of the new workload.
         machines
-            Where it runs, one replica on each.
+            Where it runs, one replica on each. By default its pods are placed as kube-scheduler would.
         like
             A workload to copy.
         **fields
             Spec keys: ``role`` (``"vault"``, ``"solana"``, ``"ethereum"`` or ``"tron"``), ``cores``,
-            ``memory="48GiB"``, ``storage="2TiB"``, ``image``. Without a role it is a generic application: it
-            counts in `capacity`, but its availability is not simulated.
+            ``memory="48GiB"``, ``storage="2TiB"``, ``replicas``, ``node_selector``, ``needs``. Without a role it is an
+            application, which every analysis covers but `plan` does not deploy.
 
         Raises
         ------
@@ -180,7 +180,8 @@ class Design(Topology):
         if model and model.kind not in ("workload", "application"):
             raise InputError.single(where, f"like={model.name!r} is a {model.kind}, not a workload")
         section = "workloads" if "role" in fields or (model and model.kind == "workload") else "applications"
-        given = {"name": name, "machines": hosts, "replicas": len(hosts), "group": None, **fields}
+        placement = {"machines": hosts, "replicas": len(hosts)} if hosts else {"machines": None}
+        given = {"name": name, **placement, "unscheduled": None, "group": None, **fields}
         return self._with(edits.add(self.topology, section, given, model.name if model else None, where))
 
     def update(self, component: str | Component, /, **fields: Any) -> Self:
@@ -258,10 +259,9 @@ class Design(Topology):
 
         from meshlab.model.spec import dump
 
-        text, path = (
-            dump(edits.validated(self.to_dict(), self.name), compact=True),
-            arguments.path("file", file),
-        )
+        path = arguments.path("file", file)
+        spec = edits.relocated(self.to_dict(), self.origin, path.parent)
+        text = dump(edits.validated(spec, self.name, str(path)), compact=True)
         real = path.resolve()
         if real.exists() and not real.is_file():
             raise InputError.single(path, "is not a regular file", "give a file name such as cluster.yaml")

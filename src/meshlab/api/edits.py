@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import copy
 import ipaddress
+import os
 import re
 from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from datetime import timedelta
 from itertools import chain
+from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -24,10 +26,13 @@ Entry = dict[str, Any]
 
 SETTINGS = {"versions": "versions", "networks": "networks", "settings": "control-plane"}
 """Sections that are not components, by the name of their `Topology` attribute."""
+TABLES = ("prices", "growth", "requirements")
 _REFERENCES = (
-    *("site", "zone", "between", "discovery", "within", "group", "needs"),
+    *("site", "zone", "host", "between", "discovery", "within", "group", "needs"),
     *("voters", "members", "machines", "targets", "sources", "destinations"),
 )
+_USER_KEYS = ("labels", "node-selector", "selector", "extended-resources")
+"""Mappings whose keys are the user's text, in which an underscore is not a dash."""
 _AWS_RESERVED = 4
 """AWS reserves the first four addresses of a subnet; elsewhere gateways usually have them."""
 
@@ -59,7 +64,8 @@ def spec_of(topology: Topology) -> Entry:
         if "needs" in entry:
             entry["needs"] = [name for name in entry["needs"] if name in topology]
     for workload in spec.get("workloads", ()):
-        workload["replicas"] = min(workload.get("replicas", 1), len(workload.get("machines", ())))
+        if workload.get("role"):
+            workload["replicas"] = min(workload.get("replicas", 1), len(workload.get("machines", ())))
     for firewall in spec.get("firewalls", ()):
         for rules, peers in (("rules", "sources"), ("egress", "destinations")):
             for rule in firewall.get(rules, ()):
@@ -70,6 +76,16 @@ def spec_of(topology: Topology) -> Entry:
     return spec
 
 
+def relocated(spec: Entry, origin: str, folder: Path) -> Entry:
+    """Return the spec with its table file names relative to the folder in which it will be saved."""
+    files = {key: spec[key] for key in TABLES if isinstance(spec.get(key), str)}
+    return spec | {
+        key: os.path.relpath(Path(origin).parent / name, folder)
+        for key, name in files.items()
+        if not name.startswith(("/", "~"))
+    }
+
+
 def plain(value: Any) -> Any:
     """Convert Python arguments to what YAML holds: dashed keys, lists, names and plain numbers."""
     if isinstance(value, Component):
@@ -77,7 +93,11 @@ def plain(value: Any) -> Any:
     if isinstance(value, timedelta):
         return f"{value.total_seconds()}s"
     if isinstance(value, Mapping):
-        return {str(key).replace("_", "-"): plain(item) for key, item in value.items()}
+        keys = {key: str(key).replace("_", "-") for key in value}
+        return {
+            keys[key]: dict(item) if keys[key] in _USER_KEYS and isinstance(item, Mapping) else plain(item)
+            for key, item in value.items()
+        }
     if hasattr(value, "tolist"):
         return plain(value.tolist())
     if isinstance(value, (set, frozenset)):
@@ -179,7 +199,7 @@ def _entries(spec: Entry) -> Iterator[Entry]:
     for section, value in spec.items():
         if section in ("overlay", "discovery", "orchestrator"):
             yield value
-        elif isinstance(value, list) and section not in ("drawn", "left-out"):
+        elif isinstance(value, list) and section not in ("drawn", "left-out", *TABLES):
             for entry in value:
                 yield entry
                 yield from entry.get("zones", ())

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
+from datetime import date
 from typing import TYPE_CHECKING, Any
 
 from meshlab.api import arguments
@@ -13,6 +14,7 @@ from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.planning.explore import Exploration, explore, limits, words
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR
 from meshlab.planning.explore.measures import DAYS_PER_MONTH
+from meshlab.planning.explore.sizing import size_workers
 from meshlab.views.bar import Bar
 
 if TYPE_CHECKING:
@@ -76,7 +78,13 @@ class Comparison(Result):
     def notes(self) -> Sequence[str]:
         found = self.exploration
         advice = words.advice(found.recommendation)
-        return (*advice, *words.said_in_full(found), *words.rejections(found), *words.not_priced(found))
+        return (
+            *words.n_plus_one(found),
+            *advice,
+            *words.said_in_full(found),
+            *words.rejections(found),
+            *words.not_priced(found),
+        )
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per design. ``downtime_min_per_year`` sums the services that the choices affect."""
@@ -116,6 +124,36 @@ class Comparison(Result):
         from meshlab.views.plots.front import front_figure
 
         return plotted(front_figure(self.exploration, ax), ax)
+
+
+class WorkerSizing(Table):
+    """When N+1 capacity ends, and the changes that keep it, cheapest first. Returned by `Cluster.size_workers`.
+
+    Attributes
+    ----------
+    status
+        ``lost`` (already today), ``ends`` (on `date`), ``holds``, ``no-growth-data`` or ``unknown``.
+    date
+        The first day without N+1 capacity at median growth; None if there is none before the horizon.
+    fixed
+        The cluster with the first change applied; None if no change is needed or none helps.
+    """
+
+    def __init__(self, cluster: Topology, horizon: float, day: date) -> None:
+        with Bar("Sizing the workers") as bar:
+            self._sizing = found = size_workers(cluster, horizon=horizon, day=day, progress=bar.at)
+        self.status, self.date = found.headroom.status, found.headroom.date
+        self.fixed = found.fix.apply(cluster) if found.fix else None
+        rows = [(one.description, one.monthly, one.cores, one.memory / 2**30) for one in found.options]
+        columns = {
+            "change": str,
+            **dict.fromkeys(("usd_per_month", "added_cores", "added_memory_gib"), float),
+        }
+        super().__init__(found.lines[0], frame_of(rows, columns), [f"{line}." for line in found.lines[1:]])
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the ``n_plus_one`` object of ``meshlab explore --json``."""
+        return self._sizing.to_dict()
 
 
 class Sweep(Table):

@@ -52,10 +52,12 @@ class CapacityReport(Table):
             else:
                 self._report = capacity_plan(found, exploration=exploration)
         assumed = sum(len(component.gaps) for component in topology)
+        notes = [f"{line}." for line in found.sizing.lines] if found.sizing else []
+        notes += [f"Values assumed rather than specified: {assumed}. See cluster.gaps."] if assumed else []
         super().__init__(
             f"Capacity plan for {topology.name}",
             frame_of(self._rows(0), dict.fromkeys(("question", "verdict", "answer"), str)),
-            [f"Values assumed rather than specified: {assumed}. See cluster.gaps."] if assumed else [],
+            notes,
         )
 
     def actions(self) -> Table:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from meshlab.commands.capacity import search
+from meshlab.commands.capacity import inputs, search
 from meshlab.commands.output import Json, Seed, Spec, answer, table, topology_of
 
 if TYPE_CHECKING:
@@ -26,14 +26,28 @@ def explore(
     samples: Annotated[int, typer.Option(min=200, help="number of Monte Carlo samples per design")] = 4_000,
     seed: Seed = 0,
     as_json: Json = False,
+    prices: inputs.Prices = None,
+    growth: inputs.Growth = None,
+    requirements: inputs.Requirements = None,
+    usage: inputs.Usage = None,
+    prometheus: inputs.Prometheus = None,
 ) -> None:
     """Compare design variants and recommend one. Example: `meshlab explore reference --vary masters=3,5`
 
+    Leads with the cheapest change of worker count or size that keeps N+1 capacity until the horizon.
     Without `--vary`, a default set of the applicable dimensions is varied.
     """
     import time
 
-    topology = topology_of(spec)
+    topology = search.with_options(
+        topology_of(spec),
+        on,
+        prices=prices,
+        growth=growth,
+        requirements=requirements,
+        usage=usage,
+        prometheus=prometheus,
+    )
     limits = search.asked(topology, search.ahead(horizon), budget, least, most)
     start = time.perf_counter()
     found = search.search(
@@ -60,4 +74,4 @@ def _told(title: str, found: Exploration) -> str:
         lines.append(f"p99 latency at {found.load:g} requests per second, for each request type separately")
     lines += [*words.said_in_full(found), *words.rejections(found), *words.not_priced(found)]
     lines.append(f"first to run out in the current design: {found.today.measures.first_exhausted}")
-    return "\n".join([*words.advice(found.recommendation), "", *lines])
+    return "\n".join([*words.n_plus_one(found), "", *words.advice(found.recommendation), "", *lines])

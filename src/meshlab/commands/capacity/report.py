@@ -7,7 +7,7 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.capacity import search
+from meshlab.commands.capacity import inputs, search
 from meshlab.commands.output import (
     Json,
     Samples,
@@ -44,6 +44,14 @@ def report(
     seed: Seed = 0,
     author: Annotated[str, typer.Option("--author", help="author shown in the report's header")] = "",
     as_json: Json = False,
+    prices: inputs.Prices = None,
+    growth_table: Annotated[
+        Path | None,
+        typer.Option("--growth-table", metavar="FILE", help="CSV of your data sizes and growth rates"),
+    ] = None,
+    requirements: inputs.Requirements = None,
+    usage: inputs.Usage = None,
+    prometheus: inputs.Prometheus = None,
 ) -> None:
     """Write a capacity plan with its sources. Example: `meshlab report cluster.yaml -o plan.html`
 
@@ -62,7 +70,15 @@ def report(
     _need_a_search(
         vary, {"--budget": budget, "--min-availability": least, "--max-latency": most, "--service": service}
     )
-    others = {path.stem: topology_of(path) for path in against or []}
+    given = {
+        "prices": prices,
+        "growth": growth_table,
+        "requirements": requirements,
+        "usage": usage,
+        "prometheus": prometheus,
+    }
+    topology = search.with_options(topology, on, **given)
+    others = {path.stem: search.with_options(topology_of(path), on, **given) for path in against or []}
     found = None
     if vary:
         limits = search.asked(topology, seconds, budget, least, most)
@@ -95,8 +111,10 @@ def report(
         "numbers": written.numbers,
         "sources": len(written.report.sources),
         "answer": written.answer,
+        "n_plus_one": answered.sizing and answered.sizing.to_dict(),
     }
-    told = [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
+    told = [*answered.sizing.lines, ""] if answered.sizing else []
+    told += [f"{question} {verdict}: {line}" for question, verdict, line in written.answer]
     answer(document, as_json, "\n".join([*told, "", *(f"wrote {path}" for path in written.files)]))
 
 

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from meshlab.commands.output import say, span
+from meshlab.commands.output import progress_bar, say, span
 
 if TYPE_CHECKING:
     from meshlab.model import Topology
@@ -21,7 +21,8 @@ Vary = Annotated[
     typer.Option(
         "--vary",
         metavar="NAME=VALUES",
-        help="`all`, or a dimension and its values (repeatable): masters=3,5; zones=1,3,regions; disk=gp3,io2;"
+        help="`all`, or a dimension and its values (repeatable): workers=4,5,6; worker-size=1x,2x,m6i.2xlarge;"
+        " masters=3,5; zones=1,3,regions; disk=gp3,io2;"
         " vault=masters,workers; chain-replicas=1,2; worker-memory=1x,1.5x,2x; spare-workers=0,1,2;"
         " uplink=1Gbps,10Gbps; tor=shared,own (top-of-rack switches)",
     ),
@@ -55,6 +56,15 @@ def ahead(horizon: str) -> float:
         It is no duration, or none ahead.
     """
     return span("--horizon", horizon, "for example 24mo, 3y, 90d")
+
+
+def with_options(topology: Topology, on: str, **given: Any) -> Topology:
+    """Attach the tables and measurements that the command line names."""
+    from meshlab.planning.day import day_of
+    from meshlab.planning.inputs import with_inputs
+
+    with progress_bar("reading inputs") as progress:
+        return with_inputs(topology, day=day_of("--on", on), progress=progress, **given)
 
 
 def asked(

@@ -57,6 +57,8 @@ def bounds(found: Exploration) -> tuple[Bound, ...]:
         words["horizon"] = (
             f"no resource runs out within {asked.horizon:.0f} months ({CONFIDENCE:.0%} probability)"
         )
+    if found.sizing and any(miss.constraint == "n+1" for one in found.designs for miss in one.missed):
+        words["n+1"] = found.sizing.goal
     return tuple(_bound(found, constraint, text) for constraint, text in words.items())
 
 

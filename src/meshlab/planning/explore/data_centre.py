@@ -6,10 +6,10 @@ import math
 from dataclasses import replace
 from functools import lru_cache
 
-from meshlab.model import Distribution, InputError, Machine, MachineGroup, Reliability, Topology, Workload
+from meshlab.model import Distribution, InputError, MachineGroup, Reliability, Topology, Workload
 from meshlab.model.units import parse
 from meshlab.parameters import Parameters
-from meshlab.planning.explore.control_plane import inserted, next_address, unused
+from meshlab.planning.explore.workers import another_worker
 from meshlab.planning.tables import explored
 
 YEAR = 31_557_600.0
@@ -50,17 +50,6 @@ def chain_replicas(topology: Topology, value: str) -> Topology:
             replace(workload, machines=tuple(placed), replicas=min(wanted, len(placed)))
         )
     return changed
-
-
-def another_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
-    """Gives the topology with one more machine like this one, in the same groups and firewalls, and its name."""
-    name = unused(topology, like.name.rstrip("0123456789") or "worker-")
-    new = replace(like, name=name, address=next_address(topology, like))
-    changed = inserted(topology, new, after=topology.workers[-1].name)
-    for group in topology.of(MachineGroup):
-        if like.name in group.machines and not group.reliability:
-            changed = changed.with_component(replace(group, machines=(*group.machines, name)))
-    return changed, name
 
 
 def switches(topology: Topology, value: str) -> Topology:

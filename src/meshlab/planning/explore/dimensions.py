@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from difflib import get_close_matches
 
 from meshlab.model import InputError, MachineGroup, Problem, Topology
-from meshlab.planning.explore import control_plane, data_centre, regions
+from meshlab.planning.explore import control_plane, data_centre, regions, workers
 
 
 @dataclass(frozen=True)
@@ -16,7 +16,7 @@ class Dimension:
 
     ``today`` gives the value that a topology has (none where the dimension does not apply to it), ``change`` the
     topology with another value. Applying today's value changes nothing, unless the dimension ``says`` more than a
-    spec does: then in which way.
+    spec does: then in which way. With `accepts`, any value that passes it is valid, and `values` are examples.
     """
 
     name: str
@@ -25,6 +25,7 @@ class Dimension:
     change: Callable[[Topology, str], Topology]
     meaning: str
     says: str = ""
+    accepts: Callable[[str], bool] | None = None
 
 
 def _masters_today(topology: Topology) -> str | None:
@@ -71,9 +72,34 @@ def _spares_today(topology: Topology) -> str | None:
     return str(sum(m.name not in busy for m in topology.workers))
 
 
+def _workers_today(topology: Topology) -> str | None:
+    return str(len(topology.workers)) if workers.schedulable(topology) else None
+
+
+def _size_today(topology: Topology) -> str | None:
+    machines = workers.schedulable(topology)
+    return "1x" if machines and all(map(workers.is_sized, machines)) else None
+
+
 DIMENSIONS = {
     d.name: d
     for d in (
+        Dimension(
+            "worker-size",
+            ("1x", "2x"),
+            _size_today,
+            workers.with_size,
+            "CPU and memory of the workers, as a multiple of the spec's or an instance type",
+            accepts=workers.is_size,
+        ),
+        Dimension(
+            "workers",
+            ("3", "4", "5"),
+            _workers_today,
+            workers.with_count,
+            f"number of workers, at most {workers.MAX_WORKERS:,}",
+            accepts=workers.is_count,
+        ),
         Dimension(
             "masters", ("3", "5"), _masters_today, control_plane.masters, "number of control-plane nodes"
         ),
@@ -157,7 +183,7 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
     if chosen:
         return {name: chosen[name] for name in DIMENSIONS if name in chosen}
     return {
-        name: d.values[: _DEFAULT.get(name)]
+        name: _values(d, topology)[: _DEFAULT.get(name)]
         for name, d in DIMENSIONS.items()
         if _DEFAULT.get(name) != 0 and _applies(d, topology)
     }
@@ -165,7 +191,12 @@ def dimensions(topology: Topology, varied: Iterable[str] = ()) -> dict[str, tupl
 
 def applicable(topology: Topology) -> dict[str, tuple[str, ...]]:
     """Return every dimension that can be varied in this topology, with all its values."""
-    return {name: d.values for name, d in DIMENSIONS.items() if _applies(d, topology)}
+    return {name: _values(d, topology) for name, d in DIMENSIONS.items() if _applies(d, topology)}
+
+
+def _values(dimension: Dimension, topology: Topology) -> tuple[str, ...]:
+    count = len(topology.workers)
+    return (str(count), str(count + 1)) if dimension.name == "workers" else dimension.values
 
 
 def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
@@ -181,6 +212,12 @@ def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
     if not sign or not found:
         problems.append(Problem(where, 0, 0, "no values given", f"use {name}={','.join(known)}"))
         return "", ()
+    if accepts := DIMENSIONS[name].accepts:
+        hint = f"give the {DIMENSIONS[name].meaning}: {name}={','.join(known)}"
+        problems += [
+            Problem(where, 0, 0, f"invalid {name} value {v!r}", hint) for v in found if not accepts(v)
+        ]
+        return name, tuple(filter(accepts, found))
     for value in found:
         if value not in known:
             near = get_close_matches(value, known, n=1)
@@ -191,10 +228,10 @@ def _read(word: str, problems: list[Problem]) -> tuple[str, tuple[str, ...]]:
 
 def _applies(dimension: Dimension, topology: Topology) -> bool:
     """Whether the default set varies it: there is something to change, and the place that it needs."""
-    if dimension.today(topology) is None:
+    if dimension.today(topology) is None or (dimension.accepts and not topology.applications):
         return False
     try:
-        for value in dimension.values:
+        for value in _values(dimension, topology):
             dimension.change(topology, value)
     except InputError:
         return False

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from datetime import date
 from typing import Any, cast
 
@@ -15,8 +15,9 @@ from meshlab.planning.explore.designs import Design, designs
 from meshlab.planning.explore.dimensions import DIMENSIONS, dimensions
 from meshlab.planning.explore.front import dominators, objectives
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR, Limits, Rejected, missed, remedy
-from meshlab.planning.explore.measures import Measurer, Measures, Shift, Waiting, shown_from
+from meshlab.planning.explore.measures import DAYS_PER_MONTH, Measurer, Measures, Shift, Waiting, shown_from
 from meshlab.planning.explore.recommendation import Recommendation, recommend
+from meshlab.planning.explore.sizing import Sizing, WorkerChange, size_workers
 from meshlab.planning.progress import Progress, Steps
 from meshlab.planning.worlds import WORLDS
 
@@ -93,6 +94,7 @@ class Exploration:
     recommendation: Recommendation
     method: str
     load: float = 0.0
+    sizing: Sizing | None = None
 
     @property
     def today(self) -> Explored:
@@ -110,6 +112,7 @@ class Exploration:
         asked = asdict(self.limits)
         asked["budget"] = _finite(asked["budget"])
         return {
+            "n_plus_one": self.sizing and self.sizing.to_dict(),
             "designs": [one.to_dict(self.limits.horizon) for one in self.designs],
             "compared_services": list(self.services),
             "compared_with": self.base.design.name,
@@ -182,12 +185,15 @@ def explore(
         message = f"cannot compare designs: {apart[0]} cannot reach any control-plane node"
         raise InputError.single(topology.origin, message, "run `meshlab review` to see how to connect it")
     day = day or today()
-    measure = Measurer(samples, seed, load, day)
+    measure = Measurer(samples, seed, load, day, topology)
     few = measure(topology)
-    own = Measurer(worlds, seed, load, day).own(topology, few.downtime)
+    own = Measurer(worlds, seed, load, day, topology).own(topology, few.downtime)
     words = tuple(varied)
-    choices = dimensions(topology, words) if words else _default(topology, own, asked)
-    chosen = designs(topology, choices, asked=bool(words))
+    choices = dimensions(topology, words) if words else {}
+    horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
+    sizing = size_workers(topology, horizon=horizon, day=day, seed=seed)
+    choices = choices or _default(topology, own, asked, sizing.fix)
+    chosen = designs(topology, choices, asked=bool(words), fix=sizing.fix)
     steps = Steps(len(chosen), progress)
     measured: list[Measures] = []
     shift = Shift(own, few)
@@ -198,7 +204,12 @@ def explore(
     steps.end()
     base = next((i for i, design in enumerate(chosen) if design.told), 0)
     services = _compared(measured[base:], service)
-    misses = [missed(d.topology, m, asked, own, day) for d, m in zip(chosen, measured, strict=True)]
+    if sizing.fix:  # what N+1 requires is not rejected for lack of a price
+        own = replace(own, unpriced={**own.unpriced, **measure.unpriced(sizing.fix.apply(topology))})
+    misses = [
+        (*missed(d.topology, m, asked, own, day), *sizing.missed_by(d.topology))
+        for d, m in zip(chosen, measured, strict=True)
+    ]
     front, by = _compare(chosen, measured, misses, services, base)
     found = tuple(
         Explored(d, m, them, on, name, max(services, key=lambda s: (m.downtime[s].point, s), default=""))
@@ -211,7 +222,7 @@ def explore(
     )
     if load:
         method += f"; p99 at {load:g} requests per second, one request type at a time"
-    return Exploration(found, services, asked, advice, method, load)
+    return Exploration(found, services, asked, advice, method, load, sizing)
 
 
 def _compare(
@@ -236,12 +247,18 @@ def _compare(
     return front, by
 
 
-def _default(topology: Topology, own: Measures, asked: Limits) -> dict[str, tuple[str, ...]]:
+def _default(
+    topology: Topology, own: Measures, asked: Limits, fix: WorkerChange | None
+) -> dict[str, tuple[str, ...]]:
     """Gives all dimensions that apply, and one that the default set leaves out where today's design needs it."""
     choices = dimensions(topology)
     more = remedy(own, asked)
-    if more:
+    if more and DIMENSIONS[more.partition("=")[0]].today(topology):
         choices |= dimensions(topology, [more])
+    if fix and fix.added:
+        choices["workers"] = (str(len(topology.workers)), str(len(topology.workers) + len(fix.added)))
+    if fix and fix.resized and topology.applications:
+        choices["worker-size"] = ("1x", fix.size)
     return {name: choices[name] for name in DIMENSIONS if name in choices}
 
 

@@ -161,12 +161,21 @@ class Measurer:
         Requests of each kind a second, one kind at a time, Poisson; 0 is at rest.
     day
         The day of the answer; today where none is given.
+    topology
+        The design whose price and growth tables apply.
     """
 
-    def __init__(self, samples: int, seed: int, load: float = 0.0, day: date | None = None) -> None:
+    def __init__(
+        self,
+        samples: int,
+        seed: int,
+        load: float = 0.0,
+        day: date | None = None,
+        topology: Topology | None = None,
+    ) -> None:
         self.samples, self.seed, self.load = samples, seed, load
-        self.growth = Worlds(growth(), samples, seed, day)
-        self.prices = Draws(samples, seed)
+        self.growth = Worlds(growth(topology), samples, seed, day)
+        self.prices = Draws(samples, seed, topology=topology)
         self._compiled: dict[Formula, tuple[tuple[tuple[str, float], ...], Downtime]] = {}
         self._waiting: dict[tuple[object, ...], dict[str, Waiting]] = {}
 
@@ -177,6 +186,10 @@ class Measurer:
     def own(self, topology: Topology, downtime: dict[str, Downtime]) -> Measures:
         """Measures a design as the other commands do, where every machine asks; its downtime needs no worlds."""
         return self._measured(topology, topology, downtime)
+
+    def unpriced(self, topology: Topology) -> Mapping[str, float]:
+        """Return the quantity of each item without a price."""
+        return monthly_worlds(topology, self.prices)[1]
 
     def _measured(self, topology: Topology, asking: Topology, downtime: dict[str, Downtime]) -> Measures:
         exhausted, first = first_exhausted(topology, self.growth, self.prices)
@@ -242,6 +255,8 @@ class Measurer:
 
 def _busy(topology: Topology) -> Topology:
     """Leaves out workers on which nothing runs."""
+    if topology.applications:
+        return topology
     used = {name for w in topology.workloads for name in w.machines}
     idle = [m.name for m in topology.workers if m.name not in used]
     return topology.without(*idle) if idle and len(idle) < len(topology.workers) else topology

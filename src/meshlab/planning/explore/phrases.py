@@ -14,6 +14,8 @@ def _count(noun: str) -> Callable[[str], str]:
 
 
 _PHRASES: dict[str, Callable[[str], str]] = {
+    "workers": _count("worker"),
+    "worker-size": lambda value: f"workers of size {value}",
     "masters": _count("control-plane node"),
     "zones": lambda value: (
         "the control plane across three regions"

@@ -40,11 +40,12 @@ class Option:
     quicker: dict[str, Estimate]
     longer: Estimate
     costs: Estimate
+    fully_priced: bool = True
 
     @property
     def per_dollar(self) -> float | None:
         """Service-minutes a year less downtime for each dollar a month more; none where it costs no more."""
-        return self.saved_in_all.mid / self.costs.mid if self.costs.mid > 0 else None
+        return self.saved_in_all.mid / self.costs.mid if self.costs.mid > 0 and self.fully_priced else None
 
     def to_dict(self) -> dict[str, Any]:
         return {
@@ -55,6 +56,7 @@ class Option:
             "p99_change_s": {name: _plain(one) for name, one in self.quicker.items()},
             "later_exhausted_months": _plain(self.longer),
             "costs_more_per_month": _plain(self.costs),
+            "fully_priced": self.fully_priced,
             "minutes_per_year_for_a_dollar_a_month": self.per_dollar,
         }
 
@@ -129,6 +131,7 @@ def option(name: str, one: Measures, today: Measures, services: Sequence[str]) -
         {kind: _slower(one, today, kind) for kind in one.latency if _both_answer(one, today, kind)},
         _apart(months, later if np.isfinite(later) else 0.0, "paired samples"),
         _apart(one.cost - today.cost, one.cost_mid - today.cost_mid, "paired price samples"),
+        one.unpriced == today.unpriced,
     )
 
 
@@ -313,7 +316,9 @@ def _alternatives(
             words = "same downtime"
         more = "more" if dollars >= 0 else "less"
         words += " at the same cost" if abs(dollars) < 1 else f" for {abs(dollars):,.0f} USD {more} per month"
-        if minutes > 1e-6 and dollars >= 1:
+        if measured[i].unpriced != measured[chosen].unpriced:
+            words += ", not counting unpriced items"
+        elif minutes > 1e-6 and dollars >= 1:
             words += f" ({minutes / dollars:.2g} minutes per dollar)"
         if losses[i]:
             words += f"; {losses[i]}"

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-import csv
 from dataclasses import dataclass, replace
 from itertools import combinations
 
 from meshlab.model import Distribution, InputError, Link, Reliability, Site, Topology, Zone
+from meshlab.model.reading.table import TableRow, read_table
 from meshlab.model.spec import data_file
 from meshlab.planning.explore.control_plane import over_zones
 from meshlab.planning.latency.timers import advised
@@ -35,13 +35,12 @@ class Backbone:
 
 def backbones() -> tuple[Backbone, ...]:
     """Gives the rows of ``data/regions.csv``."""
-    with data_file("regions.csv").open(newline="", encoding="utf-8") as file:
-        return tuple(_backbone_of(row) for row in csv.DictReader(file))
+    return tuple(map(_backbone_of, read_table(data_file("regions.csv")).rows))
 
 
-def _backbone_of(row: dict[str, str]) -> Backbone:
+def _backbone_of(row: TableRow) -> Backbone:
     low, mid, high = (float(row[key]) / 1000 for key in ("low", "mid", "high"))
-    fails, repair = float(row["fails_per_year"]), float(row["repair_minutes"]) * 60
+    fails, repair = float(row["fails-per-year"]), float(row["repair-minutes"]) * 60
     return Backbone(row["a"], row["b"], low, mid, high, fails, repair, row["source"])
 
 

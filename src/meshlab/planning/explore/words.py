@@ -110,6 +110,16 @@ def _months(value: float) -> str:
     return "indefinitely" if value == float("inf") else f"{value:.0f} mo"
 
 
+def n_plus_one(found: Exploration) -> list[str]:
+    """Return when N+1 capacity ends, the cheapest fix and the next two options."""
+    if found.sizing is None:
+        return []
+    return [
+        *found.sizing.lines,
+        *(f"  or {one.description} ({one.price})" for one in found.sizing.options[1:3]),
+    ]
+
+
 def advice(advice: Recommendation) -> list[str]:
     """The recommendation: what, why, what it buys and costs, how sure, and why no other; a line each."""
     if advice.design is None or advice.buys is None:
@@ -128,6 +138,8 @@ def _bought(buys: Option) -> list[str]:
         for name, saved in buys.saved.items()
         if abs(saved.mid) >= 0.05
     ]
+    if len(lines) > 8:
+        lines = [f"downtime per year, summed over {len(lines)} services: {_minutes(buys.saved_in_all)}"]
     lines += [
         f"{kind} p99: {change.mid * 1e3:+.1f} ms (95 %: {change.low * 1e3:+.1f} to {change.high * 1e3:+.1f})"
         for kind, change in buys.quicker.items()
@@ -138,6 +150,8 @@ def _bought(buys: Option) -> list[str]:
     costs = buys.costs
     lines.append(
         f"costs {round(costs.mid):+,} USD per month (90 %: {round(costs.low):+,} to {round(costs.high):+,})"
+        if buys.fully_priced
+        else "the extra cost is unknown, because the change includes unpriced items"
     )
     if abs(buys.saved_in_all.mid) < 0.05:
         return [*lines, "same downtime as the current design"]

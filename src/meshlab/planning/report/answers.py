@@ -16,9 +16,11 @@ from meshlab.planning.worlds import WORLDS
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
     from meshlab.model.review import Finding
+    from meshlab.model.scheduling.redundancy import Loss
     from meshlab.planning.advise import Advice
     from meshlab.planning.capacity import Fit, Recovery
     from meshlab.planning.cost import CostItem
+    from meshlab.planning.explore.sizing import Sizing
     from meshlab.planning.latency import CommitLatency, Latency
     from meshlab.planning.report.dates import Runout
 
@@ -49,6 +51,8 @@ class Answers:
     total: CostItem
     advice: tuple[Advice, ...]
     changed: Mapping[str, Answers] = field(default_factory=dict)
+    sizing: Sizing | None = None
+    losses: tuple[Loss, ...] = ()
 
 
 def answers(
@@ -113,6 +117,7 @@ _QUESTIONS = (
     "availability",
     "commit latency",
     "capacity",
+    "N+1",
     "forecast",
     "recovery",
     "cost",
@@ -123,9 +128,11 @@ _QUESTIONS = (
 def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> Answers:
     from meshlab.availability import availability
     from meshlab.model.review import review
+    from meshlab.model.scheduling import n_plus_one
     from meshlab.planning.advise import advise
     from meshlab.planning.capacity import fits, recoveries
     from meshlab.planning.cost import monthly_cost
+    from meshlab.planning.explore.sizing import size_workers
     from meshlab.planning.latency import REQUESTS, NoSuchRequest, commit_latency, latency
     from meshlab.planning.report.dates import runouts
 
@@ -142,6 +149,9 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
             g.name: commit_latency(topology, g.name, samples=samples, seed=seed) for g in topology.raft_groups
         },
         "capacity": lambda: fits(topology, asked.day),
+        "N+1": lambda: size_workers(
+            topology, horizon=asked.horizon, day=asked.day, growth=asked.growth, seed=seed
+        ),
         "forecast": lambda: runouts(
             topology, horizon=asked.horizon, growth=asked.growth, samples=samples, seed=seed, day=asked.day
         ),
@@ -172,4 +182,6 @@ def _answered(topology: Topology, asked: _Asked, steps: Steps, which: str) -> An
         bill=tuple(bill),
         total=total,
         advice=found["quorums"],
+        sizing=found["N+1"],
+        losses=n_plus_one(topology),
     )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from meshlab.planning.explore import Exploration
 from meshlab.planning.report import words
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import demand, money, standing
+from meshlab.planning.report.chapters import demand, money, redundancy, standing
 from meshlab.planning.report.chapters.conclusion import conclusion, decision, proposals
 from meshlab.planning.report.chapters.methods import METHODS
 from meshlab.planning.report.chapters.searched import searched
@@ -44,6 +44,7 @@ def capacity_plan(
         verdict(a, s, decision(todo), exploration),
         conclusion(todo, s),
         drawn(a, s),
+        redundancy.section(a, s),
         standing.availability(a, s),
         demand.latency(a, s),
         demand.room(a, s),
@@ -91,7 +92,8 @@ def drawn(a: Answers, s: Sources) -> Section:
         Number(words.counted(masters, "control-plane node"), counted),
         " and ",
         Number(words.counted(workers, "worker"), counted),
-        f" in {', '.join(site.name for site in t.sites)}. Chain workloads: "
-        f"{', '.join(w.name for w in t.workloads if not w.group) or 'none'}.",
+        f" in {', '.join(site.name for site in t.sites)}, running ",
+        Number(words.counted(len(t.all_workloads), "workload"), counted),
+        ".",
     )
     return Section("Cluster design", (Sentence(line), Figure("design", ("Machines and network links",))))

@@ -24,8 +24,8 @@ from meshlab.reporting.blocks import (
 __all__ = ["Basis", "Block", "Figure", "Line", "Number", "Section", "Sentence", "Table", "plain"]
 
 _NUMBER = re.compile(
-    r"(?P<name>\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
-    r"|(?<![\w.\-/])\d(?:[\d,.]*\d)?(?:[a-zA-Z]+|\s?%)?"
+    r"(?P<name>N\+1|\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
+    r"|\d{4}-\d\d-\d\d|(?<![\w.\-/])\d(?:[\d,.]*\d)?(?:[a-zA-Z]+|\s?%)?"
 )
 """A number in running text, with the unit that is written to it; digits inside a name (worker-3, p95), of an address
 (10.0.0.0/8) or of a setting (min = max = 1, masters=5) are none."""

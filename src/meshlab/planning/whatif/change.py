@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from ipaddress import ip_address
 
 from meshlab.model import Link, Machine, Topology
+from meshlab.planning.explore.workers import another_worker
 
 
 @dataclass(frozen=True)
@@ -64,27 +64,10 @@ def changed(topology: Topology, change: Change) -> Topology:
 
 def _with_twin(topology: Topology, worker: Machine) -> Topology:
     """Adds a machine like `worker`, with one more replica of each workload that stays on its machine."""
-    name = _free_name(topology, worker.name)
-    found = topology.with_component(replace(worker, name=name, address=_free_address(topology, worker)))
+    found, name = another_worker(topology, worker)
     for load in topology.workloads:
         here = load.machines[: load.replicas]
         if worker.name in here and not load.group:
             places = (*here, name, *load.machines[load.replicas :])
             found = found.with_component(replace(load, machines=places, replicas=load.replicas + 1))
     return found
-
-
-def _free_name(topology: Topology, like: str) -> str:
-    stem = like.rstrip("0123456789")
-    number = 1
-    while f"{stem}{number}" in topology:
-        number += 1
-    return f"{stem}{number}"
-
-
-def _free_address(topology: Topology, like: Machine) -> str:
-    """The address after the highest of its site; none where the machine has none."""
-    if not like.address:
-        return ""
-    taken = [ip_address(m.address) for m in topology.machines if m.site == like.site and m.address]
-    return str(max(taken, key=int) + 1)

@@ -77,7 +77,8 @@ class Quick:
 
         self.topology = topology
         self.worlds, self.few, self.seed = worlds, few, seed
-        self._growth, self._prices = Worlds(growth(), worlds, seed, day), Draws(worlds, seed)
+        self._growth = Worlds(growth(topology), worlds, seed, day)
+        self._prices = Draws(worlds, seed, topology=topology)
         self.design = lru_cache(_KEPT)(self._design)
         self._standing = lru_cache(_KEPT)(self._stand)
         self._latencies = lru_cache(_KEPT)(self._measure)

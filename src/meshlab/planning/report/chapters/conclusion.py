@@ -12,7 +12,7 @@ from meshlab.planning.explore import Exploration
 from meshlab.planning.explore.phrases import phrase
 from meshlab.planning.report import words
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import demand, money
+from meshlab.planning.report.chapters import demand, money, redundancy
 from meshlab.planning.report.chapters.searched import searched_basis
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Line, Number, Section, Sentence, Table, numbered, plain
@@ -35,6 +35,7 @@ def proposals(a: Answers, s: Sources, found: Exploration | None) -> tuple[Propos
     the review's warnings."""
     return (
         *_reviewed(a, s, "error"),
+        *_n_plus_one(a, s),
         *_short(a, s),
         *(_of_search(found, s) if found else ()),
         *_beside(a, s),
@@ -99,13 +100,21 @@ def _short(a: Answers, s: Sources) -> Iterator[Proposal]:
         yield Proposal((what,), numbered(one.reason, basis), (NOT_PRICED,))
 
 
+def _n_plus_one(a: Answers, s: Sources) -> Iterator[Proposal]:
+    if a.sizing and (fix := a.sizing.fix):
+        basis = redundancy.basis(a, s)
+        price = NOT_PRICED if fix.monthly is None else Number(dollars(fix.monthly), basis)
+        what = fix.description[0].upper() + fix.description[1:]
+        yield Proposal(numbered(what, basis), numbered(a.sizing.goal, basis), (price,))
+
+
 def _of_search(found: Exploration, s: Sources) -> Iterator[Proposal]:
     advice = found.recommendation
     if advice.design is None or advice.buys is None or advice.design == found.today.design.name:
         return
     basis = searched_basis(found, s)
     text = f"Use {phrase(found, found[advice.design])}"
-    price = Number(dollars(advice.buys.costs.mid), basis)
+    price = Number(dollars(advice.buys.costs.mid), basis) if advice.buys.fully_priced else NOT_PRICED
     missed = found.today.rejected
     kept = numbered(f"; current design: {missed.reason}", basis) if missed else ()
     yield Proposal(numbered(text, basis), (*less_downtime(found, s), *kept), (price,))

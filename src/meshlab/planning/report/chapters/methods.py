@@ -29,14 +29,22 @@ METHODS = {
     ),
     "fit": Method(
         "Current capacity",
-        "Each machine's capacity is compared with the sum of its workloads (the larger of request and client "
-        "minimum) plus a system reserve: the Talos minimum on a control-plane node, 0.5 cores and 384 MiB on a "
-        "worker. The pod limit is min(110, 10 x cores).",
+        "Pods are placed on their stated nodes, or by the rules of kube-scheduler. Their requests are compared with "
+        "each node's allocatable resources and pod limit. Vault and chain nodes count with at least their vendor's "
+        "minimum. An unknown size gives an unknown verdict.",
+    ),
+    "n-plus-one": Method(
+        "N+1 capacity",
+        "Each node, host and zone is removed in turn, and its pods are rescheduled by the rules of kube-scheduler. "
+        "Requests grow linearly, and the date is the first day on which a pod stays Pending for lack of capacity. "
+        "The fix is the cheapest combination of more or larger workers found by a greedy search; each option is "
+        "checked against every loss at the horizon. Disk space is forecast separately.",
     ),
     "forecast": Method(
         "Growth forecast",
         "Each sample draws every workload's size and linear growth rate from triangular distributions and applies "
-        "them to all resources. Time left is (limit - used) / growth; p10, p50 and p90 are its percentiles. The risk "
+        "them to all resources. Measured resources use their fitted trend instead. "
+        "Time left is (limit - used) / growth; p10, p50 and p90 are its percentiles. The risk "
         "is the fraction of samples in which the resource runs out within the planning horizon.",
     ),
     "recovery": Method(

@@ -36,10 +36,10 @@ class Sources:
         self.cited: dict[str, Source] = {}
         self._parameters = Parameters.for_topology(topology)
         self._tables: dict[str, Mapping[str, tables.Row]] = {
-            "growth.csv": {key.label: row for key, row in tables.growth().items()},
-            "needs.csv": {key.label: row for key, row in tables.needs().items()},
+            "growth.csv": {key.label: row for key, row in tables.growth(self.topology).items()},
+            "needs.csv": {key.label: row for key, row in tables.needs(topology).items()},
             "latency.csv": tables.latencies(),
-            "prices.csv": tables.prices(),
+            "prices.csv": tables.prices(topology),
             "traffic.csv": tables.traffic(),
             "explore.csv": tables.explored(),
         }
@@ -54,7 +54,7 @@ class Sources:
         if row is None:
             return None
         spread = quantity(row.low, row.mid, max(row.mid, row.high), row.unit)
-        return self._cite(f"data/{table}: {name}", spread, row.source)
+        return self._cite(f"{row.origin or f'data/{table}'}: {name}", spread, row.source)
 
     def all_rows(self, table: str) -> tuple[str, ...]:
         """Cites every row of a table."""
@@ -89,7 +89,7 @@ class Sources:
 
     def rows_of(self, users: Iterable[str]) -> tuple[str, ...]:
         """Gives the names of these workloads (or groups) in the tables, where a chain may stand by its role."""
-        named = {key.workload.split("/")[0] for key in tables.growth()}
+        named = {key.workload.split("/")[0] for key in tables.growth(self.topology)}
         known = {w.name: w.name if w.name in named else w.role for w in self.topology.workloads}
         return tuple(dict.fromkeys(known.get(user, user) for user in users))
 

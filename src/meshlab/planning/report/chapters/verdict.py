@@ -9,7 +9,7 @@ from meshlab.planning.explore.phrases import phrase
 from meshlab.planning.explore.words import rejected_by
 from meshlab.planning.report import words
 from meshlab.planning.report.answers import Answers
-from meshlab.planning.report.chapters import demand, money, standing
+from meshlab.planning.report.chapters import demand, money, redundancy, standing
 from meshlab.planning.report.chapters.conclusion import dollars, less_downtime
 from meshlab.planning.report.chapters.searched import searched_basis
 from meshlab.planning.report.chapters.sources import Sources
@@ -35,7 +35,7 @@ def verdict(a: Answers, s: Sources, lead: Sentence, found: Exploration | None = 
         ("question", "verdict", "answer"),
         tuple(row for row in rows if row),
     )
-    return Section("Summary", (lead, table))
+    return Section("Summary", (*redundancy.lead(a, s), lead, table))
 
 
 Row = tuple[Line, ...]
@@ -248,7 +248,8 @@ def which(a: Answers, found: Exploration, s: Sources) -> Row:
     line = numbered(text[:1].upper() + text[1:], basis)
     if mark == "▲ another" and advice.buys is not None:
         price = Number(dollars(advice.buys.costs.mid), basis)
-        line = (*line, ": ", *less_downtime(found, s), ", for ", price, " USD per month, because ")
+        cost = (price, " USD per month") if advice.buys.fully_priced else ("an unknown price",)
+        line = (*line, ": ", *less_downtime(found, s), ", for ", *cost, ", because ")
         line = (*line, *numbered(advice.why, basis))
     if found.today.design.topology != a.topology:
         own = f"{words.money(found.today.measures.cost_mid)} USD per month"

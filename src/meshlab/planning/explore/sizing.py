@@ -1,0 +1,320 @@
+"""The cheapest change of worker count and size that keeps N+1 capacity until the horizon."""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from datetime import date, timedelta
+from typing import Any
+
+from meshlab.model import InputError, Machine, Topology
+from meshlab.model.scheduling import allocatable, place
+from meshlab.model.scheduling.placement import Pending
+from meshlab.model.scheduling.redundancy import DOMAINS, Loss, first_few, losses
+from meshlab.planning.capacity.projection import MAX_DAYS, Headroom, n_plus_one_date, projected
+from meshlab.planning.cost.bill import monthly_worlds
+from meshlab.planning.cost.draws import Draws
+from meshlab.planning.day import today
+from meshlab.planning.explore import workers
+from meshlab.planning.explore.limits import CONFIDENCE, Rejected
+from meshlab.planning.progress import Progress, Steps
+
+_MAX_POOLS = 3
+_PRICE_SAMPLES = 4_000
+
+
+@dataclass(frozen=True)
+class WorkerChange:
+    """Resize some machines, then add workers.
+
+    `added` holds the machine that each new worker copies. `monthly` is the median extra cost in USD, or None if a price
+    is unknown. `cores` and `memory` (bytes) are the added capacity.
+    """
+
+    size: str = "1x"
+    resized: tuple[str, ...] = ()
+    added: tuple[Machine, ...] = ()
+    monthly: float | None = None
+    cores: float = 0.0
+    memory: float = 0.0
+    description: str = ""
+
+    def apply(self, topology: Topology) -> Topology:
+        """Return the topology with this change."""
+        changed = workers.with_size(topology, self.size, self.resized)
+        return workers.with_count(changed, str(len(changed.workers) + len(self.added)), self.added)
+
+    @property
+    def price(self) -> str:
+        """The extra cost as text."""
+        return "price unknown" if self.monthly is None else f"{self.monthly:+,.0f} USD per month"
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        return {
+            "description": self.description,
+            "size": self.size,
+            "resized": list(self.resized),
+            "added": [{"like": m.name, "zone": m.zone, "host": m.host} for m in self.added],
+            "added_cores": self.cores,
+            "added_memory": self.memory,
+            "costs_more_per_month": self.monthly,
+        }
+
+
+@dataclass(frozen=True)
+class Sizing:
+    """When N+1 capacity ends, and the changes that keep it until `end`, cheapest first.
+
+    `domains` are the kinds of loss that the cluster, or each of `options`, survives. It lacks a kind that no change of
+    the workers covers, such as the loss of the only zone.
+    """
+
+    headroom: Headroom
+    day: date
+    end: date
+    domains: tuple[str, ...]
+    options: tuple[WorkerChange, ...] = ()
+    uncovered: tuple[str, ...] = ()
+
+    @property
+    def fix(self) -> WorkerChange | None:
+        """The cheapest change, or the smallest if none has a price. None if no change is needed or none helps."""
+        return next(iter(self.options), None)
+
+    @property
+    def goal(self) -> str:
+        """What the options achieve."""
+        loss = f"N+1 capacity for the loss of any one {' or '.join(self.domains)}"
+        if not self.headroom.basis:
+            return f"{loss} at today's requests (no growth data)"
+        return f"{loss} through {self.end}, with growth at its {100 * CONFIDENCE:.0f}th percentile"
+
+    @property
+    def lines(self) -> list[str]:
+        """The answer, one sentence per line."""
+        lines = [self.headroom.summary]
+        if fix := self.fix:
+            priced = [one.monthly is not None for one in self.options]
+            rank = "Cheapest" if all(priced) else "Cheapest priced" if any(priced) else "Smallest"
+            lines.append(f"{rank} fix: {fix.description} ({fix.price}). This gives {self.goal}")
+        if not self.domains:
+            lines.append(
+                "No number or size of workers fixes this; check the pods' requests and placement rules"
+            )
+        elif self.uncovered:
+            kinds = " or ".join(self.uncovered)
+            lines.append(
+                f"More workers cannot cover the loss of a {kinds}; the pods need another {kinds} to move to"
+            )
+        return lines
+
+    def missed_by(self, topology: Topology) -> tuple[Rejected, ...]:
+        """Return the N+1 requirement if a variant of the design misses it."""
+        loss = _first_failure(projected(topology, self.end, day=self.day, quantile=CONFIDENCE), self.domains)
+        if loss is None:
+            return ()
+        short = _short(loss)
+        names = first_few(list(dict.fromkeys(one.workload for one in short)))
+        reason = f"by {self.end}, pods of {names} stay Pending if {loss.domain} {loss.name} is lost"
+        pods = sum(one.pods for one in short)
+        return (Rejected("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return JSON data."""
+        return {
+            **self.headroom.to_dict(),
+            "horizon": str(self.end),
+            "covered_domains": list(self.domains),
+            "uncovered_domains": list(self.uncovered),
+            "fix": self.fix and self.fix.to_dict(),
+            "options": [one.to_dict() for one in self.options],
+        }
+
+
+def size_workers(
+    topology: Topology,
+    *,
+    horizon: float,
+    day: date | None = None,
+    growth: float = 1.0,
+    seed: int = 0,
+    progress: Progress | None = None,
+) -> Sizing:
+    """Find the cheapest change that keeps N+1 capacity for `horizon` seconds.
+
+    Notes
+    -----
+    Each pool that could take the Pending pods is tried at its own size and the next larger ones. Workers are added
+    until every loss is survived, and then dropped again while that still holds. Every option is checked by placing all
+    pods, but the search is greedy: it can miss a cheaper mix of sizes, and it never removes an existing node.
+    """
+    day = day or today()
+    end = day + timedelta(min(int(horizon / 86_400), MAX_DAYS, (date.max - day).days))
+    headroom = n_plus_one_date(topology, horizon=horizon, day=day, growth=growth)
+    later = projected(topology, end, day=day, quantile=CONFIDENCE, growth=growth)
+    present = tuple(d for d in DOMAINS if d == "node" or any(getattr(m, d) for m in topology.machines))
+    for count in range(len(present), 0, -1):
+        domains = present[:count]
+        short = {one.workload for loss in losses(later, domains) for one in _short(loss)}
+        options = _priced(topology, list(_changes(later, domains, short, progress)), seed) if short else ()
+        if options or not short:
+            return Sizing(headroom, day, end, domains, options, present[count:])
+    return Sizing(headroom, day, end, (), uncovered=present)
+
+
+def _short(loss: Loss) -> list[Pending]:
+    return [one for one in loss.pending if one.insufficient or one.workload in loss.unavailable]
+
+
+def _first_failure(topology: Topology, domains: Sequence[str]) -> Loss | None:
+    """Return a loss without capacity, trying the largest domains first."""
+    return next((loss for loss in losses(topology, domains[::-1]) if loss.has_capacity is False), None)
+
+
+def _usable(topology: Topology, name: str) -> list[Machine]:
+    """Return the machines of known size that a workload's pods could use."""
+    workload = topology.workload(name)
+    pinned = workload.mobility == "none" and workload.machines and all(workload.bound)
+    names = workload.machines if pinned else place(topology).eligible(name)
+    return list(filter(workers.is_sized, map(topology.machine, dict.fromkeys(names))))
+
+
+def _changes(
+    later: Topology, domains: Sequence[str], short: set[str], progress: Progress | None
+) -> Iterator[WorkerChange]:
+    usable = {m.name for name in short for m in _usable(later, name)}
+    machines = [m for m in later.machines if m.name in usable]
+    pools = workers.pools(machines)
+    groups = [*pools[:_MAX_POOLS], *([machines] if len(pools) > 1 else [])]
+    trials = [(group, size) for group in groups for size in ("1x", *workers.larger_sizes(group))]
+    steps = Steps(len(trials), progress)
+    for group, size in trials:
+        steps.begin(f"N+1 with {group[0].name} at size {size}")
+        names = tuple(m.name for m in group)
+        try:
+            resized = workers.with_size(later, size, names)
+        except InputError:
+            continue
+        added = _additions(resized, domains, set(names))
+        if added is not None:
+            yield WorkerChange(size, () if size == "1x" else names, added)
+    steps.end()
+
+
+def _additions(topology: Topology, domains: Sequence[str], preferred: set[str]) -> tuple[Machine, ...] | None:
+    """Return the machines to copy until every loss is survived; None if copies do not help."""
+    grown, added = topology, list[Machine]()
+    attempts: Counter[tuple[str, str, int]] = Counter()
+    while loss := _first_failure(grown, domains):
+        short = _short(loss)
+        attempts[state := (loss.domain, loss.name, sum(one.pods for one in short))] += 1
+        models = _models(topology, grown, loss, short[0].workload)
+        models = [m for m in models if m.name in preferred] or models
+        # Topology spread can need a node in every zone before one more pod is scheduled.
+        if not models or attempts[state] > 2 + len(topology.zones):
+            return None
+        room = allocatable(models[0])
+        needed = max(
+            sum(one.pods * getattr(topology.workload(one.workload), key) for one in short)
+            / max(room[key], 1e-3)
+            for key in ("cores", "memory")
+        )
+        if len(grown.workers) + max(needed, 1) > workers.MAX_WORKERS:
+            return None
+        for _ in range(max(1, math.floor(needed / 4))):
+            added.append(workers.least_crowded(grown, models))
+            grown = workers.another_worker(grown, added[-1])[0]
+    for model in dict.fromkeys(added if len(added) > 1 else ()):
+        while model in added:
+            fewer = list(added)
+            fewer.remove(model)
+            if _first_failure(WorkerChange(added=tuple(fewer)).apply(topology), domains):
+                break
+            added = fewer
+    return tuple(added)
+
+
+def _models(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[Machine]:
+    """Return the machines of which a copy could run a Pending pod of this workload."""
+    workload = topology.workload(name)
+    usable = [
+        m
+        for m in _usable(topology, name)
+        if all(allocatable(m)[key] >= getattr(workload, key) for key in ("cores", "memory"))
+    ]
+    if workload.mobility == "zone":
+        before = place(grown, reschedule=True)
+        moves = (*before.moves, *before.after_loss(loss.machines).moves)
+        zones = {grown.machine(m.source).zone for m in moves if m.workload == name and not m.target}
+        usable = [m for m in usable if m.zone in zones] or usable
+    if loss.domain == "node":
+        return usable
+    elsewhere = [m for m in usable if getattr(m, loss.domain) != loss.name]
+    places = [(m.site, m.zone, m.host) for m in grown.machines if getattr(m, loss.domain) != loss.name]
+    places += [(z.site, z.name, "") for z in topology.zones if loss.domain == "zone" and z.name != loss.name]
+    return elsewhere or [
+        replace(m, zone=zone, host=host)
+        for m in usable
+        for site, zone, host in dict.fromkeys(places)
+        if site == m.site and bool(host) == bool(m.host)
+    ]
+
+
+def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> tuple[WorkerChange, ...]:
+    """Price and describe the changes. Those without a price come last, ordered by the capacity they add."""
+    import numpy as np
+
+    draws = Draws(_PRICE_SAMPLES, seed, topology=topology)
+    cost, unpriced = monthly_worlds(topology, draws)
+    cores, memory = (sum(getattr(m, key) for m in topology.machines) for key in ("cores", "memory"))
+    found = {}
+    for change in changes:
+        changed = change.apply(topology)
+        new_cost, new_unpriced = monthly_worlds(changed, draws)
+        touched = [m for m in changed.machines if m.name not in topology or m.name in change.resized]
+        unsized_hosts = {host.name for host in changed.hosts if not host.memory}
+        more = float(np.median(new_cost - cost))
+        known = new_unpriced == unpriced and not any(m.host in unsized_hosts for m in touched)
+        if any(not topology.machine(name).host for name in change.resized):
+            # A price that does not follow the size is not the price of the new size.
+            resized_only = replace(change, added=()).apply(topology)
+            known = known and bool(np.any(monthly_worlds(resized_only, draws)[0] != cost))
+        description = _describe(change, topology, changed)
+        if any(m.host in unsized_hosts for m in touched):
+            description += ", if the hosts have the memory for it"
+        found[description] = replace(
+            change,
+            monthly=more if known else None,
+            cores=sum(m.cores for m in changed.machines) - cores,
+            memory=sum(m.memory for m in changed.machines) - memory,
+            description=description,
+        )
+
+    def order(one: WorkerChange) -> tuple[float, float, int]:
+        price = math.inf if one.monthly is None else round(one.monthly)
+        return price, round(one.cores / cores + one.memory / memory, 6), len(one.resized)
+
+    return tuple(sorted(found.values(), key=order))
+
+
+def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:
+    def size(m: Machine) -> str:
+        return m.instance_type or f"{m.cores} cores and {m.memory / 2**30:.4g} GiB"
+
+    parts = [
+        f"resize {first_few([m.name for m in pool])} to {size(pool[0])}"
+        for pool in workers.pools(map(after.machine, change.resized))
+    ]
+    new = [m for m in after.machines if m.name not in before]
+    model = {m.name: like.name for m, like in zip(new, change.added, strict=True)}
+    for pool in workers.pools(new):
+        places = Counter(f"on {m.host}" if m.host else f"in {m.zone}" for m in pool if m.host or m.zone)
+        where = [place if len(places) == 1 else f"{n} {place}" for place, n in sorted(places.items())]
+        count = f"{len(pool)} worker{'s' if len(pool) > 1 else ''}"
+        parts.append(", ".join([f"add {count} like {model[pool[0].name]} with {size(pool[0])}", *where]))
+    if hosts := [host.name for host in after.hosts if host.name not in before]:
+        parts.append(f"add the host{'s' if len(hosts) > 1 else ''} {first_few(hosts)}")
+    return "; ".join(parts)

@@ -1,0 +1,181 @@
+"""Changes to the number and size of the workers."""
+
+from __future__ import annotations
+
+import math
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from dataclasses import replace
+from typing import Any
+
+from meshlab.model import Firewall, InputError, Machine, MachineGroup, Topology
+from meshlab.model.components import stated
+from meshlab.model.constraints import TOPOLOGY_KEYS
+from meshlab.model.instances import InstanceType, instance_type, instance_types
+from meshlab.planning.explore.control_plane import inserted, next_address, unused
+
+MAX_WORKERS = 1_000
+_FACTOR = re.compile(r"\d{1,2}(\.\d{1,3})?x")
+_SERIES = re.compile(r"[^.]+\.|.+-|[a-z]+")
+"""The part of an instance type's name that its sizes share: ``m6i.``, ``n2-standard-``, ``cx``."""
+
+
+def schedulable(topology: Topology) -> tuple[Machine, ...]:
+    """Return the machines that accept ordinary pods."""
+    return topology.machines if topology.settings.allow_scheduling else topology.workers
+
+
+def pools(machines: Iterable[Machine]) -> list[list[Machine]]:
+    """Group machines by size and taints, untainted and large pools first."""
+    found: dict[object, list[Machine]] = {}
+    for m in machines:
+        found.setdefault((m.instance_type, m.cores, round(m.memory / 2**30), m.taints), []).append(m)
+    return sorted(found.values(), key=lambda pool: (bool(pool[0].taints), -len(pool), -pool[0].memory))
+
+
+def least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
+    """Return the candidate whose zone, and then whose host, has the fewest schedulable nodes."""
+    count = Counter(place for m in schedulable(topology) for place in (m.place, m.host))
+    return min(candidates, key=lambda m: (count[m.place], count[m.host]))
+
+
+def another_worker(topology: Topology, like: Machine) -> tuple[Topology, str]:
+    """Add a worker that copies `like`, and return its name too. If the host is full, the host is copied as well."""
+    stem = like.name.rstrip("0123456789") if like.role == "worker" else ""
+    name = unused(topology, stem or "worker-")
+    subnet = next((zone.subnet for zone in topology.zones if zone.name == like.zone), "")
+    new = replace(
+        like,
+        name=name,
+        role="worker",
+        address=next_address(topology, like, subnet),
+        other_addresses=(),
+        unschedulable=False,
+        labels=tuple(pair for pair in like.labels if pair[0] != TOPOLOGY_KEYS["node"]),
+    )
+    changed = inserted(topology, new, after=(topology.workers or topology.machines)[-1].name)
+    if like.host in _overcommitted_hosts(changed):
+        host = replace(topology[like.host], name=unused(topology, like.host.rstrip("0123456789")))
+        changed = changed.with_component(host).with_component(replace(new, host=host.name))
+    for group in topology if like.role == "worker" else ():
+        if isinstance(group, MachineGroup | Firewall) and like.name in group.machines:
+            changed = changed.with_component(replace(group, machines=(*group.machines, name)))
+    return changed, name
+
+
+def _overcommitted_hosts(topology: Topology) -> list[str]:
+    return [
+        host.name
+        for host in topology.hosts
+        if host.memory and sum(m.memory for m in topology.machines_in(host.name)) > host.memory
+    ]
+
+
+def is_count(value: str) -> bool:
+    """Return whether the text is a supported number of workers."""
+    return bool(re.fullmatch(r"0|[1-9][0-9]{0,3}", value)) and int(value) <= MAX_WORKERS
+
+
+def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> Topology:
+    """Return the topology with this many workers.
+
+    New workers follow `like`, and then copy the main pool across its zones and hosts. Workers that hold local data or
+    a Raft voter are never removed.
+    """
+    more = int(value) - len(topology.workers)
+    pool = pools(schedulable(topology))[0]
+    for model in like[: max(more, 0)]:
+        current = topology.machine(model.name) if model.name in topology else model
+        topology, _ = another_worker(topology, replace(current, zone=model.zone, host=model.host))
+    for _n in range(more - len(like)):
+        topology, _ = another_worker(topology, least_crowded(topology, pool))
+    stateful = (w for w in topology.all_workloads if w.role or any(c.type == "local" for c in w.claims))
+    kept = {n for w in stateful if w.controller != "daemonset" for n in w.machines}
+    kept |= {voter for group in topology.raft_groups for voter in group.voters}
+    for _n in range(-more):
+        free = [m for m in reversed(topology.workers) if m.name not in kept]
+        if not free:
+            message = f"{len(topology.workers)} workers hold local data and cannot be removed"
+            raise InputError.single(f"workers={value}", message, "use a higher count")
+        count = Counter(m.place for m in topology.workers)
+        topology = topology.without(max(pools(free)[0], key=lambda m: count[m.place]).name)
+    return topology
+
+
+def is_size(value: str) -> bool:
+    """Return whether the text is a factor such as ``1.5x`` or a known instance type."""
+    return float(value[:-1]) > 0 if _FACTOR.fullmatch(value) else instance_type(value) is not None
+
+
+def is_sized(machine: Machine) -> bool:
+    """Return whether a machine's CPU and memory are known."""
+    return all(getattr(machine, key) and stated(machine, key) for key in ("cores", "memory"))
+
+
+def with_size(topology: Topology, value: str, only: Collection[str] = ()) -> Topology:
+    """Resize the workers, or `only` these machines, by a factor or to an instance type.
+
+    A resized machine loses its own `monthly_cost`, which was the price of the old size.
+    """
+    if value == "1x":
+        return topology
+    names = set(only) or {m.name for m in topology.workers or schedulable(topology)}
+    parts = (_resized(c, value) if isinstance(c, Machine) and c.name in names else c for c in topology)
+    changed = replace(topology, components=tuple(parts))
+    grown = {m.host for m in changed.machines if m.memory > topology.machine(m.name).memory}
+    if full := [host for host in _overcommitted_hosts(changed) if host in grown]:
+        raise InputError.single(
+            f"worker-size={value}", f"host {full[0]} has too little memory", "use a smaller size"
+        )
+    return changed
+
+
+def _resized(machine: Machine, value: str) -> Machine:
+    now, new = instance_type(machine.instance_type), instance_type(value)
+    fields: dict[str, Any]
+    if new is None and now is None:
+        factor = float(value[:-1])
+        fields = {
+            "instance_type": "",
+            "cores": math.ceil(machine.cores * factor),
+            "memory": machine.memory * factor,
+        }
+    else:
+        new = new or (now and _scaled(now, float(value[:-1])))
+        if now is None or new is None or new.provider != now.provider:
+            message = f"{machine.name} ({machine.instance_type or 'no instance type'}) is not available in this size"
+            raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
+        if new == now:
+            return machine
+        # A node reports less memory than its instance type has; keep that ratio.
+        memory = new.memory * min(1.0, machine.memory / now.memory)
+        fields = {"instance_type": new.name, "cores": new.cores, "memory": memory}
+    return replace(machine, monthly_cost=None, **fields)
+
+
+def _series(name: str) -> str:
+    return found[0] if (found := _SERIES.match(name)) else name
+
+
+def _scaled(now: InstanceType, factor: float) -> InstanceType | None:
+    series = (one for one in instance_types(now.provider) if _series(one.name) == _series(now.name))
+    return next(
+        (t for t in series if t.cores >= factor * now.cores and t.memory >= factor * now.memory), None
+    )
+
+
+def larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
+    """Return the sizes worth trying for these machines: the next instance types if they share one, else factors."""
+    now = instance_type(machines[0].instance_type)
+    if now is None or any(m.instance_type != machines[0].instance_type for m in machines):
+        return "1.5x", "2x", "4x"
+    series = _series(now.name)
+    # EC2's compute, general and memory series of one generation differ only in memory per vCPU.
+    related = {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}
+    larger = [
+        one.name
+        for one in instance_types(now.provider)
+        if _series(one.name) in related and one != now and one.cores >= now.cores and one.memory >= now.memory
+    ]
+    return tuple(larger[:6])
