@@ -6,17 +6,20 @@ they decide one state of the cluster. Every rule is monotone: a further failure 
 
 from __future__ import annotations
 
+import re
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from functools import cache
 from itertools import islice
 from typing import Generic, TypeVar
 
-from meshlab.model.components import Component, Link, Machine, RaftGroup, Service, Workload
+from meshlab.model.components import Component, Link, LoadBalancer, Machine, RaftGroup, Service, Workload
 from meshlab.model.meeting import never_meet, reached, stranded
 from meshlab.model.topology import Topology
 
 T = TypeVar("T")
 
+API_PORT = 6443
 WIREGUARD_OVERHEAD = 60
 """Bytes that WireGuard adds to a packet on IPv4: 20 IP, 8 UDP, 32 of its own."""
 
@@ -37,7 +40,7 @@ class Conditions(ABC, Generic[T]):
 
     @abstractmethod
     def running(self, machine: str) -> T:
-        """The machine is running: neither it nor its zone, site or group has failed."""
+        """The machine is running: neither it nor its host, zone, site or group has failed."""
 
     @abstractmethod
     def all_of(self, parts: Iterable[T]) -> T:
@@ -55,6 +58,14 @@ class Conditions(ABC, Generic[T]):
         """The direct network path between two machines works, whether or not they are running."""
         needed = path_components(self.topology, a, b)
         return self.any_of(()) if needed is None else self.all_of(map(self.works, needed))
+
+    def nodes_of(self, component: Component) -> Sequence[str]:
+        """The machines of a service; an empty string for a Pending pod. Engines add the scheduler's placement."""
+        return serving_machines(self.topology, component)
+
+    def pods_ready(self, workload: Workload) -> T:
+        """Enough pods are ready. Engines add the rescheduling of ordinary workloads."""
+        return self.at_least(workload.min_ready, map(self.running, replica_hosts(self.topology, workload)))
 
 
 class BooleanConditions(Conditions[bool]):
@@ -113,7 +124,8 @@ def raft_available(given: Conditions[T], group: RaftGroup) -> T:
 
 def _can_lead(given: Conditions[T], group: RaftGroup, voter: str) -> T:
     followers = (_follows(given, other, voter) for other in group.voters if other != voter)
-    return given.all_of([given.running(voter), given.at_least(group.quorum - 1, followers)])
+    missing = max(0, group.quorum - group.voters.count(voter))
+    return given.all_of([given.running(voter), given.at_least(missing, followers)])
 
 
 def _follows(given: Conditions[T], member: str, leader: str) -> T:
@@ -125,30 +137,82 @@ def _raft_software(given: Conditions[T], group: RaftGroup) -> T:
     return given.all_of(given.works(part) for part in (group, *servers))
 
 
+def kubernetes_api(topology: Topology) -> Service | None:
+    """Return the Kubernetes API, which is the first API service."""
+    return next((service for service in topology.services if service.role == "api"), None)
+
+
 def datastore(topology: Topology, api: Service) -> RaftGroup | None:
     """Return the Raft group behind an API service.
 
     The first API service is the Kubernetes API, which uses etcd whether or not the spec lists it under ``needs``.
     """
-    if api == next(service for service in topology.services if service.role == "api"):
+    if api == kubernetes_api(topology):
         return next((group for group in topology.raft_groups if group.engine == "etcd"), None)
     return next((group for group in topology.raft_groups if group.name in api.needs), None)
 
 
-def api_available(given: Conditions[T], api: Service) -> T:
-    """The datastore has a quorum, and a server is running whose local member, if any, is part of it."""
+def api_available(given: Conditions[T], api: Service, only: Sequence[str] | None = None) -> T:
+    """The datastore has a quorum, and a server is running whose local member, if any, is part of it.
+
+    `only` restricts the servers to those on these machines.
+    """
+    members = [server for server in api.members if only is None or server in only]
     group = datastore(given.topology, api)
     if group is None:
-        return given.all_of([given.works(api), given.any_of(map(given.running, api.members))])
+        return given.all_of([given.works(api), given.any_of(map(given.running, members))])
     options = [
         given.all_of([raft_available(given, group), given.running(server)])
-        for server in api.members
+        for server in members
         if server not in group.voters
     ]
     for leader in group.voters:
-        servers = (_follows(given, server, leader) for server in api.members if server in group.voters)
+        servers = (_follows(given, server, leader) for server in members if server in group.voters)
         options.append(given.all_of([_can_lead(given, group, leader), given.any_of(servers)]))
     return given.all_of([given.works(api), _raft_software(given, group), given.any_of(options)])
+
+
+def fronted_api(topology: Topology, endpoint: LoadBalancer) -> Service | None:
+    """Return the Kubernetes API if this is its endpoint, judging by the targets and the port or address."""
+    api = kubernetes_api(topology)
+    if api is None or not set(endpoint.targets) & set(api.members):
+        return None
+    named = bool(endpoint.address) and endpoint.address in re.split(
+        r"[/\[\]]|:\d+/?$", topology.networks.endpoint
+    )
+    return api if named or API_PORT in endpoint.ports else None
+
+
+def endpoint_available(given: Conditions[T], endpoint: LoadBalancer) -> T:
+    """The endpoint works and a target serves: an API server, or for other traffic any running machine."""
+    if api := fronted_api(given.topology, endpoint):
+        return given.all_of([given.works(endpoint), api_available(given, api, endpoint.targets)])
+    return given.all_of([given.works(endpoint), given.any_of(map(given.running, endpoint.targets))])
+
+
+def control_plane_available(given: Conditions[T]) -> T:
+    """Pods can be evicted and scheduled. A control plane that is not in the spec is assumed to work."""
+    api = kubernetes_api(given.topology)
+    controllers = [service for service in given.topology.services if service.role == "controller"]
+    parts = [given.works(controller) for controller in controllers]
+    if api is not None:
+        # A controller uses the API server on its own node.
+        local = (tuple(m for m in api.members if m in one.members) for one in controllers)
+        parts += [
+            api_available(given, api, servers)
+            for servers in dict.fromkeys([api.members, *filter(None, local)])
+        ]
+    return given.all_of(parts)
+
+
+def node_ready(given: Conditions[T], machine: str) -> T:
+    """The machine is running and reaches a running API server node. Kubelets use KubePrism, not the endpoint."""
+    api = kubernetes_api(given.topology)
+    if api is None or not api.members or machine in api.members:
+        return given.running(machine)
+    return given.all_of(
+        [given.running(machine), given.any_of(_follows(given, m, machine) for m in api.members)]
+    )
 
 
 def replica_hosts(topology: Topology, workload: Workload) -> list[str]:
@@ -157,9 +221,51 @@ def replica_hosts(topology: Topology, workload: Workload) -> list[str]:
 
 
 def workload_available(given: Conditions[T], workload: Workload) -> T:
-    """At least one replica's machine is running. Running pods need neither the control plane nor the mesh."""
-    hosts = replica_hosts(given.topology, workload)
-    return given.all_of([given.works(workload), given.any_of(map(given.running, hosts))])
+    """Enough pods are ready. Running pods need neither the control plane nor the mesh."""
+    return given.all_of([given.works(workload), given.pods_ready(workload)])
+
+
+def serving_machines(topology: Topology, component: Component) -> Sequence[str]:
+    """Return the machines that the spec states for a Raft group, API service or workload."""
+    match component:
+        case RaftGroup():
+            return component.voters
+        case Service(role="api"):
+            return component.members
+        case Workload():
+            return replica_hosts(topology, component)
+    return ()
+
+
+def dependencies(topology: Topology, workload: Workload) -> list[tuple[str, str]]:
+    """Return each (client, service) pair that a workload depends on, directly or through other workloads.
+
+    Vault's pods stand for their Raft group and a controller for the Kubernetes API. Jobs are not services.
+    """
+    edges: dict[tuple[str, str], None] = {}
+    clients, seen = [workload], {workload.name}
+    for client in clients:
+        for need in (topology[name] for name in client.needs if name in topology):
+            if isinstance(need, Service) and need.role == "controller":
+                if api := kubernetes_api(topology):
+                    edges[client.name, api.name] = None
+            elif not isinstance(need, Workload):
+                edges[client.name, need.name] = None
+            elif need.controller != "job":
+                edges[client.name, need.group or need.name] = None
+                if not need.group and need.name not in seen:
+                    seen.add(need.name)
+                    clients.append(need)
+    return list(edges)
+
+
+def reaches(given: Conditions[T], clients: Iterable[str], servers: Iterable[str]) -> T:
+    """The two sets of machines share a site, or a network path between them works."""
+    near, far = ([given.topology.machine(name) for name in names if name] for names in (clients, servers))
+    if not near or not far or not {m.site for m in near}.isdisjoint(m.site for m in far):
+        return given.all_of(())
+    ones, others = (network_classes(given.topology, machines) for machines in (near, far))
+    return given.any_of(given.path(a[0].name, b[0].name) for a in ones for b in others)
 
 
 def workers_by_site(topology: Topology, key: Callable[[str], Hashable] | None = None) -> list[list[str]]:
@@ -196,18 +302,46 @@ def management_available(given: Conditions[T], service: Service) -> T:
     return given.all_of([given.works(service), *working])
 
 
-def services_available(given: Conditions[T], key: Callable[[str], Hashable] | None = None) -> dict[str, T]:
-    """Return the availability condition of every service, by name. `key` is as for `network_classes`."""
+def services_available(
+    given: Conditions[T], key: Callable[[str], Hashable] | None = None, only: Iterable[str] | None = None
+) -> dict[str, T]:
+    """Return the availability condition of every service, or `only` of some. `key` is as for `network_classes`."""
     topology = given.topology
-    found = {group.name: raft_available(given, group) for group in topology.raft_groups}
-    for workload in topology.workloads:
-        if workload.role != "vault" or not workload.group:
-            found[workload.name] = workload_available(given, workload)
-    for service in topology.services:
-        if service.role == "api":
-            found[service.name] = api_available(given, service)
-        elif service.role == "mesh":
-            found[service.name] = mesh_available(given, service, workers_by_site(topology, key))
-        elif service.role == "management":
-            found[service.name] = management_available(given, service)
+
+    @cache
+    def own(name: str) -> T:
+        match component := topology[name]:
+            case RaftGroup():
+                return raft_available(given, component)
+            case Workload():
+                return workload_available(given, component)
+            case LoadBalancer():
+                return endpoint_available(given, component)
+            case Service(role="api"):
+                return api_available(given, component)
+            case Service(role="mesh"):
+                return mesh_available(given, component, workers_by_site(topology, key))
+            case Service(role="management"):
+                return management_available(given, component)
+        return given.works(component)
+
+    @cache
+    def met(client: str, service: str) -> T:
+        need = topology[service]
+        near, far = given.nodes_of(topology[client]), given.nodes_of(need)
+        # A DaemonSet on all of the client's nodes is ready wherever the client is; its other nodes do not matter.
+        daemon = isinstance(need, Workload) and need.controller == "daemonset" and need.min_ready == 1
+        if daemon and all(far) and set(far).issuperset(near):
+            return given.works(need)
+        return given.all_of([own(service), reaches(given, near, far)])
+
+    if only is None:
+        services = {*topology.service_names, *(w.name for w in topology.workloads if not w.group)}
+        first = (*topology.raft_groups, *topology.workloads, *topology.services)
+        only = dict.fromkeys([*(one.name for one in first if one.name in services), *topology.service_names])
+    found = {}
+    for name in only:
+        component = topology[name]
+        edges = dependencies(topology, component) if isinstance(component, Workload) else ()
+        found[name] = given.all_of([own(name), *(met(*edge) for edge in edges)])
     return found

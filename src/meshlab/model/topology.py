@@ -157,7 +157,11 @@ class Topology:
 
     @cached_property
     def service_names(self) -> tuple[str, ...]:
-        """The services that results cover, in order: Raft groups, API servers, blockchains, mesh, management."""
+        """The services that results cover, in order.
+
+        These are Raft groups, API servers and endpoints, blockchains, mesh, management, and ordinary workloads except
+        for Jobs and those scaled to zero.
+        """
         engines = {g.name: g.engine for g in self.raft_groups}
         roles = {
             kind: tuple(s.name for s in self.services if s.role == kind)
@@ -166,10 +170,16 @@ class Topology:
         return (
             *(name for name, engine in engines.items() if engine == "etcd"),
             *roles["api"],
+            *(endpoint.name for endpoint in self.of(LoadBalancer) if endpoint.targets),
             *(name for name, engine in engines.items() if engine != "etcd"),
             *(w.name for w in self.workloads if w.role != "vault"),
             *roles["mesh"],
             *roles["management"],
+            *(
+                w.name
+                for w in self.applications
+                if w.controller == "daemonset" or (w.replicas and w.controller != "job")
+            ),
         )
 
     @cached_property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
@@ -94,6 +94,22 @@ def compiled(circuit: Circuit, limits: Limits | None = None) -> Compiled:
         return (diagram,), order
 
     return assembled(circuit, limits, solve)[0]
+
+
+def compiled_in_order(circuit: Circuit, order: Sequence[str], most_nodes: int) -> Compiled:
+    """Compile a monotone circuit to one diagram with a known order of its events, without searching for a better one.
+
+    Raises
+    ------
+    TooManyNodes
+        The diagram needs more than `most_nodes` nodes.
+    """
+    if abs(circuit.top) == TRUE:
+        return compiled(circuit)
+    index = {name: i for i, name in enumerate(circuit.events)}
+    variables = tuple(index[name] for name in order)
+    diagram = _built(circuit, tuple(i + 2 for i in variables), most_nodes, Limits())
+    return Compiled(circuit.events, (Part(diagram, variables, True),), False, True)
 
 
 def assembled(circuit: Circuit, limits: Limits, solve: Solver) -> list[Compiled]:

@@ -3,23 +3,26 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.availability.diagrams.compiled import Compiled, Limits, compiled
-from meshlab.availability.diagrams.minimal import RankedCutSet, minimal_cut_sets
+from meshlab.availability.diagrams.bdd import TooManyNodes
+from meshlab.availability.diagrams.compiled import Compiled, Limits, compiled, compiled_in_order
+from meshlab.availability.diagrams.minimal import CutSets, RankedCutSet, minimal_cut_sets
 from meshlab.availability.exact.evaluate import probabilities
 from meshlab.availability.exact.importance import Importance, importances
 from meshlab.availability.exact.mission import Mission, mission, outages_per_second
-from meshlab.availability.exact.structure import structure
+from meshlab.availability.exact.shapes import Shapes
+from meshlab.availability.exact.structure import control_plane, structure
 from meshlab.availability.trees.formula import Formula, events, failure, single_points
-from meshlab.availability.trees.rates import SAMPLES, SEED, Rates, rates, sampled, steady
-from meshlab.model import Topology, UnknownComponent
+from meshlab.availability.trees.rates import SAMPLES, SEED, rates, sampled, steady
+from meshlab.model import InputError, Link, Topology, UnknownComponent
+from meshlab.model.plain_text import listed
 from meshlab.model.serving import NO_SERVICES
 
 if TYPE_CHECKING:
@@ -27,6 +30,9 @@ if TYPE_CHECKING:
 
 MINUTES_PER_YEAR = 525_960.0
 _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
+_SEARCHED_UP_TO = 3
+"""Control-plane locations up to which the general heuristics order the mesh's events."""
+_MAX_MESH_NODES = 20_000_000
 
 
 @dataclass(frozen=True)
@@ -92,7 +98,8 @@ def availability(
     """Compute the exact availability of every service, or of one, from failure rates and repair times.
 
     Components fail and are repaired independently; a shared dependency (zone, site, link, group, software) is a
-    component of its own. Recovery times such as elections and restarts are excluded: use the simulator for those.
+    component of its own. Pods are rescheduled after the eviction delay if the control plane works and there is room.
+    Other recovery times, such as elections and reboots, are excluded: use the simulator for those.
     The interval spans the 5th to 95th percentile when each uncertain rate is sampled from its own interval.
 
     Parameters
@@ -107,15 +114,32 @@ def availability(
     UnknownComponent
         The service is unknown.
     """
-    formulas = structure(topology)
-    if service is not None and service not in formulas:
-        raise UnknownComponent(service, formulas, "service")
-    names = [service] if service else [name for name in topology.service_names if name in formulas]
-    known = rates(topology)
-    draws = sampled(topology, samples, seed)
-    return {
-        name: _exact(topology, name, formulas[name], known, draws, top, mission_seconds) for name in names
-    }
+    if service is not None and service not in topology.service_names:
+        raise UnknownComponent(service, topology.service_names, "service")
+    solver = _Solver(topology, top, mission_seconds, samples, seed)
+    formulas = structure(topology, only=[service] if service else topology.service_names)
+    return {name: solver.solve(name, formula) for name, formula in formulas.items()}
+
+
+def require_services(topology: Topology) -> None:
+    """Refuse a spec that has nothing to compute the availability of.
+
+    Raises
+    ------
+    InputError
+        The spec defines no services.
+    """
+    if not topology.service_names:
+        missing = "no services" if topology.control_plane else "no control-plane machine and no services"
+        role = (
+            "" if topology.control_plane else "set `role: control-plane` on the control-plane machines, then "
+        )
+        raise InputError.single(
+            topology.origin or topology.name,
+            f"cannot compute availability: the spec has {missing}",
+            f"{role}add `raft-groups: [{{name: etcd, engine: etcd, voters: [MACHINE, ...]}}]`, "
+            "`services` or `applications`",
+        )
 
 
 def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str, ...]:
@@ -133,24 +157,20 @@ def availability_notes(answers: Mapping[str, ServiceAvailability]) -> tuple[str,
     if unrated := list(dict.fromkeys(name for one in answers.values() for name in one.unrated)):
         affected = [name for name, one in answers.items() if one.unrated]
         notes.append(
-            f"No failure rate for {_listed(unrated)}. Components without a rate are treated as never failing, so "
-            f"the downtime of {_listed(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
+            f"No failure rate for {listed(unrated)}. Components without a rate are treated as never failing, so "
+            f"the downtime of {listed(affected)} is a lower bound. Set `fails` and `repair` in the spec, "
             "for example `fails: 0.5/y` and `repair: 30m`."
         )
     if perfect := [name for name, one in answers.items() if not one.unavailability and not one.unrated]:
         notes.append(
-            f"No downtime for {_listed(perfect)}: the spec sets failure rates or repair times to zero."
+            f"No downtime for {listed(perfect)}: the spec sets failure rates or repair times to zero."
         )
     if never := [name for name, one in answers.items() if one.unavailability == 1]:
         notes.append(
-            f"Unavailable even with no failures: {_listed(never)}. Check the links, NAT and MTU between the "
-            "machines; see `meshlab review`."
+            f"Unavailable even with no failures: {listed(never)}. Check the links, NAT and MTU between the "
+            "machines, and for Pending pods; see `meshlab review`."
         )
     return tuple(notes)
-
-
-def _listed(names: list[str], most: int = 8) -> str:
-    return ", ".join(names[:most]) + (f" and {len(names) - most} more" if len(names) > most else "")
 
 
 @lru_cache(maxsize=256)
@@ -159,36 +179,113 @@ def service_diagrams(formula: Formula) -> Compiled:
     return compiled(failure(formula), Limits())
 
 
-def _exact(
-    topology: Topology,
-    name: str,
-    formula: Formula,
-    known: dict[str, Rates],
-    draws: dict[str, NDArray[np.float64]],
-    top: int,
-    seconds: float | None,
-) -> ServiceAvailability:
-    diagrams = service_diagrams(formula)
-    down = steady(known)
-    total, importance = importances(diagrams, down)
-    cuts = minimal_cut_sets(diagrams)
-    low, high = _interval(diagrams, draws, total)
-    return ServiceAvailability(
-        service=name,
-        unavailability=total,
-        interval=(low, high),
-        cut_set_count=cuts.count(),
-        cut_sets=tuple(islice(cuts.most_probable_first(down), top)),
-        importance=importance,
-        outages_per_year=outages_per_second(diagrams, known) * _SECONDS_PER_YEAR,
-        mission=mission(diagrams, known, seconds) if seconds is not None else None,
-        unrated=tuple(e for e in events(formula) if e not in topology or topology[e].reliability is None),
-        single_points_of_failure=tuple(sorted(single_points(formula), key=lambda e: (-down.get(e, 0.0), e))),
-    )
+class _Solver:
+    """Solves the services of one topology. Workloads with the same shape and rates are solved once."""
+
+    def __init__(self, topology: Topology, top: int, seconds: float | None, samples: int, seed: int) -> None:
+        self._topology, self._top, self._seconds = topology, top, seconds
+        self._rates, self._draws = rates(topology), sampled(topology, samples, seed)
+        self._never = np.zeros(samples)
+        self._down = steady(self._rates)
+        self._applications = {workload.name for workload in topology.applications}
+        self._unrated = {component.name for component in topology if component.reliability is None}
+        self._shapes = Shapes(events(control_plane(topology)) if self._applications else ())
+        classes: dict[object, int] = {}
+        data: dict[str, object] = {
+            **self._rates,
+            **{c.name: (c.reliability, c.source) for c in topology if c.reliability},
+        }
+        self._rate_class = {name: classes.setdefault(one, len(classes)) for name, one in data.items()}
+        self._structures: dict[Formula, tuple[CutSets, int, tuple[str, ...]]] = {}
+        self._solved: dict[
+            tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
+        ] = {}
+
+    def solve(self, service: str, formula: Formula) -> ServiceAvailability:
+        shape, names = self._shapes.of(formula) if service in self._applications else (formula, {})
+        key = shape, tuple(map(self._rate_class.get, names.values()))
+        if (solved := self._solved.get(key)) is None:
+            solved = self._solved[key] = self._evaluate(service, shape, names), events(shape)
+        answer, used = solved
+
+        def named(numbered: Iterable[str]) -> list[str]:
+            return [names.get(event, event) for event in numbered]
+
+        importance = (
+            Importance(**vars(one) | {"component": names[one.component]}) if one.component in names else one
+            for one in answer.importance
+        )
+        fatal = named(answer.single_points_of_failure)
+        return replace(
+            answer,
+            service=service,
+            cut_sets=tuple(
+                RankedCutSet(c.probability, tuple(sorted(named(c.events)))) for c in answer.cut_sets
+            ),
+            importance=tuple(one for one in importance if one.component in self._topology),
+            unrated=tuple(name for name in named(used) if name in self._unrated),
+            single_points_of_failure=tuple(sorted(fatal, key=lambda e: (-self._down.get(e, 0.0), e))),
+        )
+
+    def _evaluate(self, service: str, shape: Formula, names: Mapping[str, str]) -> ServiceAvailability:
+        if shape not in self._structures:
+            cuts = minimal_cut_sets(self._compile(service, shape))
+            self._structures[shape] = cuts, cuts.count(), tuple(single_points(shape))
+        cuts, count, fatal = self._structures[shape]
+        diagrams = cuts.compiled
+        original = {event: names.get(event, event) for event in diagrams.events}
+        known = {event: self._rates[name] for event, name in original.items() if name in self._rates}
+        down = steady(known)
+        total, importance = importances(diagrams, down)
+        draws = np.array([self._draws.get(name, self._never) for name in original.values()])
+        return ServiceAvailability(
+            service=service,
+            unavailability=total,
+            interval=_interval(diagrams, draws.reshape(-1, self._never.size), total),
+            cut_set_count=count,
+            cut_sets=tuple(islice(cuts.most_probable_first(down), self._top)),
+            importance=importance,
+            outages_per_year=outages_per_second(diagrams, known) * _SECONDS_PER_YEAR,
+            mission=None if self._seconds is None else mission(diagrams, known, self._seconds),
+            single_points_of_failure=fatal,
+        )
+
+    def _compile(self, service: str, formula: Formula) -> Compiled:
+        topology = self._topology
+        stretched = len({machine.place for machine in topology.control_plane}) > _SEARCHED_UP_TO
+        if not stretched or getattr(topology[service], "role", "") != "mesh":
+            return service_diagrams(formula)
+        try:
+            return compiled_in_order(
+                failure(formula), _by_location(topology, events(formula)), _MAX_MESH_NODES
+            )
+        except TooManyNodes:
+            raise TooManyNodes(
+                f"{service} is too large to solve exactly: the control plane spans too many sites or zones (up to "
+                "seven are supported). Select another service, or use `simulate`"
+            ) from None
 
 
-def _interval(diagrams: Compiled, draws: dict[str, NDArray[np.float64]], total: float) -> tuple[float, float]:
-    samples = next(iter(draws.values())).size if draws else 1
-    q = np.array([draws.get(name, np.zeros(samples)) for name in diagrams.events]).reshape(-1, samples)
-    low, high = np.quantile(probabilities(diagrams, q), [0.05, 0.95])
+def _by_location(topology: Topology, names: Iterable[str]) -> list[str]:
+    """Order the mesh's events: each control-plane location with its links, then the links of each other location.
+
+    The diagram then grows linearly with the number of worker sites. The general heuristics miss this order.
+    """
+    rank: dict[str, int] = {}
+    for i, machine in enumerate((*topology.control_plane, *sorted(topology.workers, key=lambda m: m.site))):
+        for name in (machine.site, machine.zone, machine.host, machine.name):
+            rank.setdefault(name, i)
+
+    def position(name: str) -> tuple[int, int, int]:
+        part = topology[name]
+        ends = (part.a, part.b) if isinstance(part, Link) else (name, name)
+        near, far = sorted(rank.get(end, -1) for end in ends)
+        return far if far >= len(topology.control_plane) else -1, near, far
+
+    return sorted(names, key=position)
+
+
+def _interval(diagrams: Compiled, draws: NDArray[np.float64], total: float) -> tuple[float, float]:
+    certain = (draws == draws[:, :1]).all()
+    low, high = np.quantile(probabilities(diagrams, draws[:, :1] if certain else draws), [0.05, 0.95])
     return min(float(low), total), max(float(high), total)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from functools import cache
 from typing import TYPE_CHECKING
 
 import numpy as np
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 _RULES = (6, 12, 24, 48)
 _AGREE = 1e-9
 _SUSPECT = 1e-7
+_gauss_legendre = cache(np.polynomial.legendre.leggauss)
 
 
 @dataclass(frozen=True)
@@ -124,7 +126,7 @@ def shapley(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:
     whole = float(ends[1] - ends[0])
     found = np.zeros_like(q)
     for points in _RULES:
-        at, weight = np.polynomial.legendre.leggauss(points)
+        at, weight = _gauss_legendre(points)
         _, slopes = gradient(compiled, q[:, None] * (at + 1) / 2)
         found = q * (slopes @ weight) / 2
         if abs(found.sum() - whole) <= _AGREE * abs(whole) or 2 * points > len(q):

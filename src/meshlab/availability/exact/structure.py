@@ -2,29 +2,61 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from functools import cached_property
 
+from meshlab.availability.exact.rescheduling import Rescheduling
 from meshlab.availability.trees.formula import AllOf, Formula, Works, all_of, at_least
 from meshlab.model import Component, MachineGroup, Overlay, RaftGroup, Service, Topology, Workload
-from meshlab.model.serving import Conditions, raft_available, services_available, workload_available
+from meshlab.model.components import LoadBalancer
+from meshlab.model.serving import (
+    Conditions,
+    control_plane_available,
+    raft_available,
+    services_available,
+    workload_available,
+)
 
-_COMMON_CAUSES = (MachineGroup, Overlay, RaftGroup, Service, Workload)
+_COMMON_CAUSES = (LoadBalancer, MachineGroup, Overlay, RaftGroup, Service, Workload)
 
 
 class _Formulas(Conditions[Formula]):
     def __init__(self, topology: Topology, complete: bool = False) -> None:
         self.topology = topology
         self._complete = complete
-        self._groups = topology.of(MachineGroup)
+        groups = (group for group in topology.of(MachineGroup) if complete or group.reliability)
+        self._groups = {group.name: frozenset(group.machines) for group in groups}
+        self._running: dict[str, Formula] = {}
 
     def works(self, component: Component) -> Formula:
         included = self._complete or component.reliability or not isinstance(component, _COMMON_CAUSES)
+        # A virtual IP or DNS name has no hardware of its own, but a load balancer without a rate is a gap.
+        included = included or (
+            isinstance(component, LoadBalancer) and component.technology not in ("vip", "dns")
+        )
         return Works(component.name) if included else AllOf(())
 
     def running(self, machine: str) -> Formula:
+        if machine not in self._running:
+            self._running[machine] = all_of(map(Works, self._domains(machine)))
+        return self._running[machine]
+
+    def _domains(self, machine: str) -> tuple[str, ...]:
         m = self.topology.machine(machine)
-        groups = (self.works(group) for group in self._groups if machine in group.machines)
-        return all_of([*(Works(part) for part in (m.name, m.zone, m.site) if part), *groups])
+        groups = (name for name, members in self._groups.items() if machine in members)
+        return (*filter(None, (m.name, m.host, m.zone, m.site)), *groups)
+
+    @cached_property
+    def _rescheduling(self) -> Rescheduling:
+        return Rescheduling(self, {m.name: self._domains(m.name) for m in self.topology.machines})
+
+    def nodes_of(self, component: Component) -> Sequence[str]:
+        if isinstance(component, Workload) and not component.role:
+            return self._rescheduling.nodes[component.name]
+        return super().nodes_of(component)
+
+    def pods_ready(self, workload: Workload) -> Formula:
+        return super().pods_ready(workload) if workload.role else self._rescheduling.pods_ready(workload)
 
     def all_of(self, parts: Iterable[Formula]) -> Formula:
         return all_of(parts)
@@ -33,7 +65,9 @@ class _Formulas(Conditions[Formula]):
         return at_least(k, parts)
 
 
-def structure(topology: Topology, *, complete: bool = False) -> dict[str, Formula]:
+def structure(
+    topology: Topology, *, complete: bool = False, only: Iterable[str] | None = None
+) -> dict[str, Formula]:
     """Return the formula of every service, keyed by service name.
 
     Parameters
@@ -41,11 +75,14 @@ def structure(topology: Topology, *, complete: bool = False) -> dict[str, Formul
     complete
         Also include common causes that have no failure rate: machine groups, the overlay, and the software of a
         Raft group, service or workload. They do not change any probability, so by default they appear only where
-        the spec gives them a rate. Machines, zones, sites, links and Omni always appear.
+        the spec gives them a rate. Machines, hosts, zones, sites, links and Omni always appear.
+    only
+        The services to return; by default all.
 
     Notes
     -----
-    The discovery service appears in no formula, because established tunnels do not need it.
+    The discovery service appears in no formula, because established tunnels do not need it. The formula of a
+    workload that can be rescheduled also contains the events of `meshlab.availability.trees.delays`.
 
     Examples
     --------
@@ -54,7 +91,12 @@ def structure(topology: Topology, *, complete: bool = False) -> dict[str, Formul
     >>> holds(structure(reference())["mesh"], {"us-east-1--dc-1": False})
     False
     """
-    return services_available(_Formulas(topology, complete))
+    return services_available(_Formulas(topology, complete), only=only)
+
+
+def control_plane(topology: Topology) -> Formula:
+    """Return the condition that pods can be evicted and scheduled."""
+    return control_plane_available(_Formulas(topology))
 
 
 def machine(topology: Topology, name: str) -> Formula:

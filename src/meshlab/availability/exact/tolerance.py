@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Mapping
+from itertools import accumulate
 
 from meshlab.availability.exact.structure import structure
 from meshlab.availability.trees.formula import AllOf, AnyOf, Formula, Works, at_least, events, required
 from meshlab.model import Topology
+from meshlab.model.serving import dependencies
 
 _ALWAYS, _NEVER = AllOf(()), AnyOf(())
 
@@ -25,7 +28,8 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     dict
         A count per service, or None if the service is already down. A service that depends on no machine, such as
         hosted Omni, tolerates the loss of all running machines. Further link, zone and site failures are not
-        counted; see the minimal cut sets of `availability` for those.
+        counted; see the minimal cut sets of `availability` for those. For an ordinary workload, the count is of
+        failures that cause no interruption, so it does not rely on further rescheduling.
 
     Raises
     ------
@@ -38,13 +42,27 @@ def tolerance(topology: Topology, down: Iterable[str] = ()) -> dict[str, int | N
     >>> [tolerance(reference(), down)["etcd"] for down in ([], ["us-east-1a"], ["us-east-1"])]
     [1, 0, None]
     """
+    from meshlab.simulate.run.standing import workload_states
+
     failed = {topology[name].name for name in ([down] if isinstance(down, str) else down)}
     stopped = {machine.name for name in failed for machine in topology.machines_in(name)}
     running = {machine.name for machine in topology.machines} - stopped
     fixed = {c.name: c.name not in failed for c in topology if c.name not in running}
-    formulas = structure(topology, complete=True)
+    pods = {
+        one.name: one for one in workload_states(topology, failed) if not topology.workload(one.name).role
+    }
+    formulas = structure(topology, complete=True, only=(s for s in topology.service_names if s not in pods))
+    fixed |= {name: True for formula in formulas.values() for name in events(formula) if name not in topology}
     cache: dict[Formula, float] = {_ALWAYS: math.inf, _NEVER: 0}
-    cuts = {name: _smallest_cut(_restrict(formulas[name], fixed), cache) for name in topology.service_names}
+    own = {name: _smallest_cut(_restrict(formula, fixed), cache) for name, formula in formulas.items()}
+    for name, one in pods.items():
+        spare = len(one.nodes) - topology.workload(name).min_ready
+        lost = accumulate(sorted(Counter(one.nodes).values(), reverse=True))
+        own[name] = 1 + sum(count <= spare for count in lost) if one.state.serving else 0
+    cuts = {name: own[name] for name in topology.service_names}
+    for name in pods:
+        needs = (own.get(need, 0) for _, need in dependencies(topology, topology.workload(name)))
+        cuts[name] = min([own[name], *needs])
     return {name: int(min(cut - 1, len(running))) if cut else None for name, cut in cuts.items()}
 
 

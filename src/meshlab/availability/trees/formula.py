@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
+from functools import cache
+from itertools import chain
 
 from meshlab.availability.trees.circuit import Circuit, CircuitBuilder
 
@@ -16,26 +18,44 @@ class Works:
     name: str
 
 
+class _Gate:
+    """Caches the hash: gates are shared between formulas, and hashing them recursively dominates otherwise."""
+
+    parts: tuple[Formula, ...]
+    _hash = 0
+
+    def __hash__(self) -> int:
+        if not self._hash:
+            self.__dict__["_hash"] = hash(self.parts)
+        return self._hash
+
+    def __getstate__(self) -> dict[str, object]:
+        return self.__dict__ | {"_hash": 0}  # string hashes differ between processes
+
+
 @dataclass(frozen=True)
-class AllOf:
+class AllOf(_Gate):
     """Every part holds; of no parts: true."""
 
     parts: tuple[Formula, ...]
+    __hash__ = _Gate.__hash__
 
 
 @dataclass(frozen=True)
-class AnyOf:
+class AnyOf(_Gate):
     """At least one part holds; of no parts: false."""
 
     parts: tuple[Formula, ...]
+    __hash__ = _Gate.__hash__
 
 
 @dataclass(frozen=True)
-class AtLeast:
+class AtLeast(_Gate):
     """At least `k` of the parts hold."""
 
     k: int
     parts: tuple[Formula, ...]
+    __hash__ = _Gate.__hash__
 
 
 Formula = Works | AllOf | AnyOf | AtLeast
@@ -73,24 +93,32 @@ def holds(formula: Formula, works: Mapping[str, bool]) -> bool:
 def events(formula: Formula) -> tuple[str, ...]:
     """Gives the components a formula speaks of, in the order of a depth-first walk (a good order for a BDD)."""
     found: dict[str, None] = {}
+    visited: set[int] = set()
     stack: list[Formula] = [formula]
     while stack:
         node = stack.pop()
         if isinstance(node, Works):
             found[node.name] = None
-        else:
+        elif id(node) not in visited:
+            visited.add(id(node))
             stack.extend(reversed(node.parts))
     return tuple(found)
 
 
 def single_points(formula: Formula) -> set[str]:
     """Return the components whose failure alone makes a formula false; none if it is false already."""
-    if isinstance(formula, Works):
-        return {formula.name}
-    working = [part for part in formula.parts if holds(part, {})]
-    spare = len(working) - required(formula)
-    broken_by = Counter(name for part in working for name in single_points(part))
-    return {name for name, count in broken_by.items() if count > spare >= 0}
+
+    @cache
+    def fatal(node: Formula) -> set[str] | None:
+        if isinstance(node, Works):
+            return {node.name}
+        working = [names for names in map(fatal, node.parts) if names is not None]
+        spare = len(working) - required(node)
+        if spare <= 0:
+            return None if spare else set().union(*working)
+        return {name for name, count in Counter(chain(*working)).items() if count > spare}
+
+    return fatal(formula) or set()
 
 
 def required(gate: AllOf | AnyOf | AtLeast) -> int:

@@ -10,6 +10,8 @@ from typing import TYPE_CHECKING
 
 import numpy as np
 
+from meshlab.availability.trees.delays import delay_shares
+
 if TYPE_CHECKING:
     from numpy.typing import NDArray
 
@@ -38,8 +40,15 @@ class Rates:
 
 
 def rates(topology: Topology) -> dict[str, Rates]:
-    """Gives the rates of every component that can fail; a component without a repair time is mended at once."""
-    return {
+    """Return the rates of every component that can fail and of every eviction delay.
+
+    A component without a repair time is never down. A delay's rates make each failure count as one outage.
+    """
+    delays = {
+        name: Rates(1 / repair, (1 - share) / share / repair)
+        for name, (share, repair) in delay_shares(topology).items()
+    }
+    return delays | {
         component.name: _rates(component.reliability)
         for component in topology
         if component.reliability and component.reliability.rate > 0
@@ -65,7 +74,7 @@ def sampled(topology: Topology, samples: int = SAMPLES, seed: int = SEED) -> dic
     ----------
     Apostolakis and Kaplan, Pitfalls in risk calculations, Reliability Engineering 2, 1981.
     """
-    found = {}
+    found = {name: np.broadcast_to(share, samples) for name, (share, _) in delay_shares(topology).items()}
     for component in topology:
         r = component.reliability
         if r is None or r.rate <= 0 or r.repair.mean <= 0:

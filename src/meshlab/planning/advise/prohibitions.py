@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from meshlab.model import Topology
 from meshlab.planning.advise.situation import Situation
 from meshlab.planning.advise.words import either, joined
-from meshlab.simulate import standing
+from meshlab.simulate.run.standing import raft_standing
 
 
 @dataclass(frozen=True)
@@ -32,7 +32,7 @@ def prohibitions(topology: Topology, now: Situation) -> tuple[Prohibition, ...]:
 def _restarts(topology: Topology, now: Situation) -> tuple[Prohibition, ...]:
     if not now.serving:
         return ()
-    alone = [v for v in now.up if not standing(topology, now.down | {v})[now.group.name].serving]
+    alone = [v for v in now.up if not raft_standing(topology, now.group, now.down | {v}).serving]
     if alone:
         names = ", ".join(alone)
         left = len(now.up) - 1

@@ -8,7 +8,7 @@ from math import comb
 
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.components import Component, Reliability
-from meshlab.simulate import standing
+from meshlab.simulate.run.standing import raft_standing
 
 YEAR = 31_557_600.0
 _MOST_LOOKED_AT = 1_000
@@ -59,7 +59,7 @@ def situation(topology: Topology, group: RaftGroup, down: frozenset[str]) -> Sit
     """
     lost = {voter: cause for voter in group.voters if (cause := _taken_by(topology, voter, down))}
     up = tuple(voter for voter in group.voters if voter not in lost)
-    state = standing(topology, down)[group.name]
+    state = raft_standing(topology, group, down)
     return Situation(
         group,
         down,
@@ -91,7 +91,7 @@ def _margin(
         if comb(len(up), more) > _MOST_LOOKED_AT:
             return max(len(up) - group.quorum, more - 1)
         if any(
-            not standing(topology, down | set(chosen))[group.name].serving
+            not raft_standing(topology, group, down | set(chosen)).serving
             for chosen in combinations(up, more)
         ):
             return more - 1
@@ -102,7 +102,7 @@ def _breakers(topology: Topology, group: RaftGroup, down: frozenset[str]) -> tup
     return tuple(
         Breaker(component.name, component.reliability)
         for component in _that_can_fail(topology, down)
-        if component.reliability and not standing(topology, down | {component.name})[group.name].serving
+        if component.reliability and not raft_standing(topology, group, down | {component.name}).serving
     )
 
 

@@ -90,7 +90,7 @@ class Membership:
 
     @cached_property
     def _places(self) -> dict[str, frozenset[str]]:
-        return {m.name: frozenset((m.name, m.zone, m.site)) for m in self.topology.machines}
+        return {m.name: frozenset((m.name, m.host, m.zone, m.site)) for m in self.topology.machines}
 
 
 def disturbed(step: Step) -> set[str]:

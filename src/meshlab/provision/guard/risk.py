@@ -63,13 +63,15 @@ def _risk(case: Case) -> float:
 def lost_within(topology: Topology, voters: frozenset[str], quorum: int, seconds: float) -> float:
     """Gives the probability that fewer than a quorum of these voters are up at the end, none being mended meanwhile."""
     machines = [topology.machine(name) for name in sorted(voters)]
-    places = sorted({place for m in machines for place in (m.zone, m.site) if place})
+    places = sorted({place for m in machines for place in (m.host, m.zone, m.site) if place})
     total = 0.0
     for failed, chance in _outcomes([_fails(topology[place], seconds) for place in places]):
         gone = {place for place, lost in zip(places, failed, strict=True) if lost}
         up = [1.0]  # by number of voters that are up
         for machine in machines:
-            works = 0.0 if {machine.zone, machine.site} & gone else 1.0 - _fails(machine, seconds)
+            works = (
+                0.0 if {machine.host, machine.zone, machine.site} & gone else 1.0 - _fails(machine, seconds)
+            )
             up = [
                 (up[n] if n < len(up) else 0.0) * (1 - works) + (up[n - 1] if n else 0.0) * works
                 for n in range(len(up) + 1)

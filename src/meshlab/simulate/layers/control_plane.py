@@ -15,7 +15,7 @@ from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, Lane
 from meshlab.model.units import duration
 from meshlab.simulate.layers.faults import Faults
-from meshlab.simulate.layers.nodes import give_up_nodes, orphaned, unregistered
+from meshlab.simulate.layers.nodes import Spell, give_up_nodes, orphaned, unregistered
 from meshlab.simulate.layers.overlay import Overlay
 from meshlab.simulate.layers.processes import api_server_away, listens_in_vain
 from meshlab.simulate.layers.quorums import Group
@@ -35,7 +35,8 @@ class ControlPlane:
 
     ``servers`` says when each API server answers, ``runs`` when nobody has ended or stopped its process, ``listed``
     when KubePrism offers it, ``no_pods`` when it makes no new pods, ``no_node`` when a machine has no Node object to
-    which they could go.
+    which they could go. ``controller`` is true while a controller-manager leads, ``spells`` are the periods in which
+    nodes are unreachable, and ``orphaned`` lists when the pods of a deleted Node are garbage-collected.
     """
 
     intervals: list[Interval] = field(default_factory=list)
@@ -48,6 +49,9 @@ class ControlPlane:
     listed: dict[str, Track[bool]] = field(default_factory=dict)
     no_pods: Track[bool] = field(default_factory=lambda: Track(False))
     no_node: dict[str, Track[bool]] = field(default_factory=dict)
+    controller: Track[bool] = field(default_factory=lambda: Track(True))
+    spells: list[Spell] = field(default_factory=list)
+    orphaned: list[tuple[float, str]] = field(default_factory=list)
 
     def without_pod(self, machine: str, deleted: float) -> tuple[float, str]:
         """Gives for how many seconds (maybe infinite) no pod takes the place of one that was deleted, and why."""
@@ -84,6 +88,8 @@ def run_control_plane(
     found = ControlPlane()
     api = next((s for s in topology.services if s.role == "api"), None)
     if api is None:
+        if topology.applications:
+            _watch_nodes(found, (), topology, parameters, faults, overlay, streams, horizon)
         return found
     away = {m: api_server_away(api.name, m, faults, parameters, streams) for m in api.members}
     servers = {m: _server(m, api, away[m], parameters, faults, etcd, streams, horizon) for m in api.members}
@@ -94,23 +100,39 @@ def run_control_plane(
     _states(api, found, servers, listed, parameters, faults, etcd, horizon)
     full = faults.full_of(own)
     writers = {m: unless(server, full) for m, server in servers.items()}
-    controller = _controller(topology, parameters, writers, found, streams, horizon)
+    found.controller = _controller(topology, parameters, writers, found, streams, horizon)
+    _watch_nodes(found, api.members, topology, parameters, faults, overlay, streams, horizon)
+    return found
+
+
+def _watch_nodes(
+    found: ControlPlane,
+    servers: tuple[str, ...],
+    topology: Topology,
+    parameters: Parameters,
+    faults: Faults,
+    overlay: Overlay,
+    streams: Streams,
+    horizon: float,
+) -> None:
+    """Record lost nodes and evictions. Without `servers`, the control plane is external and reaches every node."""
+    controller = found.controller
     for machine in topology.machines:
-        contact = reached(machine.name, api.members, faults, overlay)
+        contact = reached(machine.name, servers, faults, overlay)
         contact = unless(contact, faults.kubelet_away(machine.name))
         if not all(contact.values):
             found.contact[machine.name] = contact
     given_up = give_up_nodes(topology, parameters, found.contact, controller, found.answers, streams, horizon)
-    found.evictions = given_up.evictions
+    found.evictions, found.spells = given_up.evictions, given_up.spells
     found.events += given_up.events
     found.no_pods, found.no_node = faults.no_pods, {m: unregistered(m, faults) for m in faults.no_node}
     for name, gone in found.no_node.items():
         for told in orphaned(name, gone, controller, found.answers, parameters, streams):
+            found.orphaned.append((told, name))
             found.evictions.setdefault(name, []).append((told, found.pods_known(name, told)))
             found.events.append(
                 Event(told, name, f"pods on {name} are deleted: their Node is gone", "eviction")
             )
-    return found
 
 
 def secondary_api_lane(
@@ -205,7 +227,7 @@ def _server(
             continue
         if able_from < 0:
             able_from = faults.with_kubelet(machine, now) + float(start.sample(streams.of(stream)))
-        follows, why = _follows(etcd, machine, now)
+        follows, why = follows_leader(etcd, machine, now)
         works = follows and not frozen.at(now)
         if works and not before:
             later = float(resume.sample(streams.of(stream)))
@@ -219,7 +241,7 @@ def _server(
     return track
 
 
-def _follows(etcd: Group | None, machine: str, now: float) -> tuple[bool, str]:
+def follows_leader(etcd: Group | None, machine: str, now: float) -> tuple[bool, str]:
     """Whether the etcd member that a machine's API server uses follows a leader that can commit."""
     if etcd is None:
         return True, ""

@@ -20,7 +20,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
 from meshlab.model.states import State
@@ -58,6 +58,7 @@ class GivenUp:
 
     evictions: dict[str, list[tuple[float, float]]]
     events: list[Event]
+    spells: list[Spell] = field(default_factory=list)
 
 
 def give_up_nodes(
@@ -79,7 +80,7 @@ def give_up_nodes(
         Whether a controller-manager leads, and whether the API answers at all.
     """
     found = GivenUp({}, [])
-    spells = [
+    found.spells = spells = [
         spell
         for machine in topology.machines
         if machine.name in contact
@@ -97,9 +98,9 @@ def give_up_nodes(
     for spell in spells:
         if spell.tainted == FOREVER:
             continue
-        told = _both(spell.tainted + parameters.value("node.toleration"), controller, answers)
+        told = first_common(spell.tainted + parameters.value("node.toleration"), controller, answers)
         if told < min(spell.end, horizon):
-            text = f"pods on {spell.machine} are evicted; local volumes pin them there"
+            text = f"pods on {spell.machine} are evicted; those with local volumes cannot move"
             found.events.append(Event(told, spell.machine, text, "eviction"))
             found.evictions.setdefault(spell.machine, []).append((told, spell.end))
     return found
@@ -127,7 +128,7 @@ def orphaned(
     for start, end, missing, _ in gone.spans(FOREVER):
         if missing:
             wait = parameters.distribution("node.orphans").sample(streams.of(f"{machine}/orphans"))
-            told = _both(start + float(wait), controller, answers)
+            told = first_common(start + float(wait), controller, answers)
             if told < end:
                 yield told
 
@@ -149,12 +150,12 @@ def _spells(
         if heard or start >= horizon:
             continue
         due = start + parameters.value("node.grace") - float(phase.sample(rng)) + float(monitor.sample(rng))
-        unknown = _both(due, controller, answers)
+        unknown = first_common(due, controller, answers)
         if unknown < min(end, horizon):
             yield Spell(machine, zone, start, end, unknown)
 
 
-def _both(time: float, *tracks: Track[bool]) -> float:
+def first_common(time: float, *tracks: Track[bool]) -> float:
     """Gives the first instant from `time` on at which all tracks hold."""
     while time < FOREVER:
         latest = max(track.next_at(time, True) for track in tracks)

@@ -63,7 +63,7 @@ def outlooks(
     """Gives the outlook of each of these services that the timelines know."""
     found: dict[str, ServiceOutlook] = {}
     for service in services:
-        if not any(service in timeline.components for timeline in timelines):
+        if not any(timeline.of(service) for timeline in timelines):
             continue
         found[service] = _outlook([timeline.of(service) for timeline in timelines], horizon)
     return found
@@ -129,7 +129,7 @@ def machine_lanes(topology: Topology, faults: Faults, overlay: Overlay, horizon:
 def broken_lanes(topology: Topology, faults: Faults, horizon: float, always: Iterable[str]) -> list[Interval]:
     """Gives the states of failed sites, zones, links, and of the parts that are always shown."""
     found: list[Interval] = []
-    shown = {*always, *(name for name in faults.broken if topology[name].kind in ("site", "zone"))}
+    shown = {*always, *(name for name in faults.broken if topology[name].kind in ("site", "zone", "host"))}
     for name in sorted(shown):
         lane = Lane(name)
         for time, _, broken, cause in faults.broken_of(name).spans(horizon):

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from meshlab.model.components import Machine, MachineGroup
+from meshlab.model.components import Host, Machine, MachineGroup
 from meshlab.model.units import duration
 from meshlab.simulate.layers.faults import merged
 from meshlab.simulate.scenario.scenario import FOREVER, Scenario, effects
@@ -132,9 +132,9 @@ def _classes(topology: Topology, scenario: Scenario) -> tuple[dict[str, int], li
             component = topology[name]
             if isinstance(component, Machine):
                 faulty.setdefault(name, set()).add(name)
-            elif isinstance(component, MachineGroup):
-                for member in component.machines:
-                    faulty.setdefault(member, set()).add(component.name)
+            elif isinstance(component, Host | MachineGroup):
+                for member in topology.machines_in(name):
+                    faulty.setdefault(member.name, set()).add(component.name)
     voters = {voter for group in topology.raft_groups for voter in group.voters}
     small = len(topology.machines) <= SMALL
     class_of: dict[str, int] = {}

@@ -101,7 +101,7 @@ def _chain(
         worst = max(at, key=lambda i: i.state.severity)
         state = min((i.state for i in at), key=lambda s: s.severity) if not serving else State.UP
         if serving and len(serving) < len(at):
-            state = State.DEGRADED
+            state = State.DEGRADED if len(serving) >= workload.min_ready else worst.state
         if whole is None:
             whole = Lane(workload.name, state, worst.cause)
         else:

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
+from meshlab.model.plain_text import listed
 from meshlab.model.serving import NO_SERVICES
 from meshlab.model.timeline import Timeline
 from meshlab.simulate.layers.objectives import ServiceOutlook, client_outlooks
@@ -20,10 +21,11 @@ class Prediction:
     replicates: int
     timelines: tuple[Timeline, ...] = field(repr=False)
     services: dict[str, ServiceOutlook]
+    assumptions: tuple[str, ...] = ()
 
     @property
     def notes(self) -> tuple[str, ...]:
-        """Caveats to show with the figures: services that are still down or degraded at the horizon."""
+        """Caveats to show with the figures: outages cut off by the horizon, Pending pods and assumptions."""
         if not self.services:
             return (NO_SERVICES,)
         notes = []
@@ -34,15 +36,20 @@ class Prediction:
         ]
         if down:
             notes.append(
-                f"Still down when the simulation ends at {self.horizon:g} s: {', '.join(down)}. That downtime is a "
+                f"Still down when the simulation ends at {self.horizon:g} s: {listed(down)}. That downtime is a "
                 "lower bound. To see the recovery, use a longer horizon and give every fault a duration."
             )
         if degraded := [name for name, one in self.services.items() if one.still_degraded]:
             notes.append(
-                f"Still degraded at the end of at least one replicate: {', '.join(degraded)}. "
+                f"Still degraded at the end of at least one replicate: {listed(degraded)}. "
                 "That time degraded is a lower bound."
             )
-        return tuple(notes)
+        pending = {e.component: e.text for one in self.timelines for e in one.events if e.kind == "pending"}
+        if pending:
+            notes.append(
+                f"Pods of {listed(pending)} could not be rescheduled at once. {next(iter(pending.values()))}."
+            )
+        return (*notes, *self.assumptions)
 
     def typical(self) -> Timeline:
         """Return the replicate whose downtimes are closest to the medians, for plotting.
@@ -82,4 +89,4 @@ class Prediction:
                 for interval in timeline.intervals
             ],
             "services": {name: outlook.to_dict() for name, outlook in self.services.items()},
-        }
+        } | ({"assumptions": list(self.assumptions)} if self.assumptions else {})

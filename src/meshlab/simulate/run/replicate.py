@@ -4,15 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from meshlab.model.components import LoadBalancer
 from meshlab.model.serving import datastore
 from meshlab.model.states import State
 from meshlab.model.timeline import Event, Interval, Timeline
 from meshlab.simulate.layers import objectives
 from meshlab.simulate.layers.clients import as_series, client_outages
 from meshlab.simulate.layers.control_plane import ControlPlane, run_control_plane, secondary_api_lane
+from meshlab.simulate.layers.dependencies import with_dependencies
+from meshlab.simulate.layers.endpoints import endpoint_lane
 from meshlab.simulate.layers.faults import Faults, apply_faults, merged
 from meshlab.simulate.layers.members import ended_by_removal, unless_removed
 from meshlab.simulate.layers.overlay import build_overlay
+from meshlab.simulate.layers.pods import Pods
 from meshlab.simulate.layers.processes import etcd_away
 from meshlab.simulate.layers.quorums import Group, run_group
 from meshlab.simulate.layers.seals import vault_pods
@@ -96,10 +100,23 @@ def replicate(
         elif service.role == "api" and service.name != api:
             store = next((one for one in seen if one.spec == datastore(topology, service)), None)
             intervals += secondary_api_lane(service, parameters, faults, store, streams, horizon)
+    etcd = next(iter(groups.values()), None)
+    for endpoint in topology.of(LoadBalancer):
+        if endpoint.targets:
+            rng = streams.of(f"{endpoint.name}/endpoint")
+            intervals += endpoint_lane(endpoint, topology, parameters, faults, control, etcd, rng, horizon)
+    ordinary = (
+        Pods(topology, parameters, faults, control, streams, horizon) if topology.applications else None
+    )
+    if ordinary:
+        services = set(topology.service_names)
+        intervals += [i for w in topology.applications if w.name in services for i in ordinary.intervals(w)]
+        events += ordinary.events
+    intervals = with_dependencies(intervals, topology, overlay, ordinary.nodes if ordinary else None, horizon)
     events += control.events + overlay.events
     outages = client_outages(topology, parameters, faults, control, seen, streams, horizon)
     told = tuple(e for e in events if e.time < horizon)
-    layers = Layers(topology, faults, overlay, control, next(iter(groups.values()), None), vault, horizon)
+    layers = Layers(topology, faults, overlay, control, etcd, vault, horizon)
     finer = tuple(part_lanes(layers)) if parts else ()
     return Timeline("predicted", horizon, tuple(intervals), told, as_series(outages), parts=finer)
 

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.garbage import look_seldom
 from meshlab.model.errors import InputError
+from meshlab.model.failover import failover_assumptions
 from meshlab.parameters import Parameters
 from meshlab.simulate.layers.objectives import outlooks
 from meshlab.simulate.layers.underlay import build_underlay
@@ -86,6 +87,7 @@ def simulate(
         replicates,
         tuple(timelines),
         outlooks(timelines, scenario.horizon, topology.service_names),
+        failover_assumptions(topology),
     )
 
 

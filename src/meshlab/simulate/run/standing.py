@@ -6,18 +6,60 @@ guard that checks before each step and for a notebook's toggles.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import cached_property
 from itertools import combinations
 from typing import TYPE_CHECKING
 
-from meshlab.model.serving import BooleanConditions, network_classes, replica_hosts, services_available
+from meshlab.model.components import Component, LoadBalancer, RaftGroup, Workload
+from meshlab.model.failover import REASONS, Failover, obstacle, required_pods
+from meshlab.model.serving import (
+    BooleanConditions,
+    control_plane_available,
+    dependencies,
+    network_classes,
+    node_ready,
+    raft_available,
+    reaches,
+    replica_hosts,
+    services_available,
+)
 from meshlab.model.states import State
 
 if TYPE_CHECKING:
-    from meshlab.model.components import Component, RaftGroup
+    from meshlab.model.scheduling import Placement
     from meshlab.model.topology import Topology
 
 Cut = str | tuple[str, str]
+
+
+@dataclass(frozen=True)
+class WorkloadState:
+    """The steady state of one workload.
+
+    `nodes` has the machine of each ready pod, and `moved` counts the rescheduled pods. `interrupted` means that the
+    workload serves again only after the eviction delay. `cause` is a key of `model.failover.REASONS`, ``pending``,
+    ``dependency``, ``failed`` or empty; `detail` describes it.
+    """
+
+    name: str
+    state: State
+    replicas: int
+    nodes: tuple[str, ...]
+    moved: int
+    interrupted: bool
+    cause: str
+    detail: str
+
+    def __str__(self) -> str:
+        parts = (
+            f"{len(self.nodes)} of {self.replicas} pods ready",
+            f"{self.moved} rescheduled" if self.moved else "",
+            "down during the eviction delay" if self.interrupted else "",
+            self.detail,
+        )
+        return "; ".join(filter(None, parts))
 
 
 def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] = ()) -> dict[str, State]:
@@ -26,8 +68,8 @@ def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] =
     Parameters
     ----------
     down
-        Names of components that have failed permanently: machines, zones, sites, groups, links, the overlay,
-        discovery, the orchestrator, services, workloads, raft groups.
+        Names of components that have failed permanently: machines, hosts, zones, sites, groups, links, the overlay,
+        discovery, the orchestrator, load balancers, services, workloads, raft groups.
     links_cut
         Links by name, or pairs of sites, zones or machines that are partitioned in both directions.
 
@@ -51,12 +93,76 @@ def standing(topology: Topology, down: Iterable[str], links_cut: Iterable[Cut] =
         if service.name in available:
             degraded = service.role == "mesh" and not _fully_connected(given)
             found[service.name] = _state(available[service.name], degraded)
-    for workload in topology.workloads:
-        if workload.role != "vault":
-            running = sum(map(given.running, replica_hosts(topology, workload)))
-            degraded = running < len(workload.machines[: workload.replicas])
-            found[workload.name] = _state(available[workload.name], degraded)
+    for endpoint in topology.of(LoadBalancer):
+        if endpoint.name in available:
+            stale = endpoint.technology == "dns" and not all(map(given.running, endpoint.targets))
+            found[endpoint.name] = _state(available[endpoint.name], stale)
+    for workload in _workloads(topology):
+        found[workload.name] = _state(available[workload.name], not all(given.ready(workload)))
     return found
+
+
+def raft_standing(topology: Topology, group: RaftGroup, down: Iterable[str]) -> State:
+    """Return the state that `standing` gives one Raft group, without evaluating the other services."""
+    given = _Failures(topology, down, [])
+    return _raft_state(given, group) if raft_available(given, group) else State.NO_QUORUM
+
+
+def workload_states(topology: Topology, down: Iterable[str]) -> tuple[WorkloadState, ...]:
+    """Return the state that `standing` gives each workload, with its pods and the reason.
+
+    Examples
+    --------
+    >>> from meshlab.model.spec import reference
+    >>> [(one.name, one.cause) for one in workload_states(reference(), ["worker-1"]) if one.cause]
+    [('solana', 'local-volume')]
+    """
+    given = _Failures(topology, down, [])
+    available, workloads = services_available(given), _workloads(topology)
+    lapsed = {
+        w.name
+        for w in workloads
+        if sum(map(given.runs_on, given.homes(w))) < required_pods(w, len(given.homes(w)))
+    }
+    found = []
+    for workload in workloads:
+        name, ready = workload.name, given.ready(workload)
+        needs = [need for _, need in dependencies(topology, workload)]
+        found.append(
+            WorkloadState(
+                name,
+                _state(available[name], not all(ready)),
+                len(ready),
+                tuple(filter(None, ready)) if given.works(workload) else (),
+                sum(node not in ("", home) for node, home in zip(ready, given.homes(workload), strict=True)),
+                available[name] and not lapsed.isdisjoint([name, *needs]),
+                *_cause(given, workload, available),
+            )
+        )
+    return tuple(found)
+
+
+def _workloads(topology: Topology) -> list[Workload]:
+    return [one for name in topology.service_names if isinstance(one := topology[name], Workload)]
+
+
+def _cause(given: _Failures, workload: Workload, available: dict[str, bool]) -> tuple[str, str]:
+    topology = given.topology
+    if not given.works(workload):
+        return "failed", "the workload itself has failed"
+    if not available[workload.name] and given.pods_ready(workload):
+        for client, need in reversed(dependencies(topology, workload)):
+            if not available.get(need):
+                return "dependency", f"needs {need}, which is unavailable"
+            if not reaches(given, given.nodes_of(topology[client]), given.nodes_of(topology[need])):
+                return "dependency", f"{client} has no network path to {need}"
+    if all(given.ready(workload)):
+        return "", ""
+    bound = given.homes(workload) if workload.role else given.placement.nodes[workload.name]
+    if lost := next((node for node in bound if node and not given.running(node)), ""):
+        cause = obstacle(workload) or ("evictions-suspended" if given.scheduling else "control-plane")
+        return cause, f"{lost} is down and {REASONS[cause]}"
+    return "pending", f"Pending: {given.pending.get(workload.name, 'its node cannot join the cluster')}"
 
 
 class _Failures(BooleanConditions):
@@ -85,6 +191,53 @@ class _Failures(BooleanConditions):
             split = any((a in x and b in y) or (b in x and a in y) for x, y in self._partitions)
             self._paths[a, b] = self._paths[b, a] = not split and super().path(a, b)
         return self._paths[a, b]
+
+    @cached_property
+    def scheduling(self) -> bool:
+        return control_plane_available(self)
+
+    @cached_property
+    def _failover(self) -> Failover:
+        return Failover(self.topology)
+
+    @cached_property
+    def _unreachable(self) -> set[str]:
+        return {machine.name for machine in self.topology.machines if not node_ready(self, machine.name)}
+
+    @cached_property
+    def placement(self) -> Placement:
+        return self._failover.after(self._unreachable) if self.scheduling else self._failover.initial
+
+    @cached_property
+    def pending(self) -> dict[str, str]:
+        return {one.workload: one.reason for one in self.placement.pending}
+
+    def runs_on(self, node: str) -> bool:
+        return bool(node) and self.running(node)
+
+    def homes(self, workload: Workload) -> Sequence[str]:
+        """Return the machine of each pod before the failures."""
+        if not workload.role:
+            return self._failover.initial.nodes[workload.name]
+        joined = replica_hosts(self.topology, workload)
+        return [name if name in joined else "" for name in workload.machines[: workload.replicas]]
+
+    def nodes_of(self, component: Component) -> Sequence[str]:
+        if not isinstance(component, Workload):
+            return super().nodes_of(component)
+        if component.role:
+            return self.homes(component)
+        # A node that is only cut off does not learn of the eviction, so its pod keeps running.
+        pods = zip(self.placement.nodes[component.name], self.homes(component), strict=True)
+        return [node or (home if home in self._unreachable else "") for node, home in pods]
+
+    def ready(self, workload: Workload) -> list[str]:
+        """Return the machine of each pod, or an empty string if the pod is not ready."""
+        return [node if self.runs_on(node) else "" for node in self.nodes_of(workload)]
+
+    def pods_ready(self, workload: Workload) -> bool:
+        ready = self.ready(workload)
+        return sum(map(bool, ready)) >= required_pods(workload, len(ready))
 
     def sides_of(self, machine: str) -> tuple[bool, ...]:
         return tuple(machine in side for partition in self._partitions for side in partition)

@@ -1,6 +1,6 @@
 """Select components by role instead of by name, so that one scenario fits many clusters.
 
-A selector is ``$ROLE[.POSITION][.zone|.site]``. Alternatives are joined by ``or``; the first that matches is used.
+A selector is ``$ROLE[.POSITION][.host|.zone|.site]``. Alternatives are joined by ``or``; the first match is used.
 """
 
 from __future__ import annotations
@@ -9,9 +9,20 @@ import re
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from meshlab.model.components import Component, Link, Machine, RaftGroup, Service, Site, Workload, Zone
+from meshlab.model.components import (
+    Component,
+    Link,
+    LoadBalancer,
+    Machine,
+    RaftGroup,
+    Service,
+    Site,
+    Workload,
+    Zone,
+)
 from meshlab.model.errors import MeshlabError
 from meshlab.model.near import near_names
+from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
 
@@ -58,14 +69,15 @@ ROLES = {
     "etcd": _raft_group("etcd group", "etcd"),
     "vault": _raft_group("Vault group", "hashicorp"),
     "api": _Role("Kubernetes API service", lambda t: [one for one in t.services if one.role == "api"]),
-    **{role: _workload(role) for role in ("solana", "ethereum", "tron")},
+    **{role: _workload(role) for role in CHAINS},
     "remote-site": _Role("second site with machines", _remote_sites),
+    "endpoint": _Role("load balancer or virtual IP", lambda t: t.of(LoadBalancer), False),
     "wan": _Role("link between sites", _wan_links, False),
     "overlay": _Role("KubeSpan overlay", lambda t: [t.overlay] if t.overlay else [], False),
     "discovery": _Role("discovery service", lambda t: [t.discovery] if t.discovery else [], False),
     "orchestrator": _Role("orchestrator (Omni)", lambda t: [t.orchestrator] if t.orchestrator else [], False),
 }
-_SYNTAX = re.compile(r"\$([\w-]+)(?:\.(first|middle|last|all|[1-9][0-9]{0,5}))?(?:\.(zone|site))?")
+_SYNTAX = re.compile(r"\$([\w-]+)(?:\.(first|middle|last|all|[1-9][0-9]{0,5}))?(?:\.(host|zone|site))?")
 
 
 def is_selector(value: object) -> bool:
@@ -81,7 +93,7 @@ def select(selector: str, topology: Topology) -> tuple[str, ...]:
     selector
         ``$ROLE`` is the first component with that role, in spec order. A position (``first``, ``middle``, ``last``,
         ``all`` or a number from 1) picks among the role's machines: the nodes with that role, or the machines of
-        that group, workload or site. ``.zone`` and ``.site`` give the location of the picked machine.
+        that group, workload or site. ``.host``, ``.zone`` and ``.site`` give the location of the picked machine.
     topology
         The cluster to select from.
 
@@ -112,7 +124,7 @@ def _parse(selector: str) -> tuple[_Role, str, str]:
     match = _SYNTAX.fullmatch(selector)
     if match is None:
         raise InvalidSelector(
-            f"invalid selector {selector[:60]!r}; write $ROLE[.POSITION][.zone|.site],"
+            f"invalid selector {selector[:60]!r}; write $ROLE[.POSITION][.host|.zone|.site],"
             " where POSITION is first, middle, last, all or a number from 1"
         )
     name, position, location = match.groups("")
@@ -142,6 +154,8 @@ def _match(role: _Role, position: str, location: str, topology: Topology) -> tup
         raise NoMatch(f"{owner} has {count} {noun}{'' if count == 1 else 's'}, fewer than {max(number, 1)}")
     picked = machines if position == "all" else [machines[number - 1]]
     for machine in picked:
+        if location == "host" and not machine.host:
+            raise NoMatch(f"{machine.name} has no hypervisor host")
         if location == "zone" and not machine.zone:
             raise NoMatch(f"{machine.name} is not in an availability zone")
     return tuple(dict.fromkeys(getattr(machine, location or "name") for machine in picked))

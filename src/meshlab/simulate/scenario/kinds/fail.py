@@ -5,7 +5,9 @@ from __future__ import annotations
 from meshlab.model.components import (
     Component,
     Discovery,
+    Host,
     Link,
+    LoadBalancer,
     Machine,
     MachineGroup,
     Orchestrator,
@@ -23,6 +25,8 @@ from meshlab.simulate.scenario.kinds.processes import process_of
 _FAILING = (
     Site,
     Zone,
+    Host,
+    LoadBalancer,
     Machine,
     MachineGroup,
     Link,
@@ -52,7 +56,7 @@ class Fail(FaultKind):
             effects.ended.setdefault(process, []).append(window)
             return
         component = topology[fault.targets[0]]
-        if isinstance(component, (Site, Zone, Machine, MachineGroup)):
+        if isinstance(component, (Site, Zone, Host, Machine, MachineGroup)):
             for machine in topology.machines_in(component.name):
                 effects.off.setdefault(machine.name, []).append(window)
         if not isinstance(component, Machine):

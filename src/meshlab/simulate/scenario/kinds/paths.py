@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from meshlab.model.components import Component, Machine, MachineGroup, Site, Zone
+from meshlab.model.components import Component, Host, Machine, MachineGroup, Site, Zone
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import FaultKind, Objection
 
-Place = (Site, Zone, Machine, MachineGroup)
+Place = (Site, Zone, Host, Machine, MachineGroup)
 
 
 class OfPaths(FaultKind):
@@ -17,5 +17,5 @@ class OfPaths(FaultKind):
             return None
         return (
             f"{component.name!r} is a {component.kind}, not a network location",
-            "name sites, zones, machines or groups",
+            "name sites, zones, hosts, machines or groups",
         )

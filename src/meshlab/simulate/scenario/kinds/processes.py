@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from meshlab.model.components import Component, Machine, RaftGroup, Service, Workload
+from meshlab.model.failover import initial_placement
+from meshlab.model.plain_text import listed
 from meshlab.model.topology import Topology
 from meshlab.simulate.scenario.kinds.interface import KUBELET, Objection, Process
 
-KNOWN = "process faults apply to etcd, the API server, Vault, blockchain nodes and the kubelet"
+KNOWN = "process faults apply to etcd, the API server, Vault, workloads and the kubelet"
 
 
 def process_of(component: str, machine: str, topology: Topology) -> Process:
@@ -23,20 +25,22 @@ def no_process(name: str, machine: str, topology: Topology) -> Objection | None:
     if name == KUBELET:
         return None
     component = topology[name]
-    where = _machines(component)
+    where = _machines(component, topology)
     if not where:
         return f"{component.name!r} is a {component.kind} and has no process to target", KNOWN
     if machine not in where:
-        return f"{component.name} does not run on {machine}", f"it runs on {', '.join(where)}"
+        return f"{component.name} does not run on {machine}", f"it runs on {listed(where)}"
     return None
 
 
-def _machines(component: Component) -> tuple[str, ...]:
+def _machines(component: Component, topology: Topology) -> tuple[str, ...]:
     match component:
         case RaftGroup():
             return component.voters
         case Service(role="api"):
             return component.members
+        case Workload(role=""):
+            return tuple(dict.fromkeys(filter(None, initial_placement(topology).nodes[component.name])))
         case Workload():
             return component.machines[: component.replicas]
     return ()

@@ -12,7 +12,7 @@ class Halt(FaultKind):
     name = "halt"
 
     def objection(self, component: Component, topology: Topology) -> Objection | None:
-        if isinstance(component, Workload) and component.role != "vault":
+        if isinstance(component, Workload) and component.role not in ("", "vault"):
             return None
         chains = [w.name for w in topology.workloads if w.role != "vault"]
         return (

@@ -31,7 +31,7 @@ class Rewind(FaultKind):
         return None if fields is None else {**fields, "lasts": 0.0, "back": item.duration("by")}
 
     def objection(self, component: Component, topology: Topology) -> Objection | None:
-        if isinstance(component, Workload) and component.role != "vault":
+        if isinstance(component, Workload) and component.role not in ("", "vault"):
             return None
         chains = [w.name for w in topology.workloads if w.role != "vault"]
         return (

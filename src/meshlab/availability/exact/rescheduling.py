@@ -1,0 +1,190 @@
+"""The condition that an ordinary workload has enough ready pods, including rescheduled ones.
+
+Bin packing has no compact formula. Instead, the scheduler is run for the failures that dominate downtime: each single
+machine, host, zone, site and group, and the pairs of `_pairs`. Any other combination needs only that spare nodes, which
+had room before the failure, are running.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from functools import cached_property
+from itertools import combinations
+from typing import NamedTuple
+
+import numpy as np
+
+from meshlab.availability.trees.delays import delay_event, replacement_seconds
+from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least
+from meshlab.model import Workload
+from meshlab.model.failover import Failover, obstacle, required_pods
+from meshlab.model.serving import Conditions, control_plane_available, node_ready
+
+_SPARE_NODES = 3
+_MAX_PAIRED = 10
+
+Failure = tuple[str, ...]
+"""Failure domains that are down together."""
+
+
+class _Outcome(NamedTuple):
+    unavailable: set[str]
+    targets: dict[str, list[str]]
+
+
+class Rescheduling:
+    """Builds the conditions for one topology. `domains` lists what each machine fails with, itself included."""
+
+    def __init__(self, given: Conditions[Formula], domains: dict[str, tuple[str, ...]]) -> None:
+        self._given, self._topology, self._domains = given, given.topology, domains
+        self._failover = Failover(given.topology)
+        self._state = self._failover.initial.scheduler()
+        self._control_plane = control_plane_available(given)
+        self._members: dict[Failure, frozenset[str]] = {}
+        self._outcomes: dict[frozenset[str], _Outcome] = {}
+        self._ready: dict[str, Formula] = {}
+        self._elapsed: dict[tuple[str, int], Formula] = {}
+        self.nodes = self._failover.initial.nodes
+
+    def pods_ready(self, workload: Workload) -> Formula:
+        """Return the condition that `min_ready` pods of a workload are ready."""
+        homes = self._sorted(filter(None, self.nodes[workload.name]))
+        needed = required_pods(workload, len(self.nodes[workload.name]))
+        ready = at_least(needed, map(self._given.running, homes))
+        if not obstacle(workload) and 0 < needed <= len(homes):
+            seconds = replacement_seconds(workload)
+            elapsed = at_least(needed, (self._past_delay(home, seconds) for home in homes))
+            replaced = all_of([self._control_plane, elapsed, *self._room(workload, homes, needed)])
+            ready = any_of([ready, replaced])
+        return all_of([ready, *map(self._avoided, self._preempted.get(workload.name, ()))])
+
+    def _sorted(self, machines: Iterable[str]) -> list[str]:
+        return sorted(machines, key=lambda name: self._domains[name][::-1])
+
+    def _past_delay(self, machine: str, seconds: int) -> Formula:
+        if (machine, seconds) not in self._elapsed:
+            rated = (name for name in self._domains[machine] if self._topology[name].reliability)
+            self._elapsed[machine, seconds] = all_of(
+                any_of([Works(name), Works(delay_event(name, seconds))]) for name in rated
+            )
+        return self._elapsed[machine, seconds]
+
+    def _room(self, workload: Workload, homes: Sequence[str], needed: int) -> list[Formula]:
+        slots = self._slots(workload, homes, needed)
+        singles = dict.fromkeys((name,) for home in homes for name in self._domains[home])
+        own = tuple(dict.fromkeys(homes))
+        blocked: list[Failure] = []
+        for failure in (*singles, *self._pairs, *([own] if len(own) == 2 else [])):
+            lost = self._machines(failure)
+            left = [home for home in homes if home not in lost]
+            if len(left) >= needed or any(self._machines(known) <= lost for known in blocked):
+                continue
+            outcome = self._outcome(lost)
+            if workload.name in outcome.unavailable:
+                blocked.append(failure)
+            elif sum(count for name, count in slots.items() if name not in lost) < needed:
+                slots |= Counter([*left, *outcome.targets[workload.name]][:needed])
+        for name in slots.keys() - self._ready.keys():
+            self._ready[name] = node_ready(self._given, name)
+        spare = at_least(needed, (self._ready[name] for name in self._sorted(slots.elements())))
+        return [spare, *map(self._avoided, blocked)]
+
+    def _avoided(self, failure: Failure) -> Formula:
+        """Return the condition that one of these domains works, along with everything that contains it."""
+        options = []
+        for name in failure:
+            machines = self._machines((name,))
+            around = self._domains[self._topology.machines_in(name)[0].name]
+            containing = (d for d in around if d == name or machines <= self._machines((d,)))
+            options.append(all_of(map(Works, containing)))
+        return any_of(options)
+
+    def _slots(self, workload: Workload, homes: Sequence[str], needed: int) -> Counter[str]:
+        """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its own."""
+        state, cluster = self._state, self._state.cluster
+        w = cluster.workload_index[workload.name]
+        bound = {(w, replica): node for replica, node in enumerate(state.where[w]) if node >= 0}
+        pods, own = list(bound), sorted(set(bound.values()))
+        for pod in pods:
+            state.remove(pod)
+        feasible = state.feasible(pods[0])
+        feasible[own] = False
+        spares = self._scattered[feasible[self._scattered]][: _SPARE_NODES + needed - 1].tolist()
+        slots = Counter(cluster.names[node] for node in spares)
+        for node in (*own, *spares) if needed > 1 else ():
+            count = 0
+            while count < needed and state.feasible(pods[count])[node]:
+                state.bind(pods[count], node)
+                count += 1
+            for pod in pods[:count]:
+                state.remove(pod)
+            slots[cluster.names[node]] = max(count, homes.count(cluster.names[node]))
+        for pod, node in bound.items():
+            state.bind(pod, node)
+        return slots
+
+    @cached_property
+    def _scattered(self) -> np.typing.NDArray[np.intp]:
+        """Node indices in an order that alternates between hosts, zones and sites, workers first."""
+        machines = self._topology.machines
+        order = list(range(len(machines)))
+        for level in ("host", "place", "site"):
+            seen: Counter[tuple[str, str]] = Counter()
+            turn = {}
+            for i in order:
+                key = machines[i].role, getattr(machines[i], level) or machines[i].name
+                seen[key] += 1
+                turn[i] = machines[i].role != "worker", seen[key]
+            order.sort(key=turn.__getitem__)
+        return np.array(order, np.intp)
+
+    @cached_property
+    def _pairs(self) -> list[Failure]:
+        """All pairs of failure domains in a small cluster; in a larger one, of hosts or zones if there are few."""
+        topology = self._topology
+        nodes = topology.machines if topology.settings.allow_scheduling else topology.workers
+        for levels in (("name", "host", "place"), ("host", "place"), ("place",)):
+            names = dict.fromkeys(filter(None, (getattr(m, level) for level in levels for m in nodes)))
+            if len(names) <= _MAX_PAIRED:
+                return list(combinations(names, 2))
+        return []
+
+    @cached_property
+    def _preempted(self) -> dict[str, list[Failure]]:
+        """The single failures that take a workload down because rescheduled pods preempt its own."""
+        found: dict[str, list[Failure]] = {}
+        if len(self._state.cluster.priorities) > 1:
+            for domain in dict.fromkeys(name for names in self._domains.values() for name in names):
+                lost = self._machines((domain,))
+                for name in self._outcome(lost).unavailable:
+                    if self._surviving(name, lost) >= self._topology.workload(name).min_ready:
+                        found.setdefault(name, []).append((domain,))
+        return found
+
+    def _machines(self, failure: Failure) -> frozenset[str]:
+        if failure not in self._members:
+            self._members[failure] = frozenset(m.name for d in failure for m in self._topology.machines_in(d))
+        return self._members[failure]
+
+    def _surviving(self, workload: str, lost: frozenset[str]) -> int:
+        return sum(1 for node in self.nodes[workload] if node and node not in lost)
+
+    def _outcome(self, lost: frozenset[str]) -> _Outcome:
+        if lost not in self._outcomes:
+            suspended = self._failover.suspended(lost)
+            targets: dict[str, list[str]] = {
+                w: [] for m in suspended for w in self._failover.initial.pods_on(m)
+            }
+            preempted: Counter[str] = Counter()
+            for move in self._failover.after(lost).moves:
+                targets.setdefault(move.workload, []).extend([move.target] if move.target else [])
+                preempted[move.workload] += move.source not in lost
+            unavailable = {
+                name
+                for name, moved in targets.items()
+                if self._surviving(name, lost) - preempted[name] + len(moved)
+                < self._topology.workload(name).min_ready
+            }
+            self._outcomes[lost] = _Outcome(unavailable, targets)
+        return self._outcomes[lost]

@@ -1,0 +1,55 @@
+"""Eviction delays as basic events.
+
+"X eviction delay" means that X, if it is down, failed too recently for its pods to be ready elsewhere. With repair time
+R and delay d, that holds for the share E[min(R, d)] / E[R] of X's downtime, independently of every other component.
+"""
+
+from __future__ import annotations
+
+from functools import cache, lru_cache
+from typing import TYPE_CHECKING
+
+from meshlab.model.failover import obstacle
+
+if TYPE_CHECKING:
+    from meshlab.model import Distribution, Topology, Workload
+
+_QUANTILES = 200
+
+
+@cache
+def _mean(parameter: str) -> float:
+    from meshlab.parameters import Parameters
+
+    return Parameters.defaults().distribution(parameter).mean
+
+
+def replacement_seconds(workload: Workload) -> int:
+    """Return the mean time from the failure of a node until a replacement pod is ready."""
+    detection = _mean("node.grace") - _mean("node.lease-phase") + _mean("node.monitor")
+    return round(detection + workload.eviction_delay + (workload.startup or _mean("pod.start")))
+
+
+def delay_event(component: str, seconds: int) -> str:
+    """Return the name of the event. It contains spaces, so it is never the name of a component."""
+    return f"{component} eviction delay ({seconds} s)"
+
+
+def delay_shares(topology: Topology) -> dict[str, tuple[float, float]]:
+    """Return each event's probability, and the mean repair time of its component in seconds."""
+    delays = sorted({replacement_seconds(w) for w in topology.applications if not obstacle(w)})
+    found = {}
+    for component in topology if delays else ():
+        machines = len(topology.machines_in(component.name))
+        if machines and component.reliability and (repair := component.reliability.repair).mean > 0:
+            zones = len({machine.place for machine in topology.machines_in(component.name)})
+            queued = (machines / zones - 1) / 2 / _mean("node.eviction-rate")
+            for seconds in delays:
+                found[delay_event(component.name, seconds)] = _share(repair, seconds + queued), repair.mean
+    return found
+
+
+@lru_cache(maxsize=1_000)
+def _share(repair: Distribution, seconds: float) -> float:
+    total = sum(min(repair.quantile((i + 0.5) / _QUANTILES), seconds) for i in range(_QUANTILES))
+    return min(1.0, total / _QUANTILES / repair.mean)

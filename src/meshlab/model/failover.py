@@ -1,0 +1,139 @@
+"""What Kubernetes does by itself with the pods of an unreachable node.
+
+Evicted pods stay Terminating until their kubelet confirms the deletion. A ReplicaSet replaces them anyway, but a
+StatefulSet does not, and an attached volume is not detached. Both wait for the node to return or to be deleted, or for
+the ``node.kubernetes.io/out-of-service`` taint (Kubernetes documentation, "Node Shutdowns").
+"""
+
+from __future__ import annotations
+
+import math
+from collections import Counter
+from collections.abc import Collection
+from typing import TYPE_CHECKING
+
+from meshlab.model.components import Workload
+from meshlab.model.meeting import stranded
+from meshlab.model.plain_text import listed
+from meshlab.model.serving import kubernetes_api
+from meshlab.model.topology import Topology
+
+if TYPE_CHECKING:
+    from meshlab.model.scheduling import Placement
+
+REASONS = {
+    "node-bound": "the pod belongs to its node",
+    "no-controller": "no controller recreates the pod",
+    "local-volume": "the pod's volume is on that node",
+    "not-evicted": "the pod tolerates an unreachable node indefinitely",
+    "statefulset": "a StatefulSet does not replace a pod on an unreachable node",
+    "attached-volume": "the pod's volume stays attached to the unreachable node",
+    "control-plane": "the control plane cannot reschedule pods",
+    "evictions-suspended": "evictions are suspended because most nodes of the zone are down",
+}
+"""Why a pod is not replaced, by cause id."""
+
+_SIZES = ("cores", "memory")
+# Defaults of kube-controller-manager.
+_UNHEALTHY_ZONE_THRESHOLD = 0.55
+_LARGE_CLUSTER_SIZE = 50
+
+
+def obstacle(workload: Workload) -> str:
+    """Return the id in `REASONS` that keeps a workload's pods on an unreachable node; empty if they are replaced.
+
+    Examples
+    --------
+    >>> obstacle(Workload(name="web")), obstacle(Workload(name="db", volume="zonal"))
+    ('', 'attached-volume')
+    """
+    if workload.controller in ("daemonset", "static"):
+        return "node-bound"
+    if workload.controller == "none":
+        return "no-controller"
+    if (mobility := workload.mobility) == "none":
+        return "local-volume"
+    if not workload.evictable:
+        return "not-evicted"
+    if workload.controller == "statefulset" or workload.role:
+        return "statefulset"
+    return "attached-volume" if mobility == "zone" else ""
+
+
+def initial_placement(topology: Topology) -> Placement:
+    """Return the placement before any failure. Machines that can never join the cluster run no pods."""
+    from meshlab.model.scheduling import place
+
+    unjoined = [machine.name for machine in topology.machines if stranded(topology, machine)]
+    return place(topology).after_loss(unjoined, drain=True) if unjoined else place(topology)
+
+
+def required_pods(workload: Workload, replicas: int) -> int:
+    """Return how many of `replicas` pods must be ready. A DaemonSet that selects no node needs none."""
+    return 0 if workload.controller == "daemonset" and not replicas else workload.min_ready
+
+
+class Failover:
+    """Reschedules the pods of unreachable nodes, starting from the `initial` placement each time."""
+
+    def __init__(self, topology: Topology) -> None:
+        self._topology = topology
+        self._zone_sizes = Counter(machine.place for machine in topology.machines)
+        self._replaced = [not obstacle(workload) for workload in topology.all_workloads]
+        self.initial = initial_placement(topology)
+
+    def suspended(self, unreachable: Collection[str]) -> set[str]:
+        """Return the unreachable machines that keep their pods because their zone is in partial disruption."""
+        zones = {name: self._topology.machine(name).place for name in unreachable}
+        disrupted = {
+            zone
+            for zone, count in Counter(zones.values()).items()
+            if 2 < count < self._zone_sizes[zone] <= _LARGE_CLUSTER_SIZE
+            and count / self._zone_sizes[zone] >= _UNHEALTHY_ZONE_THRESHOLD
+        }
+        return {name for name, zone in zones.items() if zone in disrupted}
+
+    def after(self, unreachable: Collection[str]) -> Placement:
+        """Return the placement after all eviction delays, given a working control plane.
+
+        Pods that are not replaced stay bound to their unreachable node.
+        """
+        from meshlab.model.scheduling import Placement
+
+        state = self.initial.scheduler()
+        index = state.cluster.node_index
+        state.open[[index[name] for name in unreachable]] = False
+        tainted = sorted(index[name] for name in set(unreachable) - self.suspended(unreachable))
+        evicted = [pod for node in tainted for pod in state.pods[node] if self._replaced[pod[0]]]
+        for pod in evicted:
+            state.remove(pod)
+        return Placement(state, state.run(evicted), {}, self.initial.pending)
+
+
+def failover_assumptions(topology: Topology) -> tuple[str, ...]:
+    """Return what the results for ordinary workloads assume because the spec does not state it."""
+    if not topology.applications:
+        return ()
+    from meshlab.model.scheduling import allocatable
+
+    notes, placement = [], initial_placement(topology)
+    if kubernetes_api(topology) is None:
+        notes.append(
+            "The spec has no Kubernetes API service, so the control plane is assumed to be external and never to fail."
+        )
+    movable = [workload for workload in topology.applications if not obstacle(workload)]
+    unsized = {m.name for m in topology.machines if math.isinf(max(map(allocatable(m).__getitem__, _SIZES)))}
+    used = {name for w in movable if unsized for name in unsized.intersection(placement.eligible(w.name))}
+    if used:
+        notes.append(
+            f"The size of {listed(sorted(used))} is unknown: rescheduled pods are assumed to fit there."
+        )
+    if unstated := [w.name for w in movable if not (w.cores or w.memory)]:
+        notes.append(
+            f"No requests are stated for {listed(unstated)}: the pods are assumed to fit on any node."
+        )
+    if unplaced := [w.name for w in topology.applications if w.bound and not w.machines]:
+        notes.append(f"The placement of {listed(unplaced)} is predicted; set `machines` to state it.")
+    if placement.pending:
+        notes.append(f"Pending even with no failures: {listed(map(str, placement.pending), 3)}.")
+    return tuple(notes)

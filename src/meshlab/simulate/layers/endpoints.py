@@ -1,0 +1,124 @@
+"""Endpoints: what clients of a virtual IP, load balancer or DNS name see.
+
+Talos elects the holder of a virtual IP in etcd. The holder resigns on a graceful shutdown; otherwise the address moves
+when its lease expires. A crashed API server does not move it. A load balancer sends some connections to a failed target
+until its health check fails, and a DNS name does so until the target is back.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from meshlab.model.serving import fronted_api
+from meshlab.model.states import State
+from meshlab.model.timeline import Interval, Lane
+from meshlab.simulate.layers.control_plane import ControlPlane, follows_leader
+from meshlab.simulate.layers.faults import Faults, windows_track
+from meshlab.simulate.scenario.scenario import FOREVER
+from meshlab.simulate.tracks import Track, either, moments, unless
+
+if TYPE_CHECKING:
+    from numpy.random import Generator
+
+    from meshlab.model.components import LoadBalancer
+    from meshlab.model.topology import Topology
+    from meshlab.parameters import Parameters
+    from meshlab.simulate.layers.quorums import Group
+
+
+def endpoint_lane(
+    endpoint: LoadBalancer,
+    topology: Topology,
+    parameters: Parameters,
+    faults: Faults,
+    control: ControlPlane,
+    etcd: Group | None,
+    rng: Generator,
+    horizon: float,
+) -> list[Interval]:
+    """Return the states of one endpoint."""
+    broken = faults.broken_of(endpoint.name)
+    if fronted_api(topology, endpoint):
+        targets = {name: control.servers[name] for name in endpoint.targets if name in control.servers}
+        broken = either(broken, faults.full_of(etcd.spec.name if etcd else ""))
+    else:
+        etcd = None
+        targets = {name: _eligible(name, faults, None) for name in endpoint.targets}
+    if endpoint.technology == "vip":
+        routed = _holders(list(targets), parameters, faults, etcd, rng)
+    elif endpoint.technology == "dns":
+        routed = {name: Track(True) for name in targets}
+    else:
+        routed = {name: _health_checked(target, parameters, rng) for name, target in targets.items()}
+    lane = Lane(endpoint.name)
+    for now in moments([broken], targets.values(), routed.values()):
+        used = [name for name in targets if routed[name].at(now)]
+        failed = [name for name in used or targets if not targets[name].at(now)]
+        if broken.at(now):
+            lane.at(now, State.DOWN, broken.cause_at(now))
+        elif not used:
+            lane.at(now, State.DOWN, "no target is healthy")
+        elif failed:
+            cause = f"connections to {failed[0]} fail: {targets[failed[0]].cause_at(now)}"
+            lane.at(now, State.DOWN if failed == used else State.DEGRADED, cause)
+        else:
+            lane.at(now, State.UP, f"served by {used[0] if len(used) == 1 else f'{len(used)} targets'}")
+    return lane.until(horizon)
+
+
+def _health_checked(target: Track[bool], parameters: Parameters, rng: Generator) -> Track[bool]:
+    detection = parameters.distribution("endpoint.health-check")
+    removals = [
+        (start + float(detection.sample(rng)), end, cause)
+        for start, end, healthy, cause in target.spans(FOREVER)
+        if not healthy
+    ]
+    return unless(Track(True), windows_track([window for window in removals if window[0] < window[1]]))
+
+
+def _eligible(machine: str, faults: Faults, etcd: Group | None) -> Track[bool]:
+    """Return when a machine is running and, if `etcd` is given, can renew a lease there."""
+    power, frozen = faults.power_of(machine), faults.frozen_of(machine)
+    track = Track(True)
+    for now in sorted({*power.times, *frozen.times, *(etcd.times() if etcd else ())}):
+        if power.at(now) is not State.UP:
+            track.set(now, False, power.cause_at(now))
+        elif frozen.at(now):
+            track.set(now, False, frozen.cause_at(now))
+        else:
+            track.set(now, *follows_leader(etcd, machine, now))
+    return track
+
+
+def _holders(
+    machines: list[str], parameters: Parameters, faults: Faults, etcd: Group | None, rng: Generator
+) -> dict[str, Track[bool]]:
+    """Return when each machine holds the virtual IP. The order of succession is random."""
+    eligible = {machines[i]: _eligible(machines[i], faults, etcd) for i in rng.permutation(len(machines))}
+    holder, now = max(eligible, key=lambda name: eligible[name].at(0.0)), 0.0
+    holds = {name: Track(name == holder) for name in machines}
+    while now < FOREVER and (lost := eligible[holder].next_at(now, False)) < FOREVER:
+        graceful = lost in faults.clean_stops.get(holder, ())
+        released = lost if graceful else _lease_expiry(lost, parameters, etcd, rng)
+        now = eligible[holder].next_at(lost, True)
+        if now > released:
+            holds[holder].set(released, False)
+            ready = {name: track.next_at(released, True) for name, track in eligible.items()}
+            holder, now = min(ready.items(), key=lambda item: item[1])
+            if now < FOREVER:
+                holds[holder].set(now, True)
+    return holds
+
+
+def _lease_expiry(lost: float, parameters: Parameters, etcd: Group | None, rng: Generator) -> float:
+    if etcd is None:
+        return lost + float(parameters.distribution("endpoint.health-check").sample(rng))
+    # The client renews after a third of the TTL, and a new etcd leader restarts every lease.
+    ttl = parameters.value("endpoint.vip-lease")
+    expiry = lost + ttl * (1 - rng.random() / 3)
+    for reign in etcd.reigns:
+        if reign.elected > lost:
+            expiry = reign.elected + ttl
+        if reign.end > expiry:
+            return expiry
+    return FOREVER
