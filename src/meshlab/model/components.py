@@ -357,6 +357,11 @@ class Workload(Component):
         return not tolerates(self.tolerations, "node.kubernetes.io/unreachable:NoExecute")
 
     @property
+    def tolerates_lost_node(self) -> bool:
+        """Whether kube-scheduler may bind new pods to an unreachable node, where they never start."""
+        return tolerates(self.tolerations, "node.kubernetes.io/unreachable:NoSchedule")
+
+    @property
     def volumes(self) -> dict[str, float]:
         """The size in bytes of each volume of one pod, by volume name."""
         more = {"audit": self.audit_storage, "snapshots": self.snapshot_storage}

@@ -18,6 +18,8 @@ class Profile:
         Its name and badge colour in diagrams.
     mentions
         A regular expression for its name, or a client's, in free text.
+    images
+        The names of its server images, without registry, path or tag.
     shutdown
         The termination grace period that it needs.
     block_interval
@@ -35,6 +37,7 @@ class Profile:
     color: str
     mentions: str
     shutdown: float
+    images: tuple[str, ...] = ()
     block_interval: float = 0.0
     first_start: float = 180.0
     emulated_start: float = 8.0
@@ -49,10 +52,16 @@ PROFILES = {
     profile.name: profile
     for profile in (
         Profile(
-            name="vault", title="Vault", color="#6b4c9a", mentions=r"\b(?:vault|openbao)\b", shutdown=10.0
+            name="vault",
+            images=("vault", "vault-enterprise", "openbao"),
+            title="Vault",
+            color="#6b4c9a",
+            mentions=r"\b(?:vault|openbao)\b",
+            shutdown=10.0,
         ),
         Profile(
             name="solana",
+            images=("solana", "agave", "solana-validator", "agave-validator", "jito-solana", "firedancer"),
             title="Solana",
             color="#0d8a72",
             mentions=r"solana|agave",
@@ -67,6 +76,7 @@ PROFILES = {
         ),
         Profile(
             name="ethereum",
+            images=("client-go", "geth", "reth", "op-reth", "nethermind", "besu", "erigon"),
             title="Ethereum",
             color="#4f5fb5",
             mentions=r"ethereum|\b(?:go-ethereum|geth|reth|nethermind|besu|erigon)\b",
@@ -78,6 +88,7 @@ PROFILES = {
         ),
         Profile(
             name="tron",
+            images=("java-tron", "tron-node"),
             title="Tron",
             color="#b3352f",
             mentions=r"\b(?:java-)?tron\b",

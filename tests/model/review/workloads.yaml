@@ -25,3 +25,6 @@ host-overcommitted:
 quorum-on-one-host:
   warning: {hosts: [{name: pve}], machines: {master-1: {host: pve}, master-2: {host: pve}}}
   sound: {hosts: [{name: pve}], machines: {master-1: {host: pve}}}
+tolerates-lost-node:
+  warning: {applications: {web: {tolerations: ["*:NoSchedule"]}}}
+  sound: {applications: {agent: {controller: daemonset, tolerations: ["*"]}}}

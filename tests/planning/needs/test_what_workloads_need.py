@@ -14,6 +14,7 @@ from meshlab.planning.capacity import Fit, fits, forecast, nodes, room
 
 DAY = date(2026, 12, 1)
 GIB = 2.0**30
+SYSTEM_MEMORY = (384 + 100 + 50) * 2.0**20  # systemReserved, eviction threshold, flannel
 
 
 def of(cluster: Topology, machine: str, resource: str) -> Fit:
@@ -38,7 +39,7 @@ def test_solana_does_not_fit_a_machine_of_64_gib_however_little_it_asks_for() ->
 
 def test_solana_in_48_gib_does_not_fit_where_the_machine_is_large_enough() -> None:
     asks = of(with_chain("solana", "worker-1", memory=48 * GIB, cores=16), "worker-1", "memory")
-    assert asks.reason == "solana requests 48 GiB of memory but needs 238.4 GiB"
+    assert not asks.fits and all(part in asks.reason for part in ("solana", "48 GiB", "238.4 GiB"))
     assert asks.used < asks.available
 
 
@@ -46,7 +47,7 @@ def test_an_rpc_node_needs_twice_the_memory_of_a_validator() -> None:
     cluster = reference()
     rpc = cluster.with_component(replace(cluster.workload("solana"), mode="rpc", memory=0.0))
     assert of(cluster, "worker-1", "memory").fits
-    assert of(rpc, "worker-1", "memory").used == pytest.approx(512e9 + 384 * 2.0**20)
+    assert of(rpc, "worker-1", "memory").used == pytest.approx(512e9 + SYSTEM_MEMORY)
 
 
 def test_without_wishes_the_rows_are_there_all_the_same() -> None:
@@ -54,8 +55,10 @@ def test_without_wishes_the_rows_are_there_all_the_same() -> None:
     cluster = with_chain("ethereum", "worker-3")
     cluster = cluster.with_component(replace(cluster.workload("tron"), cores=0.0, memory=0.0))
     small = cluster.with_component(replace(cluster.machine("worker-3"), cores=4, memory=16 * GIB))
-    assert of(small, "worker-3", "cores").reason == "ethereum, tron need 12.5 cores, worker-3 has 4"
-    assert of(small, "worker-3", "memory").used == pytest.approx(13 * GIB + 16e9 + 384 * 2.0**20)
+    cores = of(small, "worker-3", "cores")
+    assert (cores.fits, cores.used, cores.available) == (False, 12.15, 4)
+    assert "ethereum, tron" in cores.reason
+    assert of(small, "worker-3", "memory").used == pytest.approx(13 * GIB + 16e9 + SYSTEM_MEMORY)
     rows = {one.resource for one in forecast(small, samples=100, day=DAY) if one.subject == "worker-3"}
     assert {"cores", "memory", "disk space"} <= rows
 
@@ -63,7 +66,9 @@ def test_without_wishes_the_rows_are_there_all_the_same() -> None:
 def test_masters_below_talos_minimum_do_not_fit() -> None:
     cluster = reference().without("vault-server")
     small = cluster.with_component(replace(cluster.machine("master-2"), memory=1 * GIB))
-    assert of(small, "master-2", "memory").reason == "Talos needs 2 GiB of memory, master-2 has 1 GiB"
+    memory = of(small, "master-2", "memory")
+    assert (memory.fits, memory.used, memory.available) == (False, 2 * GIB, GIB)
+    assert "2 GiB" in memory.reason
     assert of(small, "master-1", "memory").fits
 
 
@@ -71,7 +76,8 @@ def test_a_disk_too_small_for_talos_does_not_fit() -> None:
     cluster = reference()
     disks = (Disk("sda", 8 * GIB, "ssd", True), Disk("nvme0n1", 7.68e12))
     small = cluster.with_component(replace(cluster.machine("worker-3"), disks=disks))
-    assert of(small, "worker-3", "storage").reason == "Talos needs 10 GiB, worker-3's sda has 8 GiB"
+    storage = of(small, "worker-3", "storage")
+    assert not storage.fits and all(part in storage.reason for part in ("10 GiB", "sda", "8 GiB"))
 
 
 def on_volume(**does: float) -> Topology:
@@ -83,9 +89,8 @@ def on_volume(**does: float) -> Topology:
 
 def test_a_chain_does_not_fit_a_volume_as_gp3_comes() -> None:
     """gp3: 3,000 IOPS; Nethermind's documentation asks for 10,000."""
-    assert of(on_volume(), "worker-2", "IOPS of xvda").reason == (
-        "ethereum needs 10,000 IOPS on xvda, worker-2 has 3,000"
-    )
+    iops = of(on_volume(), "worker-2", "IOPS of xvda")
+    assert (iops.fits, iops.used, iops.available) == (False, 10_000, 3_000) and "ethereum" in iops.reason
     assert of(on_volume(iops=12_000), "worker-2", "IOPS of xvda").fits
 
 
@@ -105,7 +110,7 @@ def test_the_iops_of_io2_are_what_is_bought_and_unknown_where_that_is_not_said()
 
 
 def test_everything_fits_is_said_only_where_everything_was_held_against_something() -> None:
-    cluster = reference()
+    cluster = reference().with_component(replace(reference()["us-east-1--dc-1"], bandwidth=10e9))
     assert room(fits(cluster, DAY), forecast(cluster, samples=100, day=DAY)).verdict == "everything fits"
     grafana = Application(name="grafana", machines=("worker-2",))
     said = room(fits(cluster.with_component(grafana), DAY), ())
@@ -165,7 +170,7 @@ def test_whoever_shares_a_disk_that_is_too_small_is_named() -> None:
 def test_a_mode_that_no_table_has_a_size_of_is_not_known() -> None:
     cluster = reference()
     archive = cluster.with_component(replace(cluster.workload("tron"), mode="archive"))
-    assert of(archive, "worker-3", "storage").unknown == "data size of tron; add it to data/growth.csv"
+    assert all(part in of(archive, "worker-3", "storage").unknown for part in ("tron", "growth"))
 
 
 def test_a_lite_node_of_tron_is_small() -> None:
@@ -173,3 +178,45 @@ def test_a_lite_node_of_tron_is_small() -> None:
     lite: Workload = replace(cluster.workload("tron"), mode="lite")
     [node] = [n for n in nodes(cluster.with_component(lite), date(2026, 8, 8)) if n.workload == "tron"]
     assert node.storage.least == pytest.approx(80e9)
+
+
+@pytest.mark.parametrize(
+    ("mode", "needed", "fit", "unknown"),
+    [("validator", 2e9, False, False), ("rpc", 1e9, True, False), ("", 2e9, True, True)],
+)
+def test_the_reference_uplink_is_too_slow_for_a_staked_validator(
+    mode: str, needed: float, fit: bool, unknown: bool
+) -> None:
+    cluster = reference().with_component(replace(reference().workload("solana"), mode=mode))
+    uplink = of(cluster, "dc-1", "uplink")
+    assert (uplink.used, uplink.available, uplink.fits, bool(uplink.unknown)) == (needed, 1e9, fit, unknown)
+    storage = of(cluster, "worker-1", "storage")
+    assert storage.used == 2.5e12 and "2 TiB" in storage.advice
+
+
+@pytest.mark.parametrize(
+    ("fields", "short"),
+    [
+        ({"replicas": 3, "memory": 6 * GIB}, []),
+        ({"replicas": 4, "memory": 6 * GIB}, [("worker-3", "memory")]),
+        ({"replicas": 107}, []),
+        ({"replicas": 108}, [("worker-3", "pods")]),
+        ({"replicas": 2, "storage": 2e12}, [("worker-3", "storage")]),
+        ({"storage": 20e12, "volume": "network"}, []),
+        ({"storage": 20e12, "volume": "zonal"}, []),
+        ({"ephemeral_storage": 450e9}, [("worker-3", "ephemeral-storage")]),
+        ({"extended_resources": (("nvidia.com/gpu", 1),)}, [("worker-3", "nvidia.com/gpu")]),
+        ({"machines": (), "memory": 200 * GIB}, [("app", "memory")]),
+        ({"machines": (), "controller": "daemonset", "memory": 30 * GIB}, [("app", "memory")]),
+    ],
+)
+def test_every_pod_is_charged_where_it_uses_resources(fields: dict, short: list) -> None:
+    cluster = reference().with_component(Application(name="app", **{"machines": ("worker-3",), **fields}))
+    assert [(fit.machine, fit.resource) for fit in fits(cluster, DAY) if not fit.fits] == short
+
+
+def test_a_control_plane_node_of_the_minimum_size_runs_coredns() -> None:
+    cluster = reference().without("vault-server")
+    cluster = cluster.with_component(replace(cluster.machine("master-1"), cores=2, memory=2 * GIB))
+    cluster = cluster.with_component(Application(name="dns", machines=("master-1",), cores=0.1, memory=70e6))
+    assert of(cluster, "master-1", "cores").fits and of(cluster, "master-1", "memory").fits

@@ -98,6 +98,7 @@ from meshlab.model.review.workloads import (
     pods_pending_after_loss,
     pods_unschedulable,
     replicas_share_failure_domain,
+    tolerates_lost_node,
 )
 from meshlab.model.topology import Topology
 
@@ -175,6 +176,7 @@ RULES: tuple[Rule, ...] = (
     pods_pending_after_loss,
     pods_unschedulable,
     replicas_share_failure_domain,
+    tolerates_lost_node,
     not_judged,
 )
 

@@ -73,7 +73,7 @@ class Spread(NamedTuple):
     counted: Array
     slack: int
     min_domains: int
-    honor_taints: bool
+    skips_lost_nodes: bool
 
 
 @dataclass

@@ -144,6 +144,13 @@ class Placement:
         return (*found, *dict.fromkeys(cluster.assumptions))
 
     @cached_property
+    def may_rebind(self) -> tuple[str, ...]:
+        """The displaced workloads whose tolerations let kube-scheduler choose a lost node again."""
+        displaced = {pod[0] for pod in self._sources if pod not in self._pinned}
+        workloads = () if self._state.open.all() else (self._cluster.workloads[w] for w in sorted(displaced))
+        return tuple(workload.name for workload in workloads if workload.tolerates_lost_node)
+
+    @cached_property
     def overcommitted(self) -> tuple[tuple[str, str], ...]:
         """Each (machine, resource) whose requests exceed the allocatable amount."""
         return tuple(

@@ -35,6 +35,8 @@ class Loss:
         Whether etcd keeps its quorum. If not, the other fields describe the state after etcd is recovered.
     unknown
         Unknown or assumed inputs that the result relies on.
+    may_rebind
+        Workloads that tolerate the lost node's taints, so that their replacement pods may be bound to it again.
     """
 
     domain: str
@@ -46,11 +48,12 @@ class Loss:
     unavailable: tuple[str, ...]
     quorum: bool
     unknown: tuple[str, ...]
+    may_rebind: tuple[str, ...] = ()
 
     @property
     def survives(self) -> bool | None:
         """Whether etcd keeps its quorum and every pod that can move runs again; None if that is unknown."""
-        return False if self.pending or not self.quorum else None if self.unknown else True
+        return False if self.pending or not self.quorum else None if self.unknown or self.may_rebind else True
 
     @property
     def has_capacity(self) -> bool | None:
@@ -67,6 +70,7 @@ class Loss:
             ("cannot move", self.pinned),
             ("unavailable", self.unavailable),
             ("unknown", self.unknown),
+            ("may be bound to a lost node again", self.may_rebind),
         ):
             if items:
                 parts.append(f"{label}: {first_few(items)}")
@@ -122,6 +126,7 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
             unavailable=tuple(sorted(down & workloads)),
             quorum=not etcd,
             unknown=after.unknown,
+            may_rebind=after.may_rebind,
         )
 
 

@@ -113,7 +113,7 @@ class Scheduler:
                 yield cause, domains.totals(self._counts[group]) == 0
         for spread in template.spread:
             if cluster.lowest_tier[spread.group] >= tier:
-                counted = spread.counted & self.open if spread.honor_taints else spread.counted
+                counted = spread.counted & self.open if spread.skips_lost_nodes else spread.counted
                 totals = spread.domains.totals(self._counts[spread.group] * counted)
                 present = totals[counted]
                 enough = len(present) and (
@@ -139,6 +139,11 @@ class Scheduler:
         for _, passed in self.filters(pod, preempting):
             mask &= passed
         return mask
+
+    def bindable(self, pod: Pod) -> Array:
+        """Return the feasible nodes and the lost nodes that kube-scheduler could bind the pod to all the same."""
+        ignored = "node-down" if self.cluster.workloads[pod[0]].tolerates_lost_node else ""
+        return np.asarray(np.all([passed for cause, passed in self.filters(pod) if cause != ignored], axis=0))
 
     def causes(self, pod: Pod) -> dict[str, int]:
         """Count the nodes that each filter is the first to reject. A node can lack several resources."""

@@ -246,7 +246,18 @@ def _look(data: Any, path: Path) -> Any:
     return data
 
 
+_KUBERNETES_KEYS = {
+    "cpu": "cores",
+    "kind": "controller",
+    "pdb": "disruption-budget",
+    "depends-on": "needs",
+    "topologySpreadConstraints": "spread",
+}
+
+
 def _near_key(key: str, path: Path) -> str | None:
+    if _KUBERNETES_KEYS.get(key) in _keys(path):
+        return _KUBERNETES_KEYS[key]
     near = near_names(key.replace("_", "-"), _keys(path))
     return near[0] if near else None
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated, Any, Literal
 
-from pydantic import BaseModel, ConfigDict, Field, StringConstraints, model_validator
+from pydantic import BaseModel, ConfigDict, Field, StringConstraints, field_validator, model_validator
 
 from meshlab.model.components import Controller, Medium, Reliability
 from meshlab.model.distribution import Distribution
@@ -275,6 +275,11 @@ class ApplicationSpec(Named):
     eviction_delay: Duration = Field(300.0, description="How long a pod tolerates an unreachable node.")
     startup: Duration = Field(0.0, description="Time from scheduling to readiness; 0: unspecified.")
     grace_period: Duration = Field(0.0, description="Termination grace period, such as 5m; 0: unspecified.")
+
+    @field_validator("affinity", "anti_affinity", "spread", mode="before")
+    @classmethod
+    def _listed(cls, value: Any) -> Any:
+        return [value] if isinstance(value, str) else value
 
 
 class WorkloadSpec(ApplicationSpec):

@@ -33,7 +33,9 @@ def _quantity(dimension: Dimension) -> tuple[BeforeValidator, WithJsonSchema]:
     def convert(value: Any) -> float:
         if not isinstance(value, (str, int, float)):
             raise UnitError(f"expected a {dimension}, for example {EXAMPLES[dimension]}")
-        return _meant(parse(value, dimension), value, dimension)
+        # Kubernetes writes 512Mi for 512MiB.
+        binary = dimension == "size" and str(value).endswith(("Ki", "Mi", "Gi", "Ti", "Pi"))
+        return _meant(parse(f"{value}B" if binary else value, dimension), value, dimension)
 
     schema = {
         "type": ["string", "number"],

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from meshlab.model.constraints import TOPOLOGY_KEYS
+from meshlab.model.near import near_names
 from meshlab.model.spec.found import Found
 from meshlab.model.spec.places import Path
 from meshlab.model.spec.schema import MAX_PODS, ApplicationSpec, Spec
@@ -54,6 +56,27 @@ def profile_settings_have_a_profile(spec: Spec) -> Iterator[Found]:
             yield Found(("workloads", i, "replicas"), f"{part.name} has no replicas", "set at least 1")
 
 
+def topology_names_are_spelled_correctly(spec: Spec) -> Iterator[Found]:
+    """A misspelled short name would be taken for a label that no node has, which disables anti-affinity."""
+    known = {*TOPOLOGY_KEYS, *(key for machine in spec.machines for key, _ in machine.labels)}
+    for path, part in entries(spec):
+        for key, terms in (
+            ("affinity", part.affinity),
+            ("anti-affinity", part.anti_affinity),
+            ("spread", part.spread),
+        ):
+            for name in (
+                term.topology for term in terms if term.topology not in known and "/" not in term.topology
+            ):
+                if near := ["node"] if name == "hostname" else near_names(name, list(TOPOLOGY_KEYS)):
+                    yield Found(
+                        (*path, key),
+                        f"unknown topology {name!r}",
+                        f"did you mean {near[0]!r}?",
+                        ((*path, key),),
+                    )
+
+
 def hosts_are_in_one_site(spec: Spec) -> Iterator[Found]:
     """The machines of one hypervisor cannot be in different sites."""
     sites = {zone.name: site.name for site in spec.sites for zone in site.zones}
@@ -65,4 +88,10 @@ def hosts_are_in_one_site(spec: Spec) -> Iterator[Found]:
             yield Found(("machines", i, "host"), message, "give each hypervisor its own name")
 
 
-RULES = (pod_counts_agree, budgets_have_one_limit, profile_settings_have_a_profile, hosts_are_in_one_site)
+RULES = (
+    pod_counts_agree,
+    budgets_have_one_limit,
+    profile_settings_have_a_profile,
+    topology_names_are_spelled_correctly,
+    hosts_are_in_one_site,
+)

@@ -161,7 +161,7 @@ def _of_machine(machine: Machine, loads: Loads, resource: str, needs: Needs) -> 
     quiet = system if machine.role == "worker" and taken else None
     total = _judged(machine.name, resource, available, [system, *taken], quiet)
     least = needs.least(machine, resource)
-    reasons = [total.reason] if total.reason else []
+    reasons = [total.reason] if total.reason and total.used >= least else []
     if not reasons and available < least:
         reasons.append(
             f"Talos needs {amount(resource, least)}, {machine.name} has {shown(resource, available)}"

@@ -31,7 +31,8 @@ def look(topology: Topology) -> Iterator[Finding]:
                 "machine-overcommitted",
                 "error",
                 (machine.name, *here),
-                f"requests on {machine.name} ({first_few(here)}) total {text[0]} {resource}, with {text[1]} allocatable",
+                f"requests on {machine.name} ({first_few(here)}) total {text[0]} {resource}, "
+                f"with {text[1]} allocatable",
                 "A pod that does not fit stays Pending.",
                 f"machines {machine.name}: {resource}; workloads: {resource}, replicas",
                 "Use a larger machine, or move a workload to another node.",

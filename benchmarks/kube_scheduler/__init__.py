@@ -1,0 +1,1 @@
+"""Comparison of pod placement with a real kube-scheduler."""

@@ -1,0 +1,188 @@
+"""Submit the pods of random clusters to kube-scheduler and to meshlab, then lose a node.
+
+Each decision is compared from the same state: meshlab predicts, then adopts kube-scheduler's choice. The N+1 row is
+also predicted without such help, while kube-scheduler receives the replacements of one priority in random order.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass, field, replace
+from itertools import count
+from random import Random
+
+from kube_scheduler.clusters import HOSTNAME, NAMESPACES, ZONE, node_object, random_cluster
+from kube_scheduler.servers import ControlPlane, Object, control_plane, wait_for
+from meshlab.model.scheduling import Placement, place
+from meshlab.model.scheduling.compiled import Compiled
+from meshlab.model.scheduling.scheduler import UNBOUND, Pod, Scheduler
+
+_NUMBERS = count()
+
+
+@dataclass
+class Agreement:
+    """Comparisons and agreements by measure, what the clusters exercised, and each (measure, seed) that differed."""
+
+    compared: Counter[str] = field(default_factory=Counter)
+    agreed: Counter[str] = field(default_factory=Counter)
+    exercised: Counter[str] = field(default_factory=Counter)
+    differences: list[tuple[str, int, str]] = field(default_factory=list)
+
+
+def compare(seeds: Iterable[int]) -> Agreement:
+    """Run one trial per seed against a fresh control plane."""
+    result = Agreement()
+    with control_plane() as plane:
+        plane.call("POST", "namespaces", {"metadata": {"name": "other"}})
+        for seed in seeds:
+            _Trial(plane, seed, result).run()
+            for namespace in NAMESPACES:
+                plane.call("DELETE", f"namespaces/{namespace}/pods")
+            plane.call("DELETE", "nodes")
+    return result
+
+
+class _Trial:
+    def __init__(self, plane: ControlPlane, seed: int, result: Agreement) -> None:
+        self.call, self.seed, self.result, self.rng = plane.call, seed, result, Random(seed)
+        self.topology, self.specs = random_cluster(seed)
+        self.workloads, self.machines = self.topology.all_workloads, self.topology.machines
+        self.state = Scheduler(Compiled(self.topology))
+        self.paths: dict[Pod, str] = {}
+
+    def run(self) -> None:
+        state = self.state
+        for machine in self.machines:
+            self.call("POST", "nodes", node_object(machine))
+        self.synchronise()
+        pods = [state.add(w) for w, workload in enumerate(self.workloads) for _ in range(workload.replicas)]
+        for pod in self.rng.sample(pods, len(pods)):
+            self.submit(pod, "schedulable")
+        lost = self.rng.choice([n for n, here in enumerate(state.pods) if here] or [0])
+        predicted, waiting = self.predict(lost), list(state.pods[lost])
+        taints = [
+            {"key": "node.kubernetes.io/unreachable", "effect": one} for one in ("NoSchedule", "NoExecute")
+        ]
+        taints += node_object(self.machines[lost])["spec"]["taints"]
+        self.call("PATCH", f"nodes/{self.machines[lost].name}", {"spec": {"taints": taints}})
+        state.open[lost] = False
+        for pod in waiting:
+            self.call("DELETE", self.paths.pop(pod))
+            state.remove(pod)
+        self.synchronise()
+        self.rng.shuffle(waiting)
+        queue: list[Pod] = []
+        while set(queue) != set(waiting):
+            queue = sorted(waiting, key=lambda pod: -self.workloads[pod[0]].priority)
+            waiting = [left for pod in queue for left in self.submit(pod, "schedulable-after-loss")]
+        ours = {
+            one.workload: sum(p.pods for p in predicted.pending if p.workload == one.workload)
+            for one in predicted.pending
+        }
+        theirs = dict(Counter(self.workloads[w].name for w, _ in (*waiting, *state.pods[lost])))
+        self.result.exercised["loss-with-pending"] += bool(theirs)
+        if predicted.may_rebind and not ours:
+            self.result.exercised["n+1-verdict-unknown"] += 1
+            return
+        self.record("n+1-verdict", bool(ours) == bool(theirs), f"ours {ours}, theirs {theirs}")
+        self.record("n+1-pending-pods", ours == theirs, f"ours {ours}, theirs {theirs}")
+
+    def predict(self, lost: int) -> Placement:
+        topology = self.topology
+        for workload, nodes in zip(self.workloads, self.state.where, strict=True):
+            machines = tuple(self.machines[n].name for n in nodes if n != UNBOUND)
+            topology = topology.with_component(replace(workload, machines=machines, replicas=len(machines)))
+        return place(topology).after_loss([self.machines[lost].name])
+
+    def record(self, measure: str, same: bool, detail: str) -> None:
+        self.result.compared[measure] += 1
+        self.result.agreed[measure] += same
+        if not same:
+            self.result.differences.append((measure, self.seed, detail))
+
+    def submit(self, pod: Pod, measure: str) -> list[Pod]:
+        """Compare one decision. Return the pods that it leaves without a node."""
+        state, workload, spec = self.state, self.workloads[pod[0]], self.specs[pod[0]]
+        ours = bool(state.bindable(pod).any() or state.copy().preempt(pod))
+        if workload.storage and state.homes[pod] != UNBOUND:
+            labels = node_object(self.machines[state.homes[pod]])["metadata"]["labels"]
+            key = {"local": HOSTNAME, "zonal": ZONE}.get(workload.volume)
+            spec = spec | self.volume(workload.namespace, {key: labels[key]} if key else {})
+            self.synchronise()
+        path = self.create(workload.namespace, dict(workload.labels), spec)
+        node, message = wait_for(lambda: self.decision(path), f"a decision on {path}")
+        self.record(measure, ours == bool(node), f"{workload.name}: {node or message}")
+        if not node:
+            self.result.exercised.update([f"not-{measure}", *state.causes(pod)])
+            self.call("DELETE", path)
+            return [pod]
+        victims = []
+        if workload.priority:
+            alive = {item["metadata"]["name"] for item in self.call("GET", "pods")["items"]}
+            victims = [other for other, at in self.paths.items() if at.rpartition("/")[2] not in alive]
+        for victim in victims:
+            del self.paths[victim]
+            state.remove(victim)
+        self.result.exercised["preemption"] += bool(victims)
+        index = state.cluster.node_index[node]
+        self.record("chosen-node-feasible", bool(state.bindable(pod)[index]), f"{workload.name} on {node}")
+        state.bind(pod, index)
+        self.paths[pod] = path
+        return victims
+
+    def create(self, namespace: str, labels: Object, spec: Object) -> str:
+        name, path = f"pod-{next(_NUMBERS)}", f"namespaces/{namespace}/pods"
+        self.call(
+            "POST",
+            path,
+            {
+                "metadata": {"name": name, "labels": labels},
+                "spec": spec | {"terminationGracePeriodSeconds": 0},
+            },
+        )
+        return f"{path}/{name}"
+
+    def decision(self, path: str) -> tuple[str, str] | None:
+        pod = self.call("GET", path)
+        if node := pod["spec"].get("nodeName"):
+            return node, ""
+        failures = [
+            one for one in pod["status"].get("conditions", ()) if one.get("reason") == "Unschedulable"
+        ]
+        return (
+            ("", failures[0]["message"]) if failures and not pod["status"].get("nominatedNodeName") else None
+        )
+
+    def volume(self, namespace: str, labels: Object) -> Object:
+        """Create a bound claim whose volume needs these node labels, and return the part of a pod spec that uses it."""
+        name, size, modes = f"volume-{next(_NUMBERS)}", {"storage": "1Gi"}, {"accessModes": ["ReadWriteOnce"]}
+        spec: Object = {"capacity": size, "csi": {"driver": "example.com", "volumeHandle": name}, **modes}
+        if needed := [{"key": key, "operator": "In", "values": [value]} for key, value in labels.items()]:
+            spec["nodeAffinity"] = {"required": {"nodeSelectorTerms": [{"matchExpressions": needed}]}}
+        self.call("POST", "persistentvolumes", {"metadata": {"name": name}, "spec": spec})
+        claim = {
+            "metadata": {"name": name, "annotations": {"pv.kubernetes.io/bind-completed": "yes"}},
+            "spec": {"volumeName": name, "resources": {"requests": size}, **modes},
+        }
+        self.call("POST", f"namespaces/{namespace}/persistentvolumeclaims", claim)
+        return {"volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": name}}]}
+
+    def synchronise(self) -> None:
+        """Wait until the scheduler's caches are current, by scheduling a pod that needs a new node and a new volume."""
+        name = f"barrier-{next(_NUMBERS)}"
+        taint, labels = {"key": "barrier", "effect": "NoExecute"}, {"barrier": name}
+        self.call(
+            "POST",
+            "nodes",
+            {
+                "metadata": {"name": name, "labels": labels},
+                "spec": {"taints": [taint]},
+                "status": {"allocatable": {"pods": "1"}},
+            },
+        )
+        spec = {"containers": [{"name": "main", "image": "pause"}], "tolerations": [taint]}
+        path = self.create("default", {}, spec | self.volume("default", labels))
+        wait_for(lambda: self.call("GET", path)["spec"].get("nodeName"), "kube-scheduler")
+        self.call("DELETE", path)

@@ -1,0 +1,159 @@
+"""etcd, kube-apiserver and kube-scheduler on loopback, without kubelets or controllers."""
+
+from __future__ import annotations
+
+import http.client
+import json
+import os
+import secrets
+import shutil
+import ssl
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any
+
+import psutil
+
+from meshlab.emulate.network.ports import free_port
+from meshlab.live.talos import pki
+
+Object = dict[str, Any]
+PROGRAMS = ("etcd", "kube-apiserver", "kube-scheduler")
+
+
+def find(program: str) -> str:
+    """Return a program's path from MESHLAB_VENDOR_BIN, this environment or PATH; empty if it is absent."""
+    folders = (os.environ.get("MESHLAB_VENDOR_BIN"), str(Path(sys.executable).parent), os.environ.get("PATH"))
+    return shutil.which(program, path=os.pathsep.join(filter(None, folders))) or ""
+
+
+def wait_for(probe: Callable[[], Any], what: str, timeout: float = 120.0) -> Any:
+    """Poll until the probe returns a true value, and return it."""
+    deadline, pause = time.monotonic() + timeout, 0.004
+    while time.monotonic() < deadline:
+        time.sleep(pause)
+        if result := probe():
+            return result
+        pause = min(pause * 1.5, 0.5)
+    raise TimeoutError(f"timed out waiting for {what}")
+
+
+class ControlPlane:
+    """A client of the core API, and the scheduler's process."""
+
+    scheduler: psutil.Process
+
+    def __init__(self, port: int, authority: str, token: str) -> None:
+        context = ssl.create_default_context(cadata=authority)
+        self.connection = http.client.HTTPSConnection("127.0.0.1", port, context=context, timeout=120)
+        self._token = token
+
+    def call(self, method: str, path: str, body: Object | None = None) -> Any:
+        """Send one request below /api/v1 and return the decoded response."""
+        content = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {self._token}", "Content-Type": content}
+        self.connection.request(
+            method, f"/api/v1/{path}", json.dumps(body).encode() if body else None, headers
+        )
+        response = self.connection.getresponse()
+        text = response.read().decode()
+        if response.status >= 300:
+            raise RuntimeError(f"{method} {path}: {text}")
+        return json.loads(text)
+
+    def ready(self) -> bool:
+        """Return whether the API server has created the default namespace."""
+        try:
+            return bool(self.call("GET", "namespaces/default"))
+        except (OSError, RuntimeError):
+            self.connection.close()
+            return False
+
+
+@contextmanager
+def control_plane() -> Iterator[ControlPlane]:
+    """Run the three servers until the block ends."""
+    with TemporaryDirectory() as folder, ExitStack() as stack:
+
+        def write(name: str, text: str) -> str:
+            Path(folder, name).write_text(text)
+            return str(Path(folder, name))
+
+        def start(program: str, *arguments: str) -> int:
+            log = stack.enter_context(Path(folder, f"{program}.log").open("w"))
+            process = stack.enter_context(
+                subprocess.Popen([find(program), *arguments], stdout=log, stderr=log)
+            )
+            stack.callback(process.kill)
+            return process.pid
+
+        authority, token, port = (
+            pki.new_authority("ecdsa", common_name="benchmark"),
+            secrets.token_hex(),
+            free_port(),
+        )
+        serving = pki.issue(authority, usage="server", common_name="kube-apiserver", addresses=["127.0.0.1"])
+        key = write("serving.key", pki.standard_key_pem(serving.key).reveal())
+        etcd, peer = (f"http://127.0.0.1:{free_port()}" for _ in range(2))
+        start(
+            "etcd",
+            f"--data-dir={folder}/etcd",
+            "--unsafe-no-fsync",
+            f"--listen-client-urls={etcd}",
+            f"--advertise-client-urls={etcd}",
+            f"--listen-peer-urls={peer}",
+            f"--initial-advertise-peer-urls={peer}",
+            f"--initial-cluster=default={peer}",
+        )
+        start(
+            "kube-apiserver",
+            f"--etcd-servers={etcd}",
+            "--bind-address=127.0.0.1",
+            "--advertise-address=127.0.0.1",
+            f"--secure-port={port}",
+            "--endpoint-reconciler-type=none",
+            f"--tls-cert-file={write('serving.crt', serving.certificate)}",
+            f"--tls-private-key-file={key}",
+            f"--service-account-key-file={key}",
+            f"--service-account-signing-key-file={key}",
+            "--service-account-issuer=benchmark",
+            "--service-cluster-ip-range=10.96.0.0/24",
+            "--anonymous-auth=false",
+            f"--token-auth-file={write('tokens.csv', token + ',admin,1,system:masters')}",
+            # These plugins wait for controllers, or for class objects that the pods replace with plain values.
+            "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection,"
+            "Priority,RuntimeClass",
+        )
+        plane = ControlPlane(port, authority.certificate, token)
+        stack.callback(plane.connection.close)
+        try:
+            wait_for(plane.ready, "kube-apiserver")
+        except TimeoutError as error:
+            error.add_note(Path(folder, "kube-apiserver.log").read_text()[-2000:])
+            raise
+        server = {
+            "server": f"https://127.0.0.1:{port}",
+            "certificate-authority": write("ca.crt", authority.certificate),
+        }
+        config = {
+            "clusters": [{"name": "it", "cluster": server}],
+            "users": [{"name": "it", "user": {"token": token}}],
+            "contexts": [{"name": "it", "context": {"cluster": "it", "user": "it"}}],
+            "current-context": "it",
+        }
+        plane.scheduler = psutil.Process(
+            start(
+                "kube-scheduler",
+                f"--kubeconfig={write('kubeconfig', json.dumps(config))}",
+                "--leader-elect=false",
+                "--secure-port=0",
+                "--kube-api-qps=5000",
+                "--kube-api-burst=5000",
+            )
+        )
+        yield plane

@@ -1,0 +1,150 @@
+"""The N+1 table at 60 and 600 workers with ten pods each, and pod placement beside kube-scheduler.
+
+kube-scheduler's rate is per CPU second of its own process, with client throttling lifted. It also watches and binds
+through the API server, which meshlab does not. `--agreement 200` instead compares decisions on that many seeded
+clusters. kube-apiserver and kube-scheduler come from MESHLAB_VENDOR_BIN or PATH. `--small`: 6 and 60 workers.
+"""
+
+from __future__ import annotations
+
+import argparse
+import resource
+import subprocess
+import sys
+from dataclasses import replace
+from random import Random
+
+from common import Document, Row, best, options, said
+from kube_scheduler.agreement import compare
+from kube_scheduler.clusters import GIB, HOSTNAME, ZONE, node_object
+from kube_scheduler.servers import PROGRAMS, Object, control_plane, find, wait_for
+
+from meshlab.model.components import Application, Component, Host, Machine, Site, Zone
+from meshlab.model.constraints import PodAffinity, TopologySpread
+from meshlab.model.scheduling import n_plus_one, place
+from meshlab.model.topology import Topology
+
+
+def cluster(workers: int) -> Topology:
+    """Return three zones with two workers per host. A third of the workloads each has anti-affinity or zone spread."""
+    rng = Random(0)
+    parts: list[Component] = [Site(name="lab"), *(Zone(name=zone, site="lab") for zone in "abc")]
+    parts += [Host(name=f"host-{i}") for i in range(workers // 2)]
+    for i in range(workers):
+        zone = "abc"[i // 2 % 3]
+        parts.append(
+            Machine(
+                name=f"worker-{i}",
+                role="worker",
+                site="lab",
+                zone=zone,
+                host=f"host-{i // 2}",
+                labels=((ZONE, zone),),
+                cores=16,
+                memory=64 * GIB,
+                reserved_cores=0.5,
+                reserved_memory=GIB,
+            )
+        )
+    for i in range(2 * workers):
+        parts.append(
+            Application(
+                name=f"app-{i}",
+                replicas=5,
+                cores=rng.choice((0.25, 0.5, 1, 2)),
+                memory=rng.choice((1, 2, 4, 8)) * GIB,
+                anti_affinity=(PodAffinity("node"),) if i % 3 == 1 else (),
+                spread=(TopologySpread("zone"),) if i % 3 == 2 else (),
+            )
+        )
+    return Topology("benchmark", tuple(parts))
+
+
+def kube_scheduler_seconds(topology: Topology) -> float:
+    """Return the CPU seconds that kube-scheduler takes to place every pod, after one warm-up pod."""
+    with control_plane() as plane:
+
+        def create(name: str, app: str, spec: Object) -> None:
+            plane.call(
+                "POST",
+                "namespaces/default/pods",
+                {"metadata": {"name": name, "labels": {"app": app}}, "spec": spec},
+            )
+
+        def finish() -> float:
+            wait_for(
+                lambda: not plane.call("GET", "pods?limit=1&fieldSelector=spec.nodeName%3D")["items"],
+                "all pods",
+                600,
+            )
+            return float(sum(plane.scheduler.cpu_times()[:2]))
+
+        for machine in topology.machines:
+            plane.call("POST", "nodes", node_object(machine))
+        container = {"name": "main", "image": "pause"}
+        create("warm-up", "warm-up", {"containers": [container]})
+        before = finish()
+        for workload in topology.applications:
+            requests = {"cpu": str(workload.cores), "memory": str(workload.memory)}
+            spec: Object = {"containers": [{**container, "resources": {"requests": requests}}]}
+            own = {"labelSelector": {"matchLabels": {"app": workload.name}}}
+            if workload.anti_affinity:
+                terms = {"requiredDuringSchedulingIgnoredDuringExecution": [{"topologyKey": HOSTNAME, **own}]}
+                spec["affinity"] = {"podAntiAffinity": terms}
+            if workload.spread:
+                spec["topologySpreadConstraints"] = [
+                    {"topologyKey": ZONE, "maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule", **own}
+                ]
+            for replica in range(workload.replicas):
+                create(f"{workload.name}-{replica}", workload.name, spec)
+        return finish() - before
+
+
+def measure(workers: int, peer: bool) -> Document:
+    topology, pods = cluster(workers), 10 * workers
+    # `replace` makes a new topology, so no run finds a cached placement.
+    table, _, losses = best(lambda: n_plus_one(replace(topology)), 5)
+    ours, _, placement = best(lambda: place(replace(topology)), 5)
+    if placement.pending:
+        raise SystemExit(f"pods were left Pending: {placement.pending[0]}")
+    theirs = pods / kube_scheduler_seconds(topology) if peer else None
+    peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)
+    return {
+        "benchmark": f"scheduling-{workers}",
+        "losses": len(losses),
+        "peak_mib": round(peak),
+        "rows": [
+            Row(f"N+1 table, {workers} workers", table, None, "s", note="budget 10 s, including placement"),
+            Row(
+                f"placement, {workers} workers",
+                pods / ours,
+                theirs,
+                "pods/s",
+                note="kube-scheduler" if peer else "missing: kube-scheduler",
+            ),
+        ],
+    }
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument(
+        "--agreement", type=int, metavar="CLUSTERS", help="compare decisions instead of speed"
+    )
+    parser.add_argument("--seed", type=int, default=0, help="seed of the first cluster")
+    asked, missing = options(parser), [program for program in PROGRAMS if not find(program)]
+    if not asked.agreement:
+        said(
+            [measure(n, not missing and not asked.small) for n in ((6, 60) if asked.small else (60, 600))],
+            "numpy",
+        )
+    elif missing:
+        parser.error(f"not found: {', '.join(missing)}")
+    else:
+        version = subprocess.check_output([find("kube-scheduler"), "--version"], text=True).strip()
+        result = compare(range(asked.seed, asked.seed + asked.agreement))
+        said([{"benchmark": "scheduling-agreement", "kube-scheduler": version, **vars(result)}])
+
+
+if __name__ == "__main__":
+    main()
