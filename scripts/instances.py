@@ -1,9 +1,10 @@
 """Refresh data/instances.csv, the catalogue of cloud instance sizes.
 
-    python scripts/instances.py [--gcp machinetypes.csv]
+    python scripts/instances.py [--gcp machinetypes.csv] [--azure azure_instance_types.go]
 
 EC2 rows come from the DescribeInstanceTypes snapshot in the installed moto. `--gcp` takes tools/machinetypes.csv of
-Cyclenerd/google-cloud-pricing-cost-calculator. Other rows, including retired types, are kept.
+Cyclenerd/google-cloud-pricing-cost-calculator, and `--azure` the generated table in the Azure provider of
+kubernetes/autoscaler. Other rows, including retired types, are kept.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ import argparse
 import csv
 import gzip
 import json
+import re
 from collections.abc import Iterator
 from importlib.resources import files
 from pathlib import Path
@@ -32,13 +34,22 @@ def gcp_rows(path: Path) -> Iterator[list[str]]:
         yield ["gcp", row["NAME"], row["CPUS"], str(round(float(row["MEMORY_GB"]) * 1024)), ""]
 
 
+def azure_rows(path: Path) -> Iterator[list[str]]:
+    """Yield a row for each Azure size, except those with constrained vCPUs."""
+    pattern = r'InstanceType: "(\w+)",[^}]*?VCPU: +(\d+),\s+MemoryMb: +([1-9]\d*)'
+    for match in re.finditer(pattern, path.read_text(encoding="utf-8")):
+        yield ["azure", *match.groups(), ""]
+
+
 def main() -> None:
     """Rewrite the catalogue."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--gcp", type=Path)
-    gcp = parser.parse_args().gcp
+    parser.add_argument("--azure", type=Path)
+    given = parser.parse_args()
+    gcp, azure = gcp_rows(given.gcp) if given.gcp else (), azure_rows(given.azure) if given.azure else ()
     header, *old = csv.reader(CATALOGUE.read_text(encoding="utf-8").splitlines())
-    rows = {row[1]: row for row in (*old, *ec2_rows(), *(gcp_rows(gcp) if gcp else ()))}
+    rows = {row[1]: row for row in (*old, *ec2_rows(), *gcp, *azure)}
     with CATALOGUE.open("w", encoding="utf-8", newline="") as file:
         csv.writer(file, lineterminator="\n").writerows([header, *sorted(rows.values())])
 

@@ -162,9 +162,9 @@ def import_(
         list[Path] | None,
         typer.Argument(
             metavar="FILE",
-            help="Mermaid or PlantUML diagrams (also in Markdown), Omni or Cluster API templates, Talos machine"
-            " configs, talconfig.yaml, topf.yaml, Terraform source, Terraform plans or state (JSON), kubectl"
-            " nodes, pods and volumes (JSON)",
+            help="Kubernetes manifests or kubectl output (files or folders), Omni templates and machine classes,"
+            " Cluster API templates, Talos machine configs, talconfig.yaml, topf.yaml, Terraform source, plans or"
+            " state, CSV inventories, Mermaid or PlantUML diagrams (also in Markdown)",
         ),
     ] = None,
     output: Annotated[Path | None, typer.Option("--output", "-o", help="the spec file to write")] = None,
@@ -195,7 +195,8 @@ def import_(
 ) -> None:
     """Build a spec from configs, diagrams or a live cluster. Example: `meshlab import design.md -o cluster.yaml`
 
-    Assumed values are listed under `gaps` in the spec.
+    Assumed and unknown values are listed under `gaps` in the spec. To add workloads to a spec, pass it too:
+    `meshlab import cluster.yaml apps.yaml -o full.yaml`.
     """
     from meshlab.model.exchange import import_design
     from meshlab.model.exchange.told import told

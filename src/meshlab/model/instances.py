@@ -55,7 +55,7 @@ def instance_type(name: str) -> InstanceType | None:
 
 
 def instance_types(provider: str) -> list[InstanceType]:
-    """Return the catalogue of one provider (``aws``, ``gcp``, ``hetzner``), smallest first."""
+    """Return the catalogue of one provider (``aws``, ``azure``, ``gcp``, ``hetzner``), smallest first."""
     found = (one for one in _catalogue().values() if one.provider == provider)
     return sorted(found, key=lambda one: (one.cores, one.memory, one.name))
 

@@ -35,7 +35,6 @@ if TYPE_CHECKING:
 LOOK = Takes(1.0, 0.5, 0.5)
 ADOPTED = "adopted"
 """Name in the strongbox that says that others made the cluster."""
-_KINDS = (("v1", "Node"), ("v1", "Pod"), ("v1", "PersistentVolume"))
 _CALL_S = 10.0
 _CONTROL_PLANE = (1, 2)
 """`MachineType` of Talos' members: init and control plane."""
@@ -146,15 +145,29 @@ def _secrets(configurations: Iterable[Secret[str]]) -> SecretsBundle:
 
 
 def _objects(kubeconfig: Secret[str], ways: Ways, masters: Sequence[str]) -> dict[str, Any]:
-    """Gives nodes, pods and volumes as `kubectl get -o json` lists them."""
+    """Return the objects that affect capacity, as `kubectl get -o json` lists them."""
     from meshlab.live.kubernetes import connect
+    from meshlab.model.exchange.files.kubernetes.objects import BUILT_IN
 
     with connect(kubeconfig, dial=ways.dial, endpoints=ways.api_servers(masters)) as api:
         return {
             "kind": "List",
             "apiVersion": "v1",
-            "items": [one for kind in _KINDS for one in api.list(*kind)],
+            "items": [one for kind in BUILT_IN for one in list_served(api, kind)],
         }
+
+
+def list_served(api: Any, kind: str) -> list[dict[str, Any]]:
+    """List a built-in kind in all namespaces; the list is empty if the server does not serve an optional kind."""
+    from meshlab.live.kubernetes import KubernetesError
+    from meshlab.model.exchange.files.kubernetes.objects import BUILT_IN
+
+    try:
+        return list(api.list(BUILT_IN[kind], kind))
+    except KubernetesError as error:
+        if error.code != 404 or kind in ("Node", "Pod"):
+            raise
+        return []
 
 
 def keep(found: Running, topology: Topology, target: Target) -> None:

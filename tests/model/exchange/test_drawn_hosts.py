@@ -178,7 +178,7 @@ def test_a_control_plane_that_a_provider_runs_is_no_machine(tmp_path: Path) -> N
 def test_the_disk_of_the_system_is_told_from_the_others(tmp_path: Path) -> None:
     [machine] = imported(tmp_path, "a[master-1<br/>20GB OS + 1 TB USB SSD]").topology.machines
     assert [(disk.size, disk.medium, disk.system) for disk in machine.disks] == [
-        (20e9, "ssd", True),
+        (20e9, "unknown", True),
         (1e12, "ssd", False),
     ]
 

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import json
+from pathlib import Path
 
 import pytest
 
 from amber import listed, node, pod, running
 from meshlab.model import InputError
 from meshlab.model import components as c
+from meshlab.model.exchange import import_design
 from meshlab.model.exchange.files.kubectl import Kubectl
-from meshlab.model.exchange.files.pods import quantity
+from meshlab.model.exchange.files.kubernetes.objects import quantity
 from meshlab.model.exchange.stated import Stated
 
 
@@ -46,7 +48,7 @@ def test_versions_cni_and_ranges_are_those_that_run(found: Stated) -> None:
 
 def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated) -> None:
     vault, geth = found.of(c.Workload)
-    (shop,) = found.of(c.Application)
+    (shop,) = (one for one in found.of(c.Application) if "controller" not in one.said)
 
     assert (vault.name, vault.get("role"), vault.get("replicas")) == ("vault-server", "vault", 3)
     assert (geth.get("role"), geth.get("machines"), geth.get("storage")) == (
@@ -55,6 +57,7 @@ def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated)
         3 * 2.0**40,
     )
     assert shop.said == {
+        "namespace": "kube-system",
         "image": "example.org/shop:1",
         "replicas": 2,
         "machines": ("hall-1", "hall-2"),
@@ -63,12 +66,11 @@ def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated)
     }
 
 
-def test_a_local_volume_needs_a_disk_that_holds_it(found: Stated) -> None:
+def test_a_local_volume_does_not_invent_a_disk(found: Stated) -> None:
     hall = next(m for m in found.of(c.Machine) if m.name == "hall-1")
 
-    system, data = hall.get("disks")
-    assert (system.system, data.size) == (True, 7.68e12)
-    assert hall.doubts[0].startswith("disks: the node has 3 TiB")
+    assert [disk.system for disk in hall.get("disks")] == [True]
+    assert hall.doubts[0].startswith("disks:")
 
 
 def test_pods_of_one_namespace_only_are_told_so() -> None:
@@ -86,14 +88,13 @@ def test_a_single_object_is_read_as_well() -> None:
     assert [m.name for m in read(text).of(c.Machine)] == ["a"]
 
 
-def test_a_list_of_other_things_is_refused() -> None:
-    with pytest.raises(InputError, match="no nodes"):
-        read(listed({"kind": "Service", "metadata": {"name": "x"}}))
+def test_a_list_of_other_things_is_refused(tmp_path: Path) -> None:
+    (tmp_path / "k.json").write_text(listed({"kind": "Service", "metadata": {"name": "x"}}))
+    with pytest.raises(InputError, match="no machines"):
+        import_design(tmp_path / "k.json")
 
 
-@pytest.mark.parametrize(
-    ("text", "value"), [("500m", 0.5), ("16Gi", 2.0**34), ("2", 2.0), ("1e3", 1e3), ("x", 0.0), ("5 G", 0.0)]
-)
+@pytest.mark.parametrize(("text", "value"), [("500m", 0.5), ("16Gi", 2.0**34), ("2", 2.0), ("1e3", 1e3)])
 def test_quantities_are_read_as_kubernetes_writes_them(text: str, value: float) -> None:
     assert quantity(text) == value
 

@@ -126,9 +126,7 @@ def test_pods_on_a_machine_that_no_file_has_are_left_out(tmp_path: Path) -> None
     (tmp_path / "k.json").write_text(amber.listed(*items))
     found = import_design(tmp_path / "k.json").topology
 
-    assert found.left_out == (
-        "k.json: pods of kube-system/shop: shop on gone: no imported file defines these machines",
-    )
+    assert found.left_out == ("k.json: Pod shop-0: shop on gone: no imported file defines these machines",)
 
 
 def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:

@@ -15,7 +15,7 @@ from meshlab.model.exchange import import_design, notation_of
     ("text", "what"),
     [
         ("services:\n  web: {image: shop}\n", "YAML in an unknown format"),
-        ("apiVersion: apps/v1\nkind: Deployment\n", "Kubernetes manifests"),
+        ("replicaCount: 2\n", "Helm values"),
         ('{"a": 1}', "JSON in an unknown format"),
         ("<mxfile/>", "XML"),
         ("digraph g {\n  a -> b\n}\n", "a Graphviz diagram"),

@@ -4,6 +4,11 @@ from __future__ import annotations
 
 import re
 
+HELM_HINT = "render the chart with `helm template NAME CHART -n NAMESPACE -f VALUES` and import the output"
+_HELM_VALUES = (
+    r"^(?:replicaCount|replicas|(?:full)?nameOverride|image|global|persistence|controllers?|ingress|appVersion):"
+    r"|^ *resources:\s*\{?\s*(?:requests|limits):"
+)
 _KNOWN: tuple[tuple[str, str, str], ...] = (
     (r"^\ufeff?meshlab:", "a meshlab spec", "use it directly: `meshlab review FILE`"),
     (
@@ -12,13 +17,19 @@ _KNOWN: tuple[tuple[str, str, str], ...] = (
         "it contains endpoints and credentials, not a cluster design",
     ),
     (r"^trustdinfo:", "Talos' secrets", "secrets do not describe a cluster; keep the file private"),
-    (r"^apiVersion:", "Kubernetes manifests", "import the output of `kubectl get nodes,pods,pv -A -o json`"),
+    (_HELM_VALUES, "Helm values", HELM_HINT),
+    (r"^(?:resources|bases):\s*[-\[]", "a kustomization", "import the output of `kubectl kustomize DIR`"),
+    (r'"resultType"', "a Prometheus query result", "pass it to `meshlab capacity SPEC --usage FILE`"),
     (
         r"\A\s*(?:strict\s+)?(?:di)?graph\s*\w*\s*\{",
         "a Graphviz diagram",
         "convert it to a Mermaid flowchart",
     ),
-    (r"\A\s*<", "XML", "convert it to a Mermaid flowchart"),
+    (
+        r"\A\s*<(?!!--|(?:p|div|h\d|img|a|center|picture|br|details|table)\b)",
+        "XML",
+        "convert it to a Mermaid flowchart",
+    ),
     (r"\A\s*[{\[]", "JSON in an unknown format", ""),
 )
 _DRAWING = re.compile(
@@ -38,6 +49,12 @@ def looks_like(text: str) -> tuple[str, str]:
         if re.search(pattern, text, re.MULTILINE):
             return what, hint
     return ("YAML in an unknown format", "") if _KEYS.match(text) else ("", "")
+
+
+def is_helm_values(file: str, text: str) -> bool:
+    """Return whether a file is named like Helm values. Their keys can resemble those of any other format."""
+    named = re.search(r"(?:^|[/\\._-])values(?:[._-][\w.-]*)?\.ya?ml$", file)
+    return bool(named) and not re.search(r"^(?:apiVersion|machine|meshlab):", text, re.MULTILINE)
 
 
 def is_for_people(file: str, text: str) -> bool:

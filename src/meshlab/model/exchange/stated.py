@@ -84,6 +84,10 @@ class Stated:
     doubts: tuple[str, ...] = ()
     name: str = ""
     ranges: tuple[str, ...] = ()
+    classes: tuple[Part, ...] = ()
+    """Machine fields that hold for every member of the group of the same name."""
+    sketch: bool = False
+    """Whether a source is a diagram or prose rather than a configuration."""
 
     def of(self, kind: type[Component]) -> tuple[Part, ...]:
         """Gives the parts of one kind, in the order of the documents."""
@@ -138,6 +142,8 @@ def merge(documents: Iterable[Stated]) -> Stated:
             tuple(dict.fromkeys((*before.doubts, *one.doubts, *_contradictions(before, one)))),
             before.name or one.name,
             tuple(dict.fromkeys((*before.ranges, *one.ranges))),
+            (*before.classes, *one.classes),
+            before.sketch or one.sketch,
         )
     present = {part.kind for part in whole.parts}
     return replace(whole, absent=whole.absent - present)
@@ -258,7 +264,13 @@ def _both(first: Part, second: Part) -> Part:
     disagreements = []
     for key in sorted(first.said.keys() & second.said.keys()):
         one, other = first.said[key], second.said[key]
-        if key in _LISTS:
+        if key == "machines" and "replicas" in said:  # one entry per pod
+            said[key] = one if "replicas" in first.said else other
+        elif key == "labels":
+            said[key] = tuple(sorted(dict((*other, *one)).items()))
+        elif key == "memory" and (hidden := _kernel_memory(first, second)) is not None:
+            said["reserved_memory"] += hidden
+        elif key in _LISTS:
             said[key] = tuple(dict.fromkeys((*one, *other)))
         elif key in guessed and key in sure:
             said[key] = other
@@ -286,6 +298,15 @@ def _both(first: Part, second: Part) -> Part:
         named=named,
         places={**first.places, **places},
     )
+
+
+def _kernel_memory(first: Part, second: Part) -> float | None:
+    """Return how much of the first part's memory the kubelet does not see, or None if the two sizes conflict."""
+    installed, node = (second, first) if "reserved_memory" in first.said else (first, second)
+    hidden: float = installed.get("memory") - node.get("memory")
+    if "reserved_memory" not in node.said or not 0 <= hidden < 0.1 * node.get("memory"):
+        return None
+    return hidden if installed is first else 0.0
 
 
 def _guessed(part: Part) -> set[str]:

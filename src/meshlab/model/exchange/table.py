@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -9,26 +10,43 @@ from pathlib import Path
 from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.drawn.importer import Drawn
+from meshlab.model.exchange.extend import extended
 from meshlab.model.exchange.files.cluster_api import ClusterApi
-from meshlab.model.exchange.files.kubectl import Kubectl
+from meshlab.model.exchange.files.inventory import SUFFIXES, Inventory
+from meshlab.model.exchange.files.kubectl import Kubectl, stated_objects
+from meshlab.model.exchange.files.kubernetes.objects import KubeObject
+from meshlab.model.exchange.files.kubernetes.parse import parse_objects
+from meshlab.model.exchange.files.omni_classes import OmniClasses
 from meshlab.model.exchange.files.omni_template import OmniTemplate
 from meshlab.model.exchange.files.talconfig import Talconfig
 from meshlab.model.exchange.files.talos_config import TalosConfig
 from meshlab.model.exchange.files.terraform import Terraform
 from meshlab.model.exchange.files.terraform_source import VALUES, TerraformSource, configuration_at
 from meshlab.model.exchange.files.topf import Topf
+from meshlab.model.exchange.folders import manifest_files
 from meshlab.model.exchange.graphml import to_graphml
 from meshlab.model.exchange.interface import Exporter, Imported, Importer
-from meshlab.model.exchange.looks import is_drawing, is_for_people, is_spec, looks_like
+from meshlab.model.exchange.looks import (
+    HELM_HINT,
+    is_drawing,
+    is_for_people,
+    is_helm_values,
+    is_spec,
+    looks_like,
+)
 from meshlab.model.exchange.node_link import to_node_link
 from meshlab.model.exchange.possible import possible
 from meshlab.model.exchange.stated import Stated, few_enough, merge
 from meshlab.model.exchange.to_mermaid import to_mermaid
-from meshlab.model.reading import JSON, Limits, beyond, read_text
+from meshlab.model.reading import JSON, Limits, beyond, read_bytes, read_text
+from meshlab.model.reading.table import decode_table
+from meshlab.model.spec.load import parse
 from meshlab.model.spec.write import dump
+from meshlab.model.topology import Topology
 
 IMPORTERS: tuple[Importer, ...] = (
     OmniTemplate(),
+    OmniClasses(),
     Talconfig(),
     Topf(),
     ClusterApi(),
@@ -36,6 +54,7 @@ IMPORTERS: tuple[Importer, ...] = (
     Terraform(),
     TerraformSource(),
     Kubectl(),
+    Inventory(),
     Drawn(),
 )
 """Asked in this order; the first that recognises a file reads it."""
@@ -55,6 +74,7 @@ def import_design(
     said_as: Mapping[str, str] | None = None,
     beside: Sequence[Stated] = (),
     path: str | Path | None = None,
+    base: Topology | None = None,
 ) -> Imported:
     """Gives the topology that design documents describe together, each in the notation that it is in.
 
@@ -68,6 +88,8 @@ def import_design(
         What is stated elsewhere, by a running cluster for instance; where a file says another thing, this is taken.
     path
         The first file, for callers that pass it by keyword.
+    base
+        A topology to add workloads to; see `extended`. A spec among the files has the same effect.
 
     Raises
     ------
@@ -76,17 +98,22 @@ def import_design(
     """
     if path is not None:
         files = (path, *files)
-    read = _read(files, said_as or {})
+    sources = _Sources(said_as or {}, base)
+    read = sources.read(files)
     _of_one_cluster(read)
     for file, one in read.items():
         few_enough([len(one.of(Machine))], file)
-    stated = merge([*beside, *read.values()])
+    stated = merge([*beside, *(one for one in read.values() if one != Stated())])
+    if sources.base is not None:
+        before = Imported.of(sources.base).gaps
+        imported = Imported.of(extended(sources.base, stated))
+        return Imported(imported.topology, tuple(sorted(set(imported.gaps) - set(before), key=str)))
     if not stated.of(Machine):
         passed = "; ".join(stated.left_out[:3])
         raise InputError.single(
             str(next(iter(files), "--live")),
             f"no machines found in the imported files{f' ({passed})' * bool(passed)}",
-            "add a file that lists them, such as the output of `kubectl get nodes -o json`",
+            "add a file that lists them, such as your spec, a cluster template or `kubectl get nodes -o json`",
         )
     origin = ", ".join(str(file) for file in files)
     few_enough([len(stated.of(Machine))], origin or "--live")
@@ -123,17 +150,71 @@ def _importer(file: str, text: str) -> Importer:
     )
 
 
-def _read(files: Sequence[str | Path], said_as: Mapping[str, str]) -> dict[str, Stated]:
-    """What each file states; those of a Terraform configuration do it together."""
-    source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VALUES)))
-    read: dict[str, Stated] = {}
-    for file in map(str, files):
-        if folder := configuration_at(file):
-            if str(folder) not in read:
-                read[str(folder)] = source.folder(folder)
-        elif file not in source.values:
-            read[file] = stated_in(read_text(file, JSON), file, said_as)
-    return read
+class _Sources:
+    """Reads the inputs of one import. The files of a Terraform module belong together, as do all Kubernetes objects."""
+
+    def __init__(self, said_as: Mapping[str, str], base: Topology | None) -> None:
+        self.said_as, self.base = said_as, base
+        self.stated: dict[str, Stated] = {}
+        self.objects: list[KubeObject] = []
+
+    def read(self, files: Sequence[str | Path]) -> dict[str, Stated]:
+        source = TerraformSource(tuple(str(file) for file in files if str(file).endswith(VALUES)))
+        for file in map(str, files):
+            if folder := configuration_at(file):
+                if str(folder) not in self.stated:
+                    self.stated[str(folder)] = source.folder(folder)
+            elif os.path.isdir(file):  # noqa: PTH112 - never raises
+                self._folder(file)
+            elif file.lower().endswith(SUFFIXES):
+                self.stated[file] = Inventory().read(decode_table(read_bytes(file), file), file, {})
+            elif file not in source.values:
+                self._file(file, _text(file), alone=len(files) == 1)
+        if self.objects:
+            self.stated[self.objects[0].file] = stated_objects(self.objects)
+        return self.stated
+
+    def _file(self, file: str, text: str, *, alone: bool = False) -> None:
+        if is_spec(text) and not alone and self.base is None and not is_for_people(file, text):
+            self.base = parse(text, file)
+        elif not alone and (not text.strip() or re.fullmatch(r"No resources found.*\s*", text)):
+            self.stated[file] = Stated(left_out=(f"{Path(file).name}: the file is empty",))
+        elif isinstance(_importer(file, text), Kubectl):
+            self.objects += parse_objects(text, file)
+            self.stated[file] = Stated()  # keeps the file's place in the order of precedence
+        else:
+            self.stated[file] = stated_in(text, file, self.said_as)
+
+    def _folder(self, folder: str) -> None:
+        skipped: dict[str, list[str]] = {}
+        before = len(self.stated)
+        for file in list(manifest_files(folder)):
+            try:
+                text = _text(file)
+                found = _importer(file, text)
+                if isinstance(found, Kubectl | OmniClasses) or is_helm_values(file, text):
+                    self._file(file, text)
+                    continue
+                reason = (
+                    "not a manifest"
+                    if isinstance(found, Drawn)
+                    else f"{found.name}; name the file to import it"
+                )
+            except InputError as error:
+                reason = "; ".join(filter(None, (error.problems[0].message, error.problems[0].hint)))
+            skipped.setdefault(reason, []).append(os.path.relpath(file, folder))
+        notes = tuple(
+            f"{names[0]}{f' and {len(names) - 1} more' * (len(names) > 1)}: {why}"
+            for why, names in skipped.items()
+        )
+        if len(self.stated) == before:
+            message = "the folder has no Terraform configuration, Kubernetes objects or machine classes"
+            raise InputError.single(folder, message, "; ".join(notes[:3]) or "name the files to import")
+        self.stated[folder] = Stated(left_out=notes)
+
+
+def _text(file: str) -> str:
+    return read_text(file, JSON).removeprefix("\ufeff").replace("\r\n", "\n")
 
 
 def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) -> Stated:
@@ -144,9 +225,15 @@ def stated_in(text: str, file: str, said_as: Mapping[str, str] | None = None) ->
     InputError
         It is in no notation that is known, or nothing can be made of it.
     """
+    if is_helm_values(file, text):
+        raise InputError.single(
+            file, "the file looks like Helm values, which cannot be imported", HELM_HINT, 1
+        )
     found = _importer(file, text)
+    if isinstance(found, OmniTemplate) and OmniClasses().recognises(file, text):
+        return merge(one.read(text, file, {}) for one in (found, OmniClasses()))
     if isinstance(found, Drawn):
-        what, hint = looks_like(text)
+        what, hint = ("", "") if is_for_people(file, text) else looks_like(text)
         if what:
             known = f"known: {', '.join(importer.name for importer in IMPORTERS)}"
             message = f"the file looks like {what}, which cannot be imported"

@@ -4,14 +4,10 @@ from __future__ import annotations
 
 from meshlab.model.components import Machine, MachineGroup, Site
 from meshlab.model.exchange.mermaid import Edge, Flowchart, Node, Subgraph, write
+from meshlab.model.profiles import CHAINS, PROFILES
 from meshlab.model.topology import Topology
 
-_PODS = {
-    "vault": "Vault",
-    "solana": "Solana-node pod",
-    "ethereum": "Ethereum-node pod",
-    "tron": "Tron-node pod",
-}
+_PODS = {name: f"{one.title}-node pod" if name in CHAINS else one.title for name, one in PROFILES.items()}
 
 
 def to_mermaid(topology: Topology) -> str:

@@ -23,6 +23,9 @@ def told(imported: Imported) -> Iterator[str]:
             if some
         ]
         yield f"found in {site.name}: {', '.join(said) or 'no machine'}"
+    if topology.applications:
+        names = [one.name for one in topology.all_workloads]
+        yield f"found {len(names)} workload{'s' * (len(names) > 1)}: {_few(names)}"
     yield from (f"left out: {one}" for one in topology.left_out)
     yield from _gaps(imported.gaps)
 

@@ -47,8 +47,10 @@ def is_text(word: str) -> bool:
     return str(_kinds_1_2()(ScalarNode, word, (True, False))) == f"{_TAG}str"
 
 
-def parse_yaml(text: str, file: str, limits: Limits = YAML) -> Any:
+def parse_yaml(text: str, file: str, limits: Limits = YAML, *, unique: bool = True) -> Any:
     """Gives the document written in a text: `Map`, `List` and plain values; an aliased one is the same object.
+
+    Without `unique`, the last of two equal keys wins.
 
     Raises
     ------
@@ -56,7 +58,7 @@ def parse_yaml(text: str, file: str, limits: Limits = YAML) -> Any:
         It is not YAML, a second document begins in it, a key stands twice in one map, an alias stands inside what
         it refers to, or it is beyond the limits; names the line.
     """
-    found = _documents(text, file, 1, limits)
+    found = _documents(text, file, 1, limits, unique)
     return found[0] if found else None
 
 
@@ -65,7 +67,7 @@ def parse_yaml_documents(text: str, file: str) -> list[Any]:
     return _documents(text, file, None, YAML)
 
 
-def _documents(text: str, file: str, most: int | None, limits: Limits) -> list[Any]:
+def _documents(text: str, file: str, most: int | None, limits: Limits, unique: bool = True) -> list[Any]:
     from ruamel.yaml import YAML as Ruamel
     from ruamel.yaml import events as ruamel_events
     from ruamel.yaml.error import MarkedYAMLError, YAMLError
@@ -73,11 +75,11 @@ def _documents(text: str, file: str, most: int | None, limits: Limits) -> list[A
 
     if quick := _quick_events(text):
         with suppress(*quick.errors):  # then ruamel says what is wrong, or reads it
-            return list(_Composer(quick, _kinds_1_2(), file, limits.raised()).documents(most))
+            return list(_Composer(quick, _kinds_1_2(), file, limits.raised(), unique).documents(most))
     yaml = Ruamel(typ="safe", pure=True)
     try:
         events = _Events(yaml.parse(text), ruamel_events)
-        return list(_Composer(events, yaml.resolver.resolve, file, limits.raised()).documents(most))
+        return list(_Composer(events, yaml.resolver.resolve, file, limits.raised(), unique).documents(most))
     except MarkedYAMLError as error:
         mark = error.problem_mark or error.context_mark
         line, column = (mark.line + 1, mark.column + 1) if mark else (0, 0)
@@ -131,7 +133,10 @@ _READ_OTHERWISE = re.compile("[\t\x85\u2028\u2029\ufeff]|^%", re.MULTILINE)
 class _Composer:
     """Makes a document of the parser's events."""
 
-    def __init__(self, events: _Events, resolve: Callable[..., Any], file: str, limits: Limits) -> None:
+    def __init__(
+        self, events: _Events, resolve: Callable[..., Any], file: str, limits: Limits, unique: bool = True
+    ) -> None:
+        self.unique = unique
         self.events, self.resolve = events.found, resolve
         self.kinds = events.kinds
         self.file, self.limits = file, limits
@@ -195,7 +200,7 @@ class _Composer:
         while not isinstance(event := next(self.events), self.kinds.MappingEndEvent):
             key = self._key(event)
             merging = key == "<<" and not event.style
-            if not merging and key in holder:
+            if self.unique and not merging and key in holder:
                 told = f'duplicate key "{key[:60]}"'
                 raise self._wrong(event, told, "keep one of them")
             value, values, below = self._value(next(self.events), depth + 1)

@@ -9,9 +9,15 @@ from meshlab.model import components as c
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.complete.cluster import networks, unsaid
 from meshlab.model.exchange.complete.links import links
-from meshlab.model.exchange.complete.machines import machines
+from meshlab.model.exchange.complete.machines import hosts, machines, with_classes
 from meshlab.model.exchange.complete.places import places
-from meshlab.model.exchange.complete.services import groups_of_voters, mesh, services, workloads
+from meshlab.model.exchange.complete.services import (
+    groups_of_voters,
+    mesh,
+    on_known_machines,
+    services,
+    workloads,
+)
 from meshlab.model.exchange.stated import Stated
 from meshlab.model.topology import Topology
 
@@ -31,7 +37,7 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
     from meshlab.model.spec import reference
 
     like = reference()
-    stated = _without_strangers(stated)
+    stated = _without_strangers(with_classes(stated))
     ranges = networks(stated)
     where = places(stated, ranges, like)
     stated = _without_needless_mesh(stated, len(where.sites))
@@ -39,6 +45,7 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
     masters = tuple(machine.name for machine in made if machine.role == "control-plane")
     components: list[c.Component] = [
         *where.components,
+        *hosts(made, like),
         *made,
         *links(stated, where, like),
         *mesh(stated, like),
@@ -88,6 +95,9 @@ def _without_strangers(stated: Stated) -> Stated:
             left_out.append(
                 f"{part.where}: {part.name} on {', '.join(strange[:5])}: no imported file defines these machines"
             )
+            if "controller" in part.ids:
+                parts.append(on_known_machines(part, {name: name for name in there}))
+                continue
             if not there:
                 continue
             part = replace(part, said={**part.said, key: there})
@@ -99,7 +109,7 @@ def _beside(stated: Stated, taken: set[str]) -> list[c.Component]:
     """What needs no filling; where its name is another part's, its kind is added: ``etcd-application``."""
     made = []
     for part in (part for kind in _AS_SAID for part in stated.of(kind)):
-        name = f"{part.name}-{part.kind.kind}" if part.name in taken else part.name
+        name = f"{part.name[:49]}-{part.kind.kind}" if part.name in taken else part.name
         taken.add(name)
         made.append(part.kind(name=name, gaps=part.doubts, **part.said))
     return made

@@ -1,82 +1,121 @@
-"""The machines of a design: as described, else like the reference cluster's of the same kind."""
+"""Build the machines and hypervisors of a design. A size that no file or catalogue gives stays unknown."""
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
-from meshlab.model.components import Machine, Workload
+from meshlab.model.components import Disk, Host, Machine, MachineGroup
+from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.exchange.complete.filling import AS_THERE, NO_RATES, Missing, filled
 from meshlab.model.exchange.complete.places import Places, Standing
-from meshlab.model.exchange.stated import Part, Stated
-from meshlab.model.instances import fitting, of_instance
+from meshlab.model.exchange.stated import Part, Stated, united
+from meshlab.model.instances import fitting, instance_type
 from meshlab.model.topology import Topology
-from meshlab.model.units import size
 
+UNKNOWN = "not specified; left unknown"
 _CLOUD_PEER = "not specified; assuming true, so that peers behind NAT can reach UDP 51820"
 _HOME_PEER = "not specified; assuming the machine is behind NAT"
 
 
+def with_classes(stated: Stated) -> Stated:
+    """Give the machines of each Omni machine class the fields of that class."""
+    members = {group.name: group.get("machines", ()) for group in stated.of(MachineGroup)}
+    sized = (
+        replace(one, kind=Machine, name=name, named=False)
+        for one in stated.classes
+        for name in members.get(one.name, ())
+    )
+    unused = (
+        f"{one.where}: no imported template uses machine class {one.name}"
+        for one in stated.classes
+        if one.name not in members and one.said
+    )
+    return replace(stated, parts=united((*stated.parts, *sized)), left_out=(*stated.left_out, *unused))
+
+
 def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:
-    """Gives every machine with its place, its size and what it is assumed to be."""
+    """Return every machine with its location and size."""
     kinds = {site.name: site.place for site in places.sites}
+    taken = {part.name for part in stated.parts} | {
+        one.name for one in (*places.components, *like.services, *like.raft_groups)
+    }
+    made = []
+    for part in stated.of(Machine):
+        standing = places.machines[part.name]
+        machine = explicit_labels(_machine(part, standing, kinds[standing.site], like, stated.sketch))
+        made.append(replace(machine, host=f"{machine.host[:58]}-host") if machine.host in taken else machine)
+    return made
+
+
+def hosts(made: list[Machine], like: Topology) -> list[Host]:
+    """Return the hypervisors that the machines name, with the failure rate of a physical server."""
+    server = like.workers[-1]
     return [
-        _machine(stated, part, places.machines[part.name], kinds[places.machines[part.name].site], like)
-        for part in stated.of(Machine)
+        Host(name=name, reliability=server.reliability, source=server.source, gaps=(NO_RATES,))
+        for name in dict.fromkeys(machine.host for machine in made if machine.host)
     ]
 
 
-def _machine(stated: Stated, part: Part, standing: Standing, place: str, like: Topology) -> Machine:
-    template = _like(stated, part, place, like)
+def explicit_labels(machine: Machine) -> Machine:
+    """Drop the labels that follow from other fields, so that they stay correct when the machine is edited."""
+    implied = {
+        TOPOLOGY_KEYS["node"]: machine.name,
+        TOPOLOGY_KEYS["zone"]: machine.zone,
+        TOPOLOGY_KEYS["site"]: machine.site,
+        "kubernetes.io/os": "linux",
+        "node.kubernetes.io/instance-type": machine.instance_type,
+        "node-role.kubernetes.io/control-plane": "",
+    }
+    return replace(machine, labels=tuple(pair for pair in machine.labels if pair not in implied.items()))
+
+
+def _machine(part: Part, standing: Standing, place: str, like: Topology, sketch: bool) -> Machine:
+    cloud = place != "datacentre"
+    similar = like.control_plane[0] if cloud or part.get("host") else like.workers[-1]
+    template = Machine(
+        name=part.name,
+        role="worker",
+        site="",
+        boot=similar.boot,
+        reliability=similar.reliability,
+        source=similar.source,
+    )
     missing = [
         Missing("role", "worker", "not specified; assuming worker"),
-        *(_of_cloud(part, place, template) if place != "datacentre" else [Missing("nat", None, _HOME_PEER)]),
-        *_size(part, place, template),
-        Missing("elastic_ip", False, ""),
-        Missing("disks", None, f"the design gives no sizes; {AS_THERE}"),
+        Missing("public_address", True, _CLOUD_PEER) if cloud else Missing("nat", True, _HOME_PEER),
+        *_sizes(part),
         Missing("boot", None, f"not specified; {AS_THERE}"),
     ]
+    if sketch and place == "aws-region":  # a drawn cluster has yet to be launched, which needs a type
+        cores, memory = part.get("cores", 0), part.get("memory", 0.0)
+        chosen = fitting(cores, memory) if cores or memory else similar.instance_type
+        missing.append(
+            Missing("instance_type", chosen, f"not specified; a plan would launch {chosen or 'none'}")
+        )
+    elif cloud:
+        missing.append(Missing("instance_type", None, UNKNOWN))
+    if any(one.field == "disks" and one.value for one in missing):
+        part = replace(
+            part,
+            doubts=tuple(gap for gap in part.doubts if part.get("disks") or not gap.startswith("disks:")),
+        )
     known: dict[str, Any] = {"site": standing.site, "zone": standing.zone, "address": standing.address}
-    if place != "datacentre":
-        known["nat"] = part.get("nat", False)
     return filled(template, part, missing, (*standing.gaps, NO_RATES), **known)
 
 
-def _like(stated: Stated, part: Part, place: str, like: Topology) -> Machine:
-    """The machine of the reference cluster that is most like this one."""
-    if place != "datacentre":
-        return like.control_plane[0]
-    runs = {w.get("role") for w in stated.of(Workload) if part.name in w.get("machines", ())}
-    for workload in like.workloads:
-        if workload.role in runs and workload.role != "vault":
-            return like.machine(workload.machines[0])
-    return like.workers[-1]
-
-
-def _of_cloud(part: Part, place: str, template: Machine) -> list[Missing]:
-    public = Missing("public_address", None, _CLOUD_PEER)
-    if place == "cloud":
-        return [Missing("instance_type", "", "not specified"), public]
-    cores, memory = part.get("cores", 0), part.get("memory", 0.0)
-    if not cores and not memory:
-        return [
-            Missing("instance_type", None, f"not specified; {template.instance_type}, {AS_THERE}"),
-            public,
-        ]
-    chosen = fitting(cores, memory)
-    why = f"not specified; assuming {chosen or 'none'}, based on the requested CPU and memory"
-    return [Missing("instance_type", chosen, why), public]
-
-
-def _size(part: Part, place: str, template: Machine) -> list[Missing]:
-    """Cores and memory: those of the instance type that is named, else the template's."""
-    named = of_instance(part.get("instance_type", "")) if place == "aws-region" else None
-    if named:
-        text = f"inferred from instance type {part.get('instance_type')}"
-        return [Missing("cores", named[0], text), Missing("memory", named[1], text)]
-    if "cores" not in part.said and "memory" not in part.said:
-        both = Missing("cores", None, f"the design gives no cores or memory; {AS_THERE}")
-        return [both]
+def _sizes(part: Part) -> list[Missing]:
+    name = part.get("instance_type", "")
+    listed = instance_type(name)
+    no_disks = Missing("disks", None, UNKNOWN)
+    if listed is None:
+        gap = f"instance type {name} is not in the catalogue; left unknown" if name else UNKNOWN
+        return [Missing("cores", None, gap), Missing("memory", None, gap), no_disks]
+    doubtful = any(gap.startswith("instance-type:") for gap in part.doubts)
+    gap = f"inferred from instance type {name}" if doubtful else ""
+    included = Missing("disks", (Disk("sda", listed.disk, system=True),), "")
     return [
-        Missing("cores", None, f"not specified; {template.cores}, {AS_THERE}"),
-        Missing("memory", None, f"not specified; {size(template.memory)}, {AS_THERE}"),
+        Missing("cores", listed.cores, gap),
+        Missing("memory", listed.memory, gap),
+        included if listed.disk else no_disks,
     ]

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from dataclasses import replace
+
 from meshlab.model import components as c
 from meshlab.model.exchange.complete.filling import AS_THERE, NO_RATES, Missing, filled
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
-
-_CHAINS = ("solana", "ethereum", "tron")
 
 
 def mesh(stated: Stated, like: Topology) -> list[c.Component]:
@@ -110,11 +112,46 @@ def workloads(stated: Stated, masters: tuple[str, ...], like: Topology) -> list[
         missing += [
             Missing(name, 0.0, "") for name in ("audit_storage", "snapshot_storage", "snapshot_every")
         ]
-        template = like.workload("vault-server")
-        made.append(filled(template, vault, missing, (probes,), machines=machines, replicas=len(machines)))
-    for chain in _CHAINS:
+        template = _template(like.workload("vault-server"), vault)
+        made.append(
+            filled(
+                template,
+                vault,
+                missing,
+                () if "controller" in vault.ids else (probes,),
+                machines=machines,
+                replicas=len(machines),
+            )
+        )
+    for chain in CHAINS:
         for part in (p for p in stated.of(c.Workload) if p.get("role") == chain and p.get("machines")):
             cores = Missing("cores", None, f"the design gives no cores or memory; {AS_THERE}")
             replicas = len(part.get("machines"))
-            made.append(filled(like.workload(chain), part, [*sizes, cores], replicas=replicas))
+            made.append(
+                filled(_template(like.workload(chain), part), part, [*sizes, cores], replicas=replicas)
+            )
     return made
+
+
+def _template(example: c.Workload, part: Part) -> c.Workload:
+    """A workload read from Kubernetes takes no sizes or constraints from the reference cluster."""
+    if "controller" not in part.ids:
+        return example
+    return c.Workload(name=example.name, role=example.role, group=example.group)
+
+
+def on_known_machines(part: Part, names: Mapping[str, str]) -> Part:
+    """Map a workload's nodes to machine names. Pods on other nodes are left to the scheduler."""
+    nodes = part.get("machines", ())
+    machines = tuple(names[node] for node in nodes if node in names)
+    said, lost = {**part.said, "machines": machines}, len(nodes) - len(machines)
+    if not lost:
+        return replace(part, said=said)
+    if part.get("controller") in ("static", "daemonset"):
+        said["replicas"] = len(machines) or int(part.get("controller") == "daemonset")
+    elif machines:
+        said["unscheduled"] = part.get("unscheduled", 0) + lost
+    for key in ("role", "audit_storage", "snapshot_storage", "snapshot_every"):  # a profile needs every node
+        said.pop(key, None)
+    gap = "machines: some pods run on nodes that are not in the spec"
+    return replace(part, kind=c.Application, said=said, doubts=(*part.doubts, gap))

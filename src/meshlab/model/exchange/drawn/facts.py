@@ -33,7 +33,7 @@ _BESIDE_CORES = re.compile(
 _BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
 _MEDIA = r"nvme|ssd|hdd|gp3|io2|ebs|(?:micro[- ]?)?sd(?:[- ]card)?|emmc|disks?|storage|volume|os"
 _SLOW = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
-_SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
+SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 _DISK = re.compile(
     rf"(?<![\w.])(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})\s*(?:(?!ram\b|mem|{_MEDIA})[a-z][\w.]*\s+)?({_MEDIA})\b"
     rf"|\b({_MEDIA})\s*[:=]?\s*(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})(?!\w)",
@@ -138,10 +138,10 @@ def _disks(text: str) -> Iterator[Disk]:
         listed += [(_bytes(size, binary=False), medium.lower())] * int(count or 1)
     listed.sort(key=lambda disk: bool(_SLOW.fullmatch(disk[1])))
     for i, (size, medium) in enumerate(listed):
-        kind: Any = medium if medium in ("nvme", "gp3", "io2") else "ssd"
+        kind: Any = medium if medium in ("nvme", "ssd", "hdd", "gp3", "io2") else "unknown"
         if size:
             disk = Disk(name=f"disk{i}", size=size, medium=kind, system=medium == "os" or len(listed) == 1)
-            yield replace(disk, fsync=_SLOW_SYNC) if _SLOW.fullmatch(medium) else disk
+            yield replace(disk, fsync=SLOW_SYNC) if _SLOW.fullmatch(medium) else disk
 
 
 def _bytes(text: str, *, binary: bool) -> float:

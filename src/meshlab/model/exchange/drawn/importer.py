@@ -72,7 +72,7 @@ class Drawn:
                 file, f"no machines found in the diagram ({said})", hint, document.diagrams[0].line
             )
         beside_it = any(VAULT.search(row.name) and not row.get("role") for row in rows)
-        spoken = words.stated(vault=not beside_it)
+        spoken = replace(words.stated(vault=not beside_it), sketch=True)
         return merge([*drawn, tables, _sized(machines, drawn, words), replace(printed, parts=()), spoken])
 
     def _drawn(self, diagram: Diagram, words: Words, file: str, said_as: Mapping[str, str]) -> Stated:

@@ -6,6 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
+from meshlab.model import profiles
 from meshlab.model.exchange.mermaid import Node, Subgraph
 
 AS = {
@@ -78,11 +79,7 @@ _BALANCERS: tuple[tuple[Any, re.Pattern[str]], ...] = (
     ("aws-nlb", re.compile(r"\bnlb\b|network load balancer", re.IGNORECASE)),
     ("dns", re.compile(r"\bdns\b|round robin", re.IGNORECASE)),
 )
-CHAINS = {
-    "solana": re.compile(r"solana|agave", re.IGNORECASE),
-    "ethereum": re.compile(r"ethereum|\b(?:go-ethereum|geth|reth|nethermind|besu|erigon)\b", re.IGNORECASE),
-    "tron": re.compile(r"\b(?:java-)?tron\b", re.IGNORECASE),
-}
+CHAINS = {name: re.compile(profiles.PROFILES[name].mentions, re.IGNORECASE) for name in profiles.CHAINS}
 CLUSTER = re.compile(
     r"\b(?:cluster|kubernetes|k8s|k3s|eks|aks|gke|rke2?|microk8s|openshift|okd)\b", re.IGNORECASE
 )

@@ -6,18 +6,20 @@ hashicorp/azurerm, bpg/proxmox, Telmate/proxmox, …
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
-from meshlab.model.components import Machine, Site
+from meshlab.model.components import Disk, Machine, Site
 from meshlab.model.exchange.complete.places import DATACENTRE
-from meshlab.model.exchange.files.aws.machines import GIB, beside_the_cluster, role_by_names
 from meshlab.model.exchange.files.aws.resources import Resource, Resources
 from meshlab.model.exchange.files.places import place
-from meshlab.model.exchange.files.shapes import number
+from meshlab.model.exchange.files.roles import beside_the_cluster, role_by_names, role_by_tags
+from meshlab.model.exchange.files.shapes import number, text
 from meshlab.model.exchange.files.texts import address_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.instances import GIB, instance_type
 
 _MIB = 2.0**20
 
@@ -36,14 +38,25 @@ class _Form:
     memory: str = ""
     unit: float = _MIB
     address: str = ""
+    sockets: str = ""
+    host: str = ""
+    disks: str = ""
 
 
 _FORMS = {
-    "azurerm_linux_virtual_machine": _Form("azure", "size", "location"),
-    "azurerm_virtual_machine": _Form("azure", "vm_size", "location"),
+    "azurerm_linux_virtual_machine": _Form("azure", "size", "location", disks="os_disk.disk_size_gb"),
+    "azurerm_virtual_machine": _Form(
+        "azure", "vm_size", "location", disks="storage_os_disk.disk_size_gb storage_data_disk.disk_size_gb"
+    ),
     "digitalocean_droplet": _Form("digitalocean", "size", "region"),
-    "google_compute_instance": _Form("gce", "machine_type", "zone", address="network_interface.network_ip"),
-    "hcloud_server": _Form("hcloud", "server_type", "location", address="network.ip"),
+    "google_compute_instance": _Form(
+        "gce",
+        "machine_type",
+        "zone",
+        address="network_interface.network_ip",
+        disks="boot_disk.initialize_params.size",
+    ),
+    "hcloud_server": _Form("hcloud", "server_type", "location datacenter", address="network.ip"),
     "libvirt_domain": _Form(cores="vcpu", memory="memory", address="network_interface.addresses"),
     "linode_instance": _Form("linode", "type", "region"),
     "oci_core_instance": _Form(
@@ -54,17 +67,34 @@ _FORMS = {
         "shape_config.memory_in_gbs",
         GIB,
         "create_vnic_details.private_ip",
+        disks="source_details.boot_volume_size_in_gbs",
     ),
     "openstack_compute_instance_v2": _Form(
-        "openstack", "flavor_name", "region", address="network.fixed_ip_v4"
+        "openstack", "flavor_name", "region", address="network.fixed_ip_v4", disks="block_device.volume_size"
     ),
     "proxmox_virtual_environment_vm": _Form(
-        cores="cpu.cores", memory="memory.dedicated", address="initialization.ip_config.ipv4.address"
+        cores="cpu.cores",
+        memory="memory.dedicated",
+        address="initialization.ip_config.ipv4.address",
+        sockets="cpu.sockets",
+        host="node_name",
+        disks="disk.size",
     ),
-    "proxmox_vm_qemu": _Form(cores="cores cpu.cores", memory="memory", address="ipconfig0"),
-    "scaleway_instance_server": _Form("scaleway", "type", "zone"),
+    "proxmox_vm_qemu": _Form(
+        cores="cores cpu.cores",
+        memory="memory",
+        address="ipconfig0",
+        sockets="sockets cpu.sockets",
+        host="target_node",
+        disks="disk.size disks.*.*.disk.size",
+    ),
+    "scaleway_instance_server": _Form("scaleway", "type", "zone", disks="root_volume.size_in_gb"),
     "vsphere_virtual_machine": _Form(
-        cores="num_cpus", memory="memory", address="clone.customize.network_interface.ipv4_address"
+        cores="num_cpus",
+        memory="memory",
+        address="clone.customize.network_interface.ipv4_address",
+        host="host_system_id",
+        disks="disk.size",
     ),
     "vultr_instance": _Form("vultr", "plan", "region"),
     "yandex_compute_instance": _Form(
@@ -75,6 +105,7 @@ _FORMS = {
         "resources.memory",
         GIB,
         "network_interface.ip_address",
+        disks="boot_disk.initialize_params.size",
     ),
 }
 _RACK = {"site": DATACENTRE}, (Part(Site, DATACENTRE, {"place": "datacentre"}),)
@@ -88,21 +119,23 @@ def elsewhere(resources: Resources, file: str) -> Stated:
     for one in resources.of(*_FORMS):
         where = f"{file}: {one.address}"
         name = one.text("name") or one.text("display_name") or one.text("label") or one.called
-        if one.data:
+        if one.data or one.values.get("template") is True:
             continue
-        if beside_the_cluster(name, one.base):
+        if beside_the_cluster(name, one.base) and not role_by_tags(one.values):
             left_out.append(f"{where}: the name suggests it is not a cluster node")
             continue
-        name = name_of(one.path if (Machine, name_of(name)) in parts else name)
-        for part in _machine(one, _FORMS[one.type], name, where):
+        name = name_of(one.address.replace(f"{one.type}.", "") if (Machine, name_of(name)) in parts else name)
+        for part in _machine(resources, one, _FORMS[one.type], name, where):
             parts[part.kind, part.name] = part
     return Stated(tuple(parts.values()), left_out=tuple(left_out))
 
 
-def _machine(one: Resource, form: _Form, name: str, where: str) -> Iterator[Part]:
+def _machine(resources: Resources, one: Resource, form: _Form, name: str, where: str) -> Iterator[Part]:
     """The machine, and the places that it is in."""
     said, doubts = role_by_names(name, one.base.split(".")[-1], one.path)
-    at = str(_value(one.values, form.at) or "")
+    if role := role_by_tags(one.values):
+        said, doubts = {"role": role}, ()
+    at = re.sub(r"-dc\d+$", "", str(_value(one.values, form.at) or ""))
     zoned = form.at == "zone" and at.count("-") > 1
     region = at.rpartition("-")[0] if zoned else at
     site, places = place(region, at if zoned else "", where, form.provider) if form.provider else _RACK
@@ -111,22 +144,73 @@ def _machine(one: Resource, form: _Form, name: str, where: str) -> Iterator[Part
     if kind := _value(one.values, form.type):
         said["instance_type"] = str(kind)
     if cores := number(_value(one.values, form.cores)):
-        said["cores"] = int(cores)
+        sockets = number(next(iter(_values(one.values, form.sockets)), 1)) or number(
+            _value(one.values, form.sockets)
+        )
+        threads = 2 if form.provider == "oci" and ".A1." not in str(kind) else 1  # an OCPU is two vCPUs
+        if (
+            total := number(_value(one.values, "vcpus cpu.vcores cpu.hotplugged"))
+            or cores * sockets * threads
+        ):
+            said["cores"] = int(total)
     if memory := number(_value(one.values, form.memory)):
         said["memory"] = memory * form.unit
     written = str(_value(one.values, form.address) or "").partition(",")[0].removeprefix("ip=")
-    if address := address_of(written):
+    attached = (tie.text("ip") for tie in resources.tied(one, "server_id", "hcloud_server_network"))
+    if address := address_of(written or next(attached, "")):
         said["address"] = address
+    if host := name_of(text(_value(one.values, form.host))):
+        said["host"] = host
+    elif not form.provider:
+        doubts += ("host: the hypervisor cannot be determined from the files; machines may share one",)
+    disks = list(_disks(resources, one, form))
+    if sized := tuple(disk for disk in disks if disk.size):
+        said["disks"] = sized
+    if len(sized) < len(disks):
+        doubts += ("disks: the size of a disk cannot be determined from the files",)
     yield Part(Machine, name, said, where, doubts)
 
 
-def _value(values: Any, paths: str) -> Any:
-    """The first value at one of some paths; of blocks and lists the first that has one."""
+def _disks(resources: Resources, one: Resource, form: _Form) -> Iterator[Disk]:
+    """Yield a machine's disks, the system disk first. An unresolved size is 0."""
+    drives = [block for block in one.blocks("disk") if block.get("type") not in ("cloudinit", "cdrom")]
+    sizes = [
+        _bytes(size)
+        for size in _values({**one.values, "disk": [{"size": b.get("size")} for b in drives]}, form.disks)
+    ]
+    if one.type == "libvirt_domain":
+        sizes = [
+            v.number("size") if (v := resources.by_id(b.get("volume_id"))) else 0.0
+            for b in drives
+            if "volume_id" in b
+        ]
+    yield from (Disk(f"disk{i}", size, "unknown", system=i == 0) for i, size in enumerate(sizes))
+    volumes = [*resources.tied(one, "server_id", "hcloud_volume")]
+    for tie in resources.tied(one, "server_id", "hcloud_volume_attachment"):
+        volumes += resources.linked(tie, "volume_id", "hcloud_volume")
+    if volumes:
+        listed = instance_type(one.text("server_type"))
+        yield Disk("sda", listed.disk if listed else 0.0, system=True)
+        for i, volume in enumerate({volume.address: volume for volume in volumes}.values(), 1):
+            yield Disk(f"volume{i}", volume.number("size") * GIB, "ssd")
+
+
+def _bytes(size: Any) -> float:
+    """Parse a disk size: a number of GiB, or Proxmox's ``40G``."""
+    match = re.fullmatch(r"(\d{1,12}(?:\.\d+)?) ?(?:([KMGT])I?B?)?", str(size).upper())
+    return float(match[1]) * 1024.0 ** " KMGT".index(match[2] or "G") if match else 0.0
+
+
+def _values(values: Any, paths: str) -> Iterator[Any]:
+    """Yield the values at dotted paths, in which ``*`` matches any block. An unresolved value is None."""
     for path in paths.split():
         found = [values]
         for key in path.split("."):
-            found = [one.get(key) for one in found if isinstance(one, dict)]
+            found = [v for one in found if isinstance(one, dict) for k, v in one.items() if key in (k, "*")]
             found = [inner for one in found for inner in (one if isinstance(one, list) else [one])]
-        if known := next((one for one in found if one not in (None, "") and not isinstance(one, dict)), None):
-            return known
-    return None
+        yield from found
+
+
+def _value(values: Any, paths: str) -> Any:
+    """Return the first known value at one of the paths."""
+    return next((one for one in _values(values, paths) if one and not isinstance(one, dict)), None)

@@ -14,8 +14,10 @@ from typing import Any
 
 from meshlab.model import components as c
 from meshlab.model.errors import InputError
+from meshlab.model.exchange.files.aws.machines import EBS_TYPES
 from meshlab.model.exchange.files.document import Document, Keys, documents
 from meshlab.model.exchange.files.places import place
+from meshlab.model.exchange.files.shapes import number
 from meshlab.model.exchange.files.talos.documents import Config
 from meshlab.model.exchange.files.talos.nodes import Node, stated
 from meshlab.model.exchange.files.talos.patches import Patches
@@ -211,9 +213,17 @@ class _Template:
                 said["instance_type"] = kind
             size = other.text(*spec, "rootVolume", "size")
             if size.isdecimal() and self.provider == "aws":
-                medium: Any = other.text(*spec, "rootVolume", "type")
-                medium = medium if medium in ("gp3", "io2") else "ssd"
+                medium = EBS_TYPES.get(other.text(*spec, "rootVolume", "type"), "unknown")
                 said["disks"] = (c.Disk("root", int(size) * 2.0**30, medium, system=True),)
+            # Proxmox and vSphere templates state sizes instead of a type.
+            if cores := number(other.text(*spec, "numCores") or other.text(*spec, "numCPUs")):
+                said["cores"] = int(cores * (number(other.text(*spec, "numSockets")) or 1))
+            if memory := number(other.text(*spec, "memoryMiB")):
+                said["memory"] = memory * 2.0**20
+            if disk := number(
+                other.text(*spec, "disks", "bootVolume", "sizeGb") or other.text(*spec, "diskGiB")
+            ):
+                said["disks"] = (c.Disk("root", disk * 2.0**30, "unknown", system=True),)
         return said
 
     def _place(self, zone: str, number: int, where: str) -> dict[str, str]:

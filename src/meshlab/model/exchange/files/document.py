@@ -192,7 +192,7 @@ def documents(text: str, file: str, before: int = 0) -> list[Document]:
     try:
         parsed = parse_yaml_documents(text, file)
     except InputError as error:
-        raise _hushed(error, before) from None
+        raise without_values(error, before) from None
     clock = YAML.raised().clock(file)
     for data in parsed:
         if data is None:
@@ -222,7 +222,7 @@ def _encrypted(value: Any) -> Iterator[bool]:
         yield isinstance(value, str) and value.startswith(_ENCRYPTED)
 
 
-def _hushed(error: InputError, before: int) -> InputError:
+def without_values(error: InputError, before: int) -> InputError:
     """The same error without the words that it quotes: a password that begins with ``*`` is an alias to YAML."""
     return InputError(
         Problem(one.file, one.line + before, one.column, _QUOTED.sub("…", one.message), one.hint)

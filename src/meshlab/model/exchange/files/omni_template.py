@@ -39,7 +39,7 @@ class OmniTemplate:
 
     def recognises(self, file: str, text: str) -> bool:
         """By the kinds of its documents, which have no ``apiVersion``."""
-        return bool(_KIND.search(text) and not _API.search(text.partition("\n---")[0]))
+        return any(_KIND.search(one) and not _API.search(one) for one in text.split("\n---"))
 
     def read(self, text: str, file: str, said_as: Mapping[str, str]) -> Stated:
         """Gives the cluster, its machines and what the patches say of them.
@@ -71,7 +71,8 @@ class _Template:
             hint = "add `machines` or `machineClass` to the `kind: ControlPlane` document"
             raise InputError.single(self.file, "no machines found in the template", hint, 1)
         for one in self.found:
-            shared.left_out += one.left(_PASSED_OVER)
+            if one.kind or not one.has("spec"):  # machine classes have their own importer
+                shared.left_out += one.left(_PASSED_OVER)
         if self.patches.missing:
             for config in (shared, *(node.config for node in nodes)):
                 config.whole = False

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.model.components import Site, Zone
+from meshlab.model.exchange.complete.places import DATACENTRE
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.stated import Part
 
@@ -68,8 +69,9 @@ def place(region: str, zone: str, where: str, provider: str = "") -> tuple[dict[
             return {"site": name}, (cloud,)
         zone = name_of(f"{name}-{zone}")
         return {"site": name, "zone": zone}, (cloud, Part(Zone, zone, {"site": name}, where))
-    if not name:
+    if not name and not name_of(zone):
         return {}, ()
+    name = name or DATACENTRE
     doubts: tuple[str, ...] = ()
     if provider == "aws" or (not provider and _AWS_REGION.fullmatch(region)):
         said = {"place": "aws-region", "region": region}

@@ -30,4 +30,5 @@ def number(value: Any) -> float:
     """Gives a number, also one that is written as a word; 0 where there is none."""
     if isinstance(value, str) and re.fullmatch(r"\d{1,15}", value):
         return float(value)
-    return float(value) if isinstance(value, (int, float)) and not isinstance(value, bool) else 0.0
+    finite = isinstance(value, (int, float)) and not isinstance(value, bool) and abs(value) < 1e30
+    return float(value) if finite else 0.0

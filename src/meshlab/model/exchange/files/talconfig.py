@@ -12,7 +12,15 @@ from pathlib import Path
 
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.document import Document, documents
-from meshlab.model.exchange.files.talos.documents import Config, cni, firewall_rules, interface, volume
+from meshlab.model.exchange.files.talos.documents import (
+    Config,
+    cni,
+    firewall_rules,
+    interface,
+    node_labels,
+    node_taints,
+    volume,
+)
 from meshlab.model.exchange.files.talos.nodes import Node, stated
 from meshlab.model.exchange.files.talos.patches import Patches
 from meshlab.model.exchange.files.texts import address_of, range_of, url_of, version_of
@@ -151,9 +159,8 @@ def _settings(config: Config, document: Document, node: tuple[str | int, ...], g
     interfaces, labels, wall = at("networkInterfaces"), at("nodeLabels"), at("ingressFirewall")
     for i in range(document.count(*interfaces)):
         interface(config, document, *interfaces, i)
-    for label in document.keys(*labels):
-        config.labels[label] = document.text(*labels, label)
-    document.part(*at("nodeTaints"))
+    node_labels(config, document, *labels)
+    node_taints(config, document, *at("nodeTaints"))
     for volumes in (at("volumes"), at("userVolumes")):
         for i in range(document.count(*volumes)):
             volume(config, document.part(*volumes, i))

@@ -18,6 +18,7 @@ from meshlab.model.exchange.files.aws.machines import stated
 from meshlab.model.exchange.files.aws.resources import INDEX_OF, OWN_INDEX, Resource, Resources
 from meshlab.model.exchange.files.clouds import elsewhere
 from meshlab.model.exchange.files.shapes import mapping, mappings
+from meshlab.model.exchange.files.talos.provider import with_talos
 from meshlab.model.exchange.stated import Stated, merge
 from meshlab.model.reading import parse_json
 
@@ -53,7 +54,7 @@ class Terraform:
         if not found.all:
             raise InputError.single(file, "no resources found in the plan or state", _HINT, 1)
         name = Path(file).name
-        return merge([stated(found, name), elsewhere(found, name)])
+        return with_talos(merge([stated(found, name), elsewhere(found, name)]), found, name)
 
 
 @dataclass

@@ -21,6 +21,7 @@ from meshlab.model.exchange.files.clouds import elsewhere
 from meshlab.model.exchange.files.hcl.configuration import Worked, overlay, worked_out
 from meshlab.model.exchange.files.hcl.syntax import Attribute, Body, parse
 from meshlab.model.exchange.files.shapes import mapping, mappings, text
+from meshlab.model.exchange.files.talos.provider import with_talos
 from meshlab.model.exchange.stated import Part, Stated, merge
 from meshlab.model.reading import parse_json, read_text
 from meshlab.model.spec.load import data_file
@@ -34,7 +35,7 @@ _BLOCK = re.compile(
 _SAID = re.compile(
     r"(?:instance_type|availability_zone|subnet_id|private_ip|cidr_block|min_size|desired_capacity|vpc_zone_identifier"
     r"|vpc_security_group_ids|root_block_device|ebs_block_device|size|server_type|machine_type|location|region|zone"
-    r"|all that it makes)\b"
+    r"|cpu|cores|memory|disks?|node_name|target_node|talos_version|kubernetes_version|all that it makes)\b"
 )
 """What of a resource says something of a design."""
 _KNOWN = re.compile(r"(?:registry\.terraform\.io/)?terraform-aws-modules/(vpc|ec2-instance|elb)/aws")
@@ -92,13 +93,14 @@ class TerraformSource:
             known = _KNOWN.fullmatch(source)
             return ("", _own(known[1])) if known else None
 
-        return worked_out(body, given, str(folder or "."), modules)
+        return worked_out(body, given, str(folder or "."), modules, folder)
 
     def _stated(self, folder: Path | None, body: Body | None, file: str) -> Stated:
         try:
             worked = self.worked_out(folder, body)
             resources = Resources(tuple(worked.found), worked.region)
             found = merge([stated(resources, Path(file).name), elsewhere(resources, Path(file).name)])
+            found = with_talos(found, resources, Path(file).name)
         except RecursionError:
             message = "the chain of references between Terraform values is too long to resolve"
             raise InputError.single(file, message, _HINT) from None
@@ -112,7 +114,13 @@ class TerraformSource:
             )
         doubts = (*found.doubts, *_zones(worked))
         parts = tuple(_counted(part, worked) for part in found.parts)
-        return replace(found, parts=parts, left_out=(*found.left_out, *missing), doubts=doubts)
+        return replace(
+            found,
+            versions={**worked.versions, **found.versions},
+            parts=parts,
+            left_out=(*found.left_out, *missing),
+            doubts=doubts,
+        )
 
 
 def configuration_at(path: str | Path) -> Path | None:

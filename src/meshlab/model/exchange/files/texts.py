@@ -6,6 +6,8 @@ import ipaddress
 import re
 from urllib.parse import urlsplit
 
+_LABEL = re.compile(r"[A-Za-z0-9][\w./-]{0,316}=[\w.-]{0,253}", re.ASCII)
+
 
 def name_of(text: str) -> str:
     """Gives a text as a spec can name a part: letters, digits, dots and dashes, 63 at most."""
@@ -55,3 +57,13 @@ def host_of(text: str) -> str:
     """Gives the host of a URL, as the URL of its front page."""
     url = url_of(text)
     return f"https://{urlsplit(url).hostname}" if url else ""
+
+
+def labels_of(labels: object) -> tuple[tuple[str, str], ...]:
+    """Return the valid Kubernetes labels of a mapping, sorted by key."""
+    pairs = (
+        (key, str(value).lower() if isinstance(value, bool) else "" if value is None else str(value))
+        for key, value in (labels.items() if isinstance(labels, dict) else ())
+        if not isinstance(value, dict | list)
+    )
+    return tuple(sorted(pair for pair in pairs if _LABEL.fullmatch("=".join(pair))))

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.components import Machine, Site
+from meshlab.model.components import Disk, Machine, Site
 from meshlab.model.exchange.drawn.facts import machine_facts
 from meshlab.model.exchange.drawn.kinds import ETCD_HOST, etcd_apart
 from meshlab.model.exchange.drawn.names import Role, first_role, host_like, machines_named, role_of, slug
@@ -22,7 +22,8 @@ _COLUMNS = {
     "address": r"(?:(?!mac|pod|service)[a-z]+ )?(?:ipv?4?|(?:ip ?)?(?<!mac )address(?:es)?)|network|lan",
     "cores": r"v?cpus?|(?:cpu )?v?cores?",
     "memory": r"ram|memory|mem",
-    "disks": r"storage|disks?|ssds?|nvme|os disk",
+    "disks": r"(?:[a-z0-9]+ ){0,2}(?:storage|disks?|drives?|ssds?|hdds?|nvme)(?: ?\d| size| capacity)?",
+    "host": r"hypervisor|(?:proxmox|pve|physical|esxi) (?:host|node)|host node",
     "place": r"locations?|sites?|places?|regions?|zones?|data ?cent(?:re|er)s?|providers?|clouds?",
     "size": r"instance(?: ?type)?|flavou?r|(?:node )?types?|resources?|spec(?:s|ifications?)?|hardware|sizes?",
 }
@@ -158,11 +159,12 @@ def _rows(
     lines: Sequence[str], begin: int, columns: dict[str, list[int]], file: str, of_all: Role
 ) -> Iterator[Part]:
     taken: list[str] = []
+    heads = _cells(lines[begin - 2])
     alone = columns["name"] == columns.get("role")
     for number in range(begin, len(lines)):
         if "|" not in lines[number]:
             return
-        cells = _cells(lines[number])
+        cells = [_with_unit(cell, head) for cell, head in zip(_cells(lines[number]), heads, strict=False)]
         said = {key: "; ".join(cells[i] for i in at if i < len(cells)) for key, at in columns.items()}
         named = machines_named(said.get("name", ""))
         word = re.fullmatch(r"[A-Za-z][\w.-]*", said.get("name", ""))
@@ -177,6 +179,10 @@ def _rows(
             continue
         taken += names
         facts, site = _facts(said), _site(said.get("place", ""), f"{file}:{number + 1}")
+        if disks := _disks([(heads[i], cells[i]) for i in columns.get("disks", ()) if i < len(cells)]):
+            facts["disks"] = disks
+        if host := slug(said.get("host", "")):
+            facts["host"] = host
         if site:
             facts["site"] = site.name
             yield site
@@ -223,14 +229,31 @@ def _facts(said: dict[str, str]) -> dict[str, Any]:
     """What the cells of a row state, each read as its column says."""
     cores = re.match(r"(\d{1,3})(?:000m\b|(?![\d.\w-]))", said.get("cores", ""))
     memory = _SIZE.search(said.get("memory", ""))
-    disks = said.get("disks", "")
     texts = (
         said.get("address", ""),
         said.get("size", ""),
         f"{cores[1]} cores" if cores else said.get("cores", ""),
         f"{memory[0]} RAM" if memory else "",
-        disks
-        if re.search(r"nvme|ssd|hdd|disk|\bsd\b|emmc", disks, re.IGNORECASE)
-        else _SIZE.sub(r"\g<0> storage ", disks),
     )
     return machine_facts("\n".join(texts))
+
+
+def _with_unit(cell: str, head: str) -> str:
+    """Append the unit of a header such as ``RAM (GB)`` to a bare number."""
+    unit = re.search(r"\(([MGT]i?B)\)", head, re.IGNORECASE)
+    return f"{cell} {unit[1]}" if unit and re.fullmatch(r"[\d.]+", cell) else cell
+
+
+def _disks(cells: Sequence[tuple[str, str]]) -> tuple[Disk, ...]:
+    """Return the disks of all disk columns, given as (header, cell)."""
+    found: list[Disk] = []
+    for head, cell in cells:
+        medium = re.search(r"nvme|ssd|hdd", head, re.IGNORECASE)
+        typed = re.search(r"nvme|ssd|hdd|disk|\bsd\b|emmc", cell, re.IGNORECASE)
+        labelled = _SIZE.sub(rf"\g<0> {medium[0] if medium else 'storage'} ", cell)
+        disks = (typed and machine_facts(cell).get("disks")) or machine_facts(labelled).get("disks", ())
+        boots = bool(re.match(r"os\b|boot|root|system|install", head, re.IGNORECASE))
+        for i, disk in enumerate(disks):
+            system = i == 0 if boots else disk.system and len(cells) == 1 and "data" not in head.lower()
+            found.append(replace(disk, name=f"disk{len(found)}", system=system))
+    return tuple(found)

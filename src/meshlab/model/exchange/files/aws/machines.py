@@ -15,7 +15,8 @@ from meshlab.model import components as c
 from meshlab.model.exchange.files.aws.access import balancers, behind_classic, firewalls
 from meshlab.model.exchange.files.aws.resources import INSTANCES, Resource, Resources
 from meshlab.model.exchange.files.places import place
-from meshlab.model.exchange.files.shapes import mappings, number, text
+from meshlab.model.exchange.files.roles import beside_the_cluster, role_by_names, role_by_tags
+from meshlab.model.exchange.files.shapes import mappings, number, text, texts
 from meshlab.model.exchange.files.texts import address_of, name_of, range_of
 from meshlab.model.exchange.stated import Part, Stated
 
@@ -23,20 +24,10 @@ GIB = 2.0**30
 _MOST = 10_000
 """Machines of one scaling group that are written out."""
 _ANY = "any type that meets its instance requirements"
-_ASIDE = re.compile(
-    r"(?:^|[-_ .])(?:bastion|jump(?:box|host)?|mg[mn]t|management|nat|vpn|runner|jenkins|gitlab"
-    r"|(?:ha)?proxy|lb|load[-_ ]?balancer|nfs|db|database|monitoring|ansible|sonar\w*|nexus)(?:[-_ .\d]|$)",
-    re.I,
-)
-"""Machines that stand beside a cluster, by their names."""
-_CONTROL_PLANE = re.compile(
-    r"control[-_ ]?plane|(?:^|[-_ .])(?:masters?|cp|controllers?|servers?)(?:[-_ .\d]|$)", re.I
-)
-_WORKER = re.compile(r"(?:^|[-_ .])(?:workers?|agents?|nodes?)(?:[-_ .\d]|$)", re.I)
-_MEDIA: dict[str, Any] = {"gp3": "gp3", "io2": "io2"}
+EBS_TYPES: dict[str, Any] = {kind: kind for kind in ("gp2", "gp3", "io1", "io2", "st1", "sc1", "standard")}
 _API_PORTS = {6443, 50000}
 _TAKEN = re.compile(
-    r"aws_(?:(?:default_)?vpc|(?:default_)?subnet|instance|spot_instance_request|autoscaling_group|launch_template|ebs_volume|volume_attachment|eip\w*|security_group\w*"
+    r"aws_(?:(?:default_)?vpc|(?:default_)?subnet|instance|spot_instance_request|autoscaling_group|launch_\w+|ebs_volume|volume_attachment|eip\w*|security_group\w*"
     r"|vpc_security_group_\w+|lb|alb|elb|elb_attachment|lb_listener|lb_target_group\w*|alb_listener|alb_target_group\w*)"
 )
 _AROUND = re.compile(
@@ -68,7 +59,7 @@ def stated(resources: Resources, file: str) -> Stated:
         where = f"{file}: {one.address}"
         if one.data:
             continue
-        if beside_the_cluster(one.called, one.base):
+        if beside_the_cluster(one.called, one.base) and not role_by_tags(one.values):
             machines.left_out.append(f"{where}: the name suggests it is not a cluster node")
             continue
         name = names[one.address]
@@ -162,6 +153,7 @@ def _group(
     name = name_of(one.text("name") or one.called)
     subnets = resources.linked(one, "vpc_zone_identifier", "aws_subnet", "aws_default_subnet")
     zones = sorted({subnet.text("availability_zone") for subnet in subnets} - {""})
+    zones = zones or texts(one.values.get("availability_zones"))
     template = _template(resources, one)
     types = _types(one)
     kind = next(iter(types), template.text("instance_type") if template else "")
@@ -176,12 +168,14 @@ def _group(
     for i in range(min(count, _MOST)):
         said, doubts = _role(one, first)
         doubts += (f"name: {where} creates {count} unnamed machines", *of_each)
-        if zones:
-            said |= _place(resources.where, zones[i % len(zones)], where, machines)
+        said |= _place(
+            one.text("region") or resources.where, zones[i % len(zones)] if zones else "", where, machines
+        )
+        if len(zones) > 1:
             doubts += ("zone: the group spans several zones; this machine's zone is assumed",)
         if kind and kind != _ANY:
             said["instance_type"] = kind
-        if disks := _disks_of(template):
+        if disks := template and (_disks_of(template) or tuple(_disks(resources, template))):
             said["disks"] = disks
         made.append(Part(c.Machine, f"{name}-{i + 1}", said, where, doubts, named=False))
     machines.parts[one.address] = made
@@ -199,7 +193,15 @@ def _template(resources: Resources, one: Resource) -> Resource | None:
     found = next((template for i in ids if (template := resources.by_id(i))), None)
     keys = ("launch_template", "mixed_instances_policy")
     named = (template for key in keys for template in resources.linked(one, key, "aws_launch_template"))
-    return found or next(named, None)
+    names = {
+        one.text("launch_configuration"),
+        *(text(b.get("name")) for b in one.blocks("launch_template")),
+    } - {""}
+    by_name = (
+        t for t in resources.of("aws_launch_template", "aws_launch_configuration") if t.text("name") in names
+    )
+    legacy = resources.linked(one, "launch_configuration", "aws_launch_configuration")
+    return found or next(named, None) or next(by_name, None) or next(iter(legacy), None)
 
 
 def _disks_of(template: Resource | None) -> tuple[c.Disk, ...]:
@@ -220,20 +222,11 @@ def _role(one: Resource, first: bool) -> tuple[dict[str, Any], tuple[str, ...]]:
     """The role of a machine: behind the API's load balancer is the control plane; else its name may tell."""
     if first:
         return {"role": "control-plane"}, ()
-    return role_by_names(one.called, one.base.split(".")[-1], one.path)
-
-
-def role_by_names(*names: str) -> tuple[dict[str, Any], tuple[str, ...]]:
-    """Gives the role that one of a machine's names tells, as what is said and the doubt about it."""
-    for role, pattern in (("control-plane", _CONTROL_PLANE), ("worker", _WORKER)):
-        if any(map(pattern.search, names)):
-            return {"role": role}, (f"role: inferred {role} from the name",)
-    return {}, ()
-
-
-def beside_the_cluster(*names: str) -> bool:
-    """Says whether a machine is none of the cluster, by its names."""
-    return any(map(_ASIDE.search, names))
+    if role := role_by_tags(one.values):
+        return {"role": role}, ()
+    return role_by_names(
+        one.called, one.text("name"), one.text("name_prefix"), one.base.split(".")[-1], one.path
+    )
 
 
 def _behind_the_api(resources: Resources) -> set[str]:
@@ -309,14 +302,14 @@ def _disks(resources: Resources, one: Resource) -> Iterator[c.Disk]:
 
 
 def _disk(block: Any, device: str, system: bool) -> Iterator[c.Disk]:
-    """An EBS volume; types that the spec does not have are written as SSDs. Throughput is in MiB a second."""
+    """Yield an EBS volume if its size is known. Throughput is in MiB per second."""
     size = number(block.get("volume_size"))
     if size:
         kind = str(block.get("volume_type") or block.get("type") or "")
         yield c.Disk(
             name=name_of(device.removeprefix("/dev/")) or "root",
             size=size * GIB,
-            medium=_MEDIA.get(kind, "ssd"),
+            medium=EBS_TYPES.get(kind, "unknown"),
             system=system,
             iops=int(number(block.get("iops"))),
             throughput=number(block.get("throughput")) * 2.0**20,

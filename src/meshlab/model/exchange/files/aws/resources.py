@@ -107,7 +107,7 @@ class Resources:
     def linked(self, one: Resource, attribute: str, *types: str) -> list[Resource]:
         """Gives the resources of some types that an attribute names: by their ids, else as the configuration has it."""
         value = one.values.get(attribute)
-        ids = value if isinstance(value, list) else [value]
+        ids = value if isinstance(value, list) else [str(value) if isinstance(value, int) else value]
         found = [self._by_id[i] for i in ids if isinstance(i, str) and i in self._by_id]
         if not found and not any(isinstance(i, str) and i for i in ids):
             found = list(self._referred(one, attribute))

@@ -6,17 +6,32 @@ A value that the files do not tell is left away, and listed.
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from meshlab.model.exchange.files import shapes
 from meshlab.model.exchange.files.aws.resources import Resource
 from meshlab.model.exchange.files.hcl.functions import PLAIN_TYPES, converted
-from meshlab.model.exchange.files.hcl.syntax import Attribute, Block, Body, Scope, keyed
-from meshlab.model.exchange.files.hcl.values import Id, Lazy, Set, Unknown, number, text, truth, unknown
+from meshlab.model.exchange.files.hcl.syntax import FUNCTIONS, Attribute, Block, Body, Scope, keyed
+from meshlab.model.exchange.files.hcl.templates import Functions
+from meshlab.model.exchange.files.hcl.values import (
+    Id,
+    Lazy,
+    PartialText,
+    Set,
+    Unknown,
+    number,
+    text,
+    truth,
+    unknown,
+)
+from meshlab.model.exchange.files.roles import EACH_ROLE, ROLE_KEY, role_named
+from meshlab.model.exchange.files.texts import version_of
 
 Labels = tuple[str, str]
 """Type and name of a resource."""
@@ -31,6 +46,13 @@ _MOST = 10_000
 _DEEPEST = 8
 _ABOUT = {"count", "for_each", "provider", "providers", "depends_on", "source", "version", "lifecycle"}
 _IDS = ("id", "arn")
+_TALOS_DATA = (
+    "talos_machine_configuration",
+    "talos_image_factory_urls",
+    "talos_image_factory_extensions_versions",
+)
+"""Data sources whose arguments describe the cluster. They are evaluated like resources."""
+_VERSIONS = {"talos_version": "talos", "kubernetes_version": "kubernetes", "k8s_version": "kubernetes"}
 _LETTERS = "abcdef"
 _CALL = re.compile(r"module\.([\w-]+)")
 _PROVIDER = re.compile(r"([\w-]+(?:\.[\w-]+)?)\s*[=:]\s*([\w-]+(?:\.[\w-]+)?)")
@@ -48,6 +70,10 @@ class Worked:
     zones: str = ""
     """How the zones begin that are asked of AWS, and assumed: with their region, or ``zone-`` where none is named."""
     region: str = ""
+    versions: dict[str, str] = field(default_factory=dict)
+    """Versions from conventionally named variables and locals."""
+    root: str = "."
+    functions: Functions = field(default_factory=lambda: Functions(None))
     room: int = 400_000
     """Values that may still be looked through."""
 
@@ -56,9 +82,11 @@ class Worked:
         self.missing.setdefault(one.why, {})[where] = None
 
 
-def worked_out(body: Body, given: Mapping[str, Attribute], folder: str, modules: Modules) -> Worked:
+def worked_out(
+    body: Body, given: Mapping[str, Attribute], folder: str, modules: Modules, files: Path | None = None
+) -> Worked:
     """Gives the resources of a configuration whose variables have the given values."""
-    worked = Worked()
+    worked = Worked(root=folder, functions=Functions(files))
     values = {name: lambda one=one: one.value({}) for name, one in given.items()}
     root = _Module(body, values, "", folder, {}, worked, modules)
     root.make()
@@ -105,9 +133,14 @@ class _Module:
             "module": Lazy(self._outputs),
             "data": Lazy(lambda kind: Lazy(lambda name: self._answer(kind, name))),
             "terraform": _partly("terraform", workspace="default"),
+            "path": _partly("path", root=".", module=os.path.relpath(folder or ".", worked.root)),
+            FUNCTIONS: worked.functions,
         }
         for kind in {kind for kind, _ in self.resources}:
             self.scope[kind] = Lazy(partial(self._referred, kind))
+        self.resources |= {
+            (f"data.{kind}", name): b for (kind, name), b in self.asked.items() if kind in _TALOS_DATA
+        }
         self.regions = {**regions, **dict(self._regions())}
 
     def make(self) -> None:
@@ -123,7 +156,17 @@ class _Module:
                     known = {
                         name: self._known(value, f"{name} of {address}") for name, value in values.items()
                     }
-                    self.worked.found.append(Resource(labels[0], address, known))
+                    if "config_patches" in values:
+                        known["config_patches"] = _patches(values["config_patches"])
+                    if role := instance[EACH_ROLE]:
+                        known[EACH_ROLE] = role
+                    kind = labels[0].removeprefix("data.")
+                    self.worked.found.append(Resource(kind, address, known, data=kind != labels[0]))
+        for name, software in _VERSIONS.items():
+            if version := version_of(
+                shapes.text(self.scope["local" if name in self.locals else "var"][name])
+            ):
+                self.worked.versions.setdefault(software, version)
         for name in self.calls:
             for _, module in self._modules(name):
                 module.make()
@@ -159,6 +202,8 @@ class _Module:
 
     def _answer(self, kind: str, name: str) -> Any:
         """What a cloud is asked for: only the names of regions and zones can be told beforehand."""
+        if kind in _TALOS_DATA:
+            return self._referred(f"data.{kind}", name)
         block = self.asked.get((kind, name))
         region = self._region(block) if block else ""
         if kind == "aws_region" and region and block and not {"name", "region"} & {*block.body.attributes}:
@@ -312,7 +357,26 @@ def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
         return body.attributes[name].value(scope)
     if any(block.kind == name for block in _shown(body)):
         return _blocks(body, scope, name)
-    return Id(f"${{{address}.{name}}}") if name in _IDS else Unknown(f"{address}.{name}")
+    if name == EACH_ROLE:
+        entry = shapes.mapping(shapes.mapping(scope.get("each")).get("value"))
+        return max(
+            (role_named(shapes.text(v)) for k, v in entry.items() if ROLE_KEY.fullmatch(k)), default=""
+        )
+    if name == "name" and "aws_launch_configuration." in address:  # its generated name is its ID
+        name = "id"
+    return (
+        Id(f"${{{address}.{name}}}")
+        if name in (*_IDS, "machine_configuration")
+        else Unknown(f"{address}.{name}")
+    )
+
+
+def _patches(value: Any) -> list[str | None]:
+    """Return the text of each Talos patch, or None where it cannot be evaluated."""
+    patches = (one for one in (value if isinstance(value, list) else [value]) if one is not None)
+    return [
+        one.text if isinstance(one, PartialText) else one if isinstance(one, str) else None for one in patches
+    ]
 
 
 def _values(body: Body, scope: Scope) -> dict[str, Any]:

@@ -18,6 +18,7 @@ from meshlab.model.exchange.files.hcl.values import (
     Fails,
     Id,
     Lazy,
+    PartialText,
     Set,
     Unknown,
     alike,
@@ -266,7 +267,14 @@ _FUNCTIONS: dict[str, tuple[str, Callable[..., Any]]] = {
             filter(None, [_KINDS["L"](one) for one in lists if one is not None]), Fails("coalescelist()")
         ),
     ),
-    "compact": ("C", lambda values: [word for one in values if (word := _word(one))]),
+    "compact": (
+        "C",
+        lambda values: [
+            word
+            for one in values
+            if (word := one if isinstance(one, PartialText) and one.text else _word(one))
+        ],
+    ),
     "concat": ("L", lambda first, *more: [one for some in (first, *more) for one in some]),
     "contains": ("C*", lambda values, one: _place(values, one) is not None),
     "distinct": ("C", _distinct),

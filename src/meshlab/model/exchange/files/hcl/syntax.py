@@ -17,6 +17,7 @@ from meshlab.model.exchange.files.hcl.values import (
     LARGEST,
     OPERATORS,
     Fails,
+    PartialText,
     Set,
     Unknown,
     alike,
@@ -32,6 +33,9 @@ from meshlab.model.exchange.files.hcl.values import (
 
 Scope = Mapping[str, Any]
 Expression = Callable[[Scope], Any]
+
+FUNCTIONS = "()"
+"""The key of a scope's file and template functions."""
 
 _COMMENT = r"/\*(?>[^*]|\*(?!/))*+\*/|(?:#|//)[^\n]*+"
 _SPACE = re.compile(rf"(?>[ \t\r]++|{_COMMENT})*+")
@@ -232,7 +236,9 @@ class _Parser:
             if spread:
                 values[-1:] = values[-1]
             self.steps.look_through(values)
-            return call(name, values)
+            if FUNCTIONS in scope and (result := scope[FUNCTIONS](name, values)) is not NotImplemented:
+                return result
+            return _opaque(call(name, values))
 
         return value
 
@@ -501,9 +507,14 @@ def _template(parts: list[str | Expression]) -> Expression:
 
     def value(scope: Scope) -> Any:
         values = [part if isinstance(part, str) else text(part(scope)) for part in parts]
-        return unknown(values) or bounded("".join(values)[: LARGEST + 1])
+        return _opaque(unknown(values)) or bounded("".join(values)[: LARGEST + 1])
 
     return value
+
+
+def _opaque(value: Any) -> Any:
+    """An operation on partial text invalidates that text."""
+    return Unknown(value.why) if isinstance(value, PartialText) else value
 
 
 def _flush(lines: str) -> str:

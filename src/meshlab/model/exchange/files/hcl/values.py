@@ -7,7 +7,7 @@ import math
 import operator
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 LARGEST = 5_000
@@ -24,6 +24,16 @@ class Unknown:
 
 
 _TOO_LARGE = Unknown("an oversized value")
+
+
+HOLE = "${unknown}"
+
+
+@dataclass(frozen=True)
+class PartialText(Unknown):
+    """A string whose exact value is unknown. `text` has the same meaning as YAML, with `HOLE` for unknown parts."""
+
+    text: str = field(default="", repr=False)
 
 
 class Fails(Unknown):

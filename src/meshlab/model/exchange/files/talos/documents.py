@@ -20,6 +20,7 @@ from meshlab.model.exchange.files.texts import address_of, host_of, range_around
 _VERSION = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")
 """What the Image Factory's installers are named after (siderolabs/image-factory, "Installer Images")."""
+_PAIR = re.compile(r"([^,=<:\s]+)[=<:]?([^,]*)")
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _PASSED_OVER = (
     r"(\w+\.)?(version|debug|persist|apiVersion|kind|name|\$patch)",
@@ -69,6 +70,8 @@ class Config:
     vips: dict[str, str] = field(default_factory=dict)
     labels: dict[str, str] = field(default_factory=dict)
     taints: set[str] | None = None
+    node_taints: dict[str, str] = field(default_factory=dict)
+    kubelet: dict[str, str] = field(default_factory=dict)
     disk: tuple[str, str] = ("", "")
     volumes: dict[str, str] = field(default_factory=dict)
     sysctls: dict[str, str] = field(default_factory=dict)
@@ -152,9 +155,9 @@ def _machine(config: Config, document: Document) -> None:
         interface(config, document, "machine", "network", "interfaces", i)
     nodes = document.texts("machine", "kubelet", "nodeIP", "validSubnets")
     config.node_ranges = nodes or config.node_ranges
-    _labels(config, document, "machine", "nodeLabels")
-    if document.has("machine", "nodeTaints"):
-        document.part("machine", "nodeTaints")
+    node_labels(config, document, "machine", "nodeLabels")
+    node_taints(config, document, "machine", "nodeTaints")
+    _kubelet(config, document, ("machine", "kubelet", "extraConfig"), ("machine", "kubelet", "extraArgs"))
     _sysctls(config, document, "machine", "sysctls")
     _time(config, document, "machine", "time", "servers")
     if document.has("machine", "network", "kubespan"):
@@ -302,19 +305,57 @@ def _hostname(config: Config, document: Document) -> None:
 
 def _node(config: Config, document: Document) -> None:
     config.node_ranges = document.texts("nodeIP", "validSubnets") or config.node_ranges
-    _labels(config, document, "labels")
+    node_labels(config, document, "labels")
     keys = document.keys("taints")
     gone = {key for key in keys if document.deletes("taints", key)}
     config.taints = {*(config.taints or ()), *keys} - gone
     if _CONTROL_PLANE in gone:
         _set(config, document, "taints", _CONTROL_PLANE, allow_scheduling=True)
-    document.part("taints")
+    node_taints(config, document, "taints")
 
 
-def _labels(config: Config, document: Document, *keys: str) -> None:
+def node_taints(config: Config, document: Document, *keys: str | int) -> None:
+    """Read taints given as ``key: value:Effect`` or ``key: Effect``."""
+    for key in document.keys(*keys):
+        config.node_taints[key] = document.text(*keys, key)
+
+
+def _kubelet(config: Config, document: Document, settings: tuple[str, ...], flags: tuple[str, ...]) -> None:
+    """Read the kubelet settings that affect scheduling; a flag overrides the configuration file."""
+    if limit := document.text(*flags, "max-pods") or document.text(*settings, "maxPods"):
+        config.kubelet["max-pods"] = limit
+    for key, flag in (
+        ("systemReserved", "system-reserved"),
+        ("kubeReserved", "kube-reserved"),
+        ("evictionHard", "eviction-hard"),
+    ):
+        config.kubelet |= {
+            f"{flag}.{name}": document.text(*settings, key, name) for name in document.keys(*settings, key)
+        }
+        config.kubelet |= {
+            f"{flag}.{name}": value for name, value in _PAIR.findall(document.text(*flags, flag))
+        }
+    config.labels.update(_PAIR.findall(document.text(*flags, "node-labels")))
+    config.node_taints.update(_PAIR.findall(document.text(*flags, "register-with-taints")))
+    for i in range(document.count(*settings, "registerWithTaints")):
+        key, value, effect = (
+            document.text(*settings, "registerWithTaints", i, name) for name in ("key", "value", "effect")
+        )
+        config.node_taints[key] = f"{value}:{effect}"
+
+
+def _kubelet_document(config: Config, document: Document) -> None:
+    _version(config, document, "kubernetes", "image")
+    _kubelet(config, document, ("config",), ("extraArgs",))
+
+
+def node_labels(config: Config, document: Document, *keys: str | int) -> None:
+    """Read node labels."""
     for key in document.keys(*keys):
         if document.deletes(*keys, key):
             config.labels.pop(key, None)
+        elif isinstance(value := document.value(*keys, key), bool):
+            config.labels[key] = str(value).lower()
         else:
             config.labels[key] = document.text(*keys, key)
 
@@ -399,7 +440,7 @@ _KINDS: dict[str, Callable[[Config, Document], None]] = {
     "KubeNetworkConfig": _kube_network,
     "KubeClusterConfig": _kube_cluster,
     "KubeAPIServerConfig": _api_server,
-    "KubeletConfig": lambda config, document: _version(config, document, "kubernetes", "image"),
+    "KubeletConfig": _kubelet_document,
     "KubeFlannelCNIConfig": _flannel,
     "DiscoveryServiceConfig": lambda config, document: _discovery(config, document, "endpoint"),
     "UnattendedInstallConfig": _unattended,

@@ -8,10 +8,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.model import components as c
+from meshlab.model.constraints import EFFECTS
 from meshlab.model.exchange.files.places import PLATFORMS, place_by_labels
 from meshlab.model.exchange.files.talos.documents import Config
-from meshlab.model.exchange.files.texts import name_of
+from meshlab.model.exchange.files.texts import labels_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.scheduling.nodes import CONTROL_PLANE, reserved
+from meshlab.model.units import quantity
+
+_DEFAULT_EVICTION = 100 * 2.0**20
 
 
 @dataclass(frozen=True)
@@ -115,8 +120,42 @@ def _machine(node: Node) -> list[Part]:
         ]
     return [
         *places,
-        Part(c.Machine, node.called, {**said, **at, **node.said}, node.where, tuple(doubts), node.ids, named),
+        Part(
+            c.Machine,
+            node.called,
+            {**said, **_scheduling(config), **at, **node.said},
+            node.where,
+            tuple(doubts),
+            node.ids,
+            named,
+        ),
     ]
+
+
+def _scheduling(config: Config) -> dict[str, Any]:
+    """Return the machine's labels, taints, pod limit and reserved resources, where they are set."""
+    taints = []
+    for key, written in config.node_taints.items():
+        value, _, effect = written.rpartition(":")
+        if effect in EFFECTS and key != CONTROL_PLANE and labels_of({key: value}):
+            taints.append(f"{key}={value}".removesuffix("=") + f":{effect}")
+    amounts = {key: amount for key, text in config.kubelet.items() if (amount := quantity(text)) is not None}
+    fields = {
+        "labels": labels_of(config.labels),
+        "taints": tuple(taints),
+        "max_pods": int(amounts.get("max-pods", 0)),
+    }
+    default = c.Machine(
+        name="", site="", role="control-plane" if config.role == "control-plane" else "worker"
+    )
+    if amounts.keys() & {"system-reserved.cpu", "kube-reserved.cpu"}:
+        system = amounts.get("system-reserved.cpu", reserved(default, "cores"))
+        fields["reserved_cores"] = round(system + amounts.get("kube-reserved.cpu", 0.0), 3)
+    if any(".memory" in key for key in amounts):
+        system = amounts.get("system-reserved.memory", reserved(default, "memory") - _DEFAULT_EVICTION)
+        eviction = amounts.get("eviction-hard.memory.available", _DEFAULT_EVICTION)
+        fields["reserved_memory"] = system + amounts.get("kube-reserved.memory", 0.0) + eviction
+    return {key: value for key, value in fields.items() if value}
 
 
 def _in_order(config: Config) -> list[str]:
