@@ -64,9 +64,7 @@ def _range(low: float, high: float) -> str:
 def _told(incident: Published) -> Iterator[str]:
     yield f"## {incident.name}\n"
     yield f"{incident.who}, {incident.date}. {incident.happened} [Source]({incident.source}).\n"
-    told = [
-        f"- {one.what[:1].upper()}{one.what[1:]}: reported {one.known}." for one in incident.held if one.known
-    ]
+    told = [f"- *{one.what}*: reported {one.known}." for one in incident.held if one.known]
     told += [f"- The model differs because {one.because}." for one in incident.held if one.because]
     yield from [*told, ""] if told else []
 

@@ -18,20 +18,23 @@
 #
 # - `LOGS`: a log folder, a `talosctl support` bundle, a file, a list of them, or a recording from `meshlab observe`.
 #   `None` loads a small synthetic example.
-# - `SPEC`: the cluster that wrote your logs. It is optional, and is not applied to the example.
+# - `SPEC`: the cluster that wrote your logs. Without it, the cluster is derived from the logs.
+# - `AT`: a time in the episode to analyse, such as `"2026-03-10 03:15"` (UTC). `None` selects the ongoing or most
+#   severe one.
 # - `DRILL`: set it to `True` to run the second half, which injects a fault into an emulated cluster.
 
 # %% tags=["parameters"]
 LOGS = None
 SPEC = None
+AT = None
 OUT = "../out"
 DRILL = False
 
 # %% [markdown]
 # ## Load the logs
 #
-# Secrets in known formats are masked, and timestamps are converted to UTC. If the logs also cover earlier incidents,
-# pass `since=` and `until=`. For timestamps in local time, pass `timezone=`.
+# Secrets in known formats are masked, and timestamps are converted to UTC. For timestamps in local time, pass
+# `timezone=`; for your own fault rules, `rules=`.
 
 # %%
 import pandas as pd
@@ -48,14 +51,24 @@ def table(frame):
 
 # %%
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
-incident = meshlab.load_incident(LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None)
-incident
+incident = meshlab.load_incident(LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT)
+print(incident.title, *incident.notes, sep="\n")
 
 # %% [markdown]
-# Unparsed lines play no part in the diagnosis. These files have the most of them:
+# Unparsed lines are still searched for errors. These files have the most of them:
 
 # %%
 table(incident.files().nlargest(8, "unparsed_lines"))
+
+# %% [markdown]
+# ## Choose an episode
+#
+# Days of logs hold several *episodes*, separated by quiet periods, boots and recovery. The rest of the notebook
+# describes the selected one: after picking another, run the cells below again. `incident.episodes()` and
+# `incident.state()` return the episodes and the state at capture as DataFrames.
+
+# %% tags=["varies"]
+incident.widget("episodes")
 
 # %% [markdown]
 # ## What happened?
@@ -67,16 +80,18 @@ table(incident.files().nlargest(8, "unparsed_lines"))
 incident.plot()
 
 # %%
-table(incident.to_frame()[["start", "duration_s", "component", "description"]].head(15))
+findings = incident.to_frame()
+selected = findings["episode"].isin(incident.episodes().query("selected").index)
+table(findings.loc[selected, ["start", "duration_s", "component", "description"]].head(15))
 
 # %% [markdown]
 # ## Why?
 #
-# A cause ranks higher the more findings it explains. The probabilities compare the candidates with each other; they
-# are no guarantee that the first one is right.
+# A cause ranks higher the more findings it explains. Its confidence depends on independent evidence. If a symptom
+# ranks first, no rule knows the cause: look for it in `incident.anomalies()` and `incident.changes()`.
 
 # %%
-table(incident.causes()[["cause", "probability", "components"]].head().round(3))
+table(incident.causes()[["cause", "role", "confidence", "confidence_evidence"]].dropna().head())
 
 # %% [markdown]
 # Check the first cause against the log records that it cites. The `text` column has each record as it was written.
@@ -106,6 +121,9 @@ incident.widget("logs")
 
 # %%
 incident.outages()
+
+# %%
+incident.counterfactuals()
 
 # %%
 incident.actions()

@@ -150,7 +150,11 @@ def test_empty_input_is_an_error(tmp_path):
         (lambda incident: incident.logs(since="yesterday"), "^since"),
         (lambda incident: incident.logs(cause=0), "^cause"),
         (lambda incident: incident.report("report.pdf"), r"\.html"),
-        (lambda incident: incident.widget("replay"), "recording"),
+        (lambda incident: incident.widget("episode"), "'episodes'"),
+        (lambda incident: incident.select(9), "^episode"),
+        (lambda incident: incident.select(1, at="2026-03-10"), "^episode"),
+        (lambda incident: incident.select(at="noon"), "^at"),
+        (lambda _: meshlab.load_incident(EXAMPLE, rules=[]), "^rules"),
     ],
 )
 def test_errors_name_the_argument_or_the_nearest_value(example, call, named):

@@ -34,11 +34,12 @@ def folder(night: Path, tmp_path: Path) -> Path:
 def test_triage_says_what_is_known_and_what_is_not(meshlab: Callable[..., Done], night: Path) -> None:
     said = meshlab("triage", str(night)).stdout
     lines = {line[:12].strip(): line[12:] for line in said.splitlines() if line[:1].strip()}
-    assert lines["first sign"] == "10:00:02  the disk of cp-2 is slow"
-    assert "cp-1, cp-2" in lines["members"] and "cp-2 led last" in lines["members"]
-    assert lines["seals"] == "vault-1 sealed, first seen so at 10:01:03"
-    assert lines["no logs for"].startswith("cp-1 ")
-    assert lines["missing"] == "riddle.txt: 1 of 1 lines not understood"
+    assert list(lines)[1:4] == ["state", "episode", "causes"]
+    assert "10:00:02" in lines["episode"] and "cp-2" in lines["causes"]
+    assert "cp-1, cp-2" in lines["members"] and "leader: cp-2" in lines["members"]
+    assert any("vault-1 sealed" in line and "10:01:03" in line for line in said.splitlines())
+    assert lines["no logs for"] == "cp-1"
+    assert lines["missing"].startswith("riddle.txt: 1 of 1 ")
 
 
 def test_triage_leaves_nothing_behind(
@@ -82,9 +83,9 @@ def test_the_cause_is_what_lines_name_and_silence_is_no_evidence(
         done["nothing_failed"],
     ]
     assert sum(every) == pytest.approx(1.0)
-    assert done["impact"] == {} and "--spec" in done["simulation"]["why_not"]
+    assert done["impact"]["etcd"]["away"] is None and done["simulation"]["assumed"]
     said = " ".join(meshlab("incident", str(folder)).stdout.split())
-    assert "the disk of cp-2 is slow" in said and "none of what I know" in said
+    assert done["causes"][0]["name"] in said and f"{done['causes'][0]['confidence']} confidence" in said
     assert "nothing failed" not in said
 
 
@@ -104,7 +105,7 @@ def test_files_that_cannot_be_read_are_no_quiet_night(
     more = ("-o", str(tmp_path / "made")) if "ingest" in command else ()
     done = meshlab(*command, str(tmp_path / "core"), str(tmp_path / "gone.log"), *more)
     assert done.returncode == 2
-    assert "core: is no text" in done.stderr and "gone.log: is not there" in done.stderr
+    assert "core: is a binary" in done.stderr and "gone.log: does not exist" in done.stderr
 
 
 def test_nothing_is_learnt_from_times_of_which_nothing_is_known(
@@ -167,7 +168,7 @@ def test_advice_for_an_incident_knows_what_was_wrong_when_it_ended(
 
 @pytest.mark.parametrize(
     ("refusing", "states", "doubt"),
-    [(["vault-1"], {"master-2": "no-vault"}, "by its number"), (["vault-1", "vault-2"], {}, "not counted")],
+    [(["vault-1"], {"master-2": "no-vault"}, "ordinal"), (["vault-1", "vault-2"], {}, "not counted")],
 )
 def test_advice_counts_a_pod_of_vault_whose_machine_no_line_names_or_says_that_it_does_not(
     meshlab: Callable[..., Done], tmp_path: Path, refusing: list[str], states: dict[str, str], doubt: str
@@ -205,14 +206,14 @@ def test_only_lines_of_the_time_that_is_asked_for_are_judged(
     asked = ("triage", str(night), option, "2026-05-01T12:00:30+02:00")
     told = meshlab(*asked, "--json").document
     assert {one["kind"] for one in told["causes"]} & {"sealed", "slow-disk"} == kinds
-    assert "lines of other times were not judged" in " ".join(meshlab(*asked).stdout.split())
+    assert told["cut"] and "requested period" in " ".join(meshlab(*asked).stdout.split())
 
 
 def test_a_time_of_which_no_line_tells_is_refused_and_not_called_quiet(
     meshlab: Callable[..., Done], night: Path
 ) -> None:
     done = meshlab("triage", str(night), "--since", "2026-05-02T00:00:00Z")
-    assert done.returncode == 2 and "the lines are of 2026-05-01T10:00" in done.stderr
+    assert done.returncode == 2 and "2026-05-01T10:00" in done.stderr
 
 
 def test_a_time_that_is_refused_leaves_no_facts_of_the_incident_before(

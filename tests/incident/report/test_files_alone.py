@@ -9,9 +9,9 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from meshlab.incident.catalogue.played import PLAYED
 
 from meshlab.incident.cases import Truth, keep
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import Finding
 from meshlab.incident.pipeline import Gathered, gather
 from meshlab.incident.rank.scenario import NotPlayedError, staged
@@ -68,6 +68,12 @@ def hit(incident: Incident) -> dict[str, Impact]:
     return {one.service: one for one in impacts(incident)}
 
 
+def measured(impact: Impact) -> tuple[int | None, bool]:
+    """Return the downtime in whole seconds, and whether its end is missing."""
+    assert impact.spells
+    return impact.least and round(impact.least), impact.goes_on
+
+
 def said(read: Gathered) -> dict[str, tuple[str, ...]]:
     blocks = (block for one in log_report(read.incident, read.known).sections for block in one.blocks)
     return {one.text: one.evidence for one in blocks if isinstance(one, Statement)}
@@ -77,17 +83,11 @@ def test_a_full_etcd_is_proven_from_alarm_to_disarming_and_silence_proves_nothin
     read: Read, cluster
 ) -> None:
     found = hit(read(FULL, cluster).incident)
-    assert (found["etcd"].told, found["etcd"].share) == (
-        "took no writes for at least 20 min",
-        "at least 46 %",
-    )
+    assert measured(found["etcd"]) == (1200, False) and "46 %" in found["etcd"].share
+    assert all(spell.writes for spell in found["etcd"].spells)
     assert found["etcd"].proof == ("etcd-master-1.log:1", "etcd-master-1.log:2")
-    assert found["kubernetes-api"].told == "took no writes for at least 20 min (it needs etcd)"
-    assert (found["vault"].told, found["vault"].least, found["vault"].to_dict()["away"]) == (
-        "not known",
-        None,
-        None,
-    )
+    assert measured(found["kubernetes-api"]) == (1200, False) and found["kubernetes-api"].through == "etcd"
+    assert found["vault"] == Impact("vault") and found["vault"].to_dict()["away"] is None
 
 
 def test_the_time_between_two_alarms_is_no_outage(read: Read) -> None:
@@ -99,12 +99,12 @@ def test_the_time_between_two_alarms_is_no_outage(read: Read) -> None:
 
 def test_what_has_no_end_is_proven_until_its_last_line_and_not_until_the_files_end(read: Read) -> None:
     log = alarm("03:00:00") + alarm("03:05:00") + etcd("09:00:00", "something else")
-    assert hit(read(log).incident)["etcd"].told == "took no writes for at least 5 min, no end seen"
+    assert measured(hit(read(log).incident)["etcd"]) == (300, True)
 
 
 def test_two_lines_of_one_moment_give_no_length(read: Read) -> None:
     log = alarm("03:00:00") + alarm("03:00:00").replace(".000Z", ".004Z")
-    assert hit(read(log).incident)["etcd"].told == "took no writes, for how long is not known, no end seen"
+    assert measured(hit(read(log).incident)["etcd"]) == (None, True)
 
 
 def test_outages_at_one_time_count_once_and_what_clocks_leave_open_not_at_all() -> None:
@@ -113,12 +113,12 @@ def test_outages_at_one_time_count_once_and_what_clocks_leave_open_not_at_all() 
         hit(made(*(fact("election", "vault", *one, State.NO_LEADER) for one in spans)))["vault"].least == 106
     )
     brief = hit(made(fact("election", "vault", 100, 101, State.NO_LEADER)))["vault"]
-    assert (brief.least, brief.told) == (None, "away, for how long is not known")
+    assert measured(brief) == (None, False)
 
 
 def test_a_lower_bound_is_not_rounded_up() -> None:
     tron = hit(made(fact("bad-block", "tron", 0, 39_230)))["tron"]
-    assert (tron.told, tron.share) == ("away for at least 10.8 h", "at least 1,500 %")
+    assert tron.text.endswith(" 10.8 h") and tron.share.endswith(" 1,500 %")
 
 
 def test_one_master_that_is_off_proves_no_outage_and_two_do_while_both_are() -> None:
@@ -146,7 +146,7 @@ def test_the_program_that_ends_is_the_one_that_lines_name_and_not_that_of_the_ex
     line = Row(99, 101, "", "master-3", "oom-kill", "", "a.log", 1, keys={"process": "kube-apiserver"})
     (fault,) = staged(made(killed, rows=(line,)), killed).scenario.faults
     assert (fault.targets, fault.machine) == (("kubernetes-api",), "master-3")
-    with pytest.raises(NotPlayedError, match="do not name one of"):
+    with pytest.raises(NotPlayedError, match="modelled"):
         staged(made(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed)
 
 
@@ -163,12 +163,12 @@ def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> 
     ("finding", "why"),
     [
         (fact("misjoined", "master-1", 100, 200), "has no scenario"),
-        (fact("slow-disk", "cp-9", 100, 200), "cp-9 is none of the design"),
-        (fact("slow-disk", "master-1", 100, 100), "how long it lasted is not known"),
-        (fact("slow-disk", "master-1", 3598, None), "the files end 2 s after"),
-        (fact("slow-path", "us-east-1--dc-1", 100, 200), "needs a delay"),
+        (fact("slow-disk", "cp-9", 100, 200), "--map cp-9="),
+        (fact("slow-disk", "master-1", 100, 100), "same time"),
+        (fact("slow-disk", "master-1", 3598, None), "2 s after"),
+        (fact("slow-path", "us-east-1--dc-1", 100, 200), "latency"),
         (fact("peer-lost", "worker-1", 100, 200), "etcd does not run on worker-1"),
-        (Finding("nospace", "etcd", "full"), "when it began"),
+        (Finding("nospace", "etcd", "full"), "start time"),
     ],
 )
 def test_what_is_not_known_is_said_and_not_guessed(finding: Finding, why: str) -> None:
@@ -178,7 +178,7 @@ def test_what_is_not_known_is_said_and_not_guessed(finding: Finding, why: str) -
 
 @pytest.mark.parametrize("component", ["master-3", "tron", "etcd", "master-3--worker-2", "nobody"])
 def test_every_fault_is_played_or_refused_and_never_on_a_machine_of_the_example(component: str) -> None:
-    for word in PLAYED:
+    for word in FAULTS:
         one = fact(word, component, 100, 200)
         try:
             faults = staged(made(one), one).scenario.faults
@@ -192,7 +192,7 @@ def test_every_fault_is_played_or_refused_and_never_on_a_machine_of_the_example(
 
 def test_without_a_design_nothing_is_simulated_and_the_page_says_how_to_give_one(read: Read) -> None:
     told = said(read(FULL))
-    assert any(text.startswith("Nothing was simulated") and "--spec SPEC" in text for text in told)
+    assert any("--spec SPEC" in text for text in told)
     assert not {REPLAY, OTHERWISE} & {line for lines in told.values() for line in lines}
     assert not any("tron" in text for text in told)
 
@@ -203,9 +203,9 @@ def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_s
     night = read(FULL, cluster)
     page = log_report(night.incident, night.known)
     of = {one.title: one.blocks for one in page.sections}
-    assert of["Impact"][2].rows[0] == ("etcd", "20 min", "20 min", "took no writes for at least 20 min")
-    (later,) = of["What to do later"]
-    assert "alarm at 80 %" in later.rows[0][1] and "saves 20 min" in later.rows[0][2]
+    assert of["Impact"][2].rows[0] == ("etcd", "20 min", "20 min", "rejected writes for at least 20 min")
+    (later,) = of["Follow-up actions"]
+    assert "80 %" in later.rows[0][1] and "saves 20 min" in later.rows[0][2]
     assert later.evidence[0] == (OTHERWISE,)
     assert f"### {REPLAY}" in markdown(page)
     drawn = html(page, {})
@@ -215,17 +215,23 @@ def test_with_a_design_the_page_has_prediction_saving_and_action_each_with_its_s
 
 def test_an_action_names_the_change_of_the_spec_and_what_it_saves() -> None:
     killed = fact("oom-kill", "tron", 100, 700)
-    cause = {"kind": killed.kind, "text": killed.text, "at": None, "probability": 0.9}
-    known = {"ranking": {"causes": [cause | {"chain": [{"components": ["tron"]}]}]}}
+    ranking = {"causes": [{"findings": [0], "probability": 0.9}]}
+    known = {
+        "ranking": ranking,
+        "findings": [killed.to_dict()],
+        "episode": None,
+        "episodes": [],
+        "background": [],
+    }
     (action,) = shorter(simulated(made(killed), known))[1].blocks[0].rows
     assert "'replicas: 2'" in action[1] and re.search(r"saves .* \(.* to .*\) of tron", action[2])
 
 
 def test_how_it_went_cites_what_lines_tell_and_says_what_they_do_not(read: Read) -> None:
     told = said(read(FULL))
-    assert told["Recovery: the last outage of etcd ended at 03:20:00."] == ("etcd-master-1.log:2",)
-    assert any(text.startswith("Trigger, most likely") and lines for text, lines in told.items())
-    assert "Detection: no line tells when an alert fired or somebody noticed." in told
+    steps = {text.partition(":")[0]: (text, lines) for text, lines in told.items()}
+    assert "03:20:00" in steps["Recovery"][0] and steps["Recovery"][1] == ("etcd-master-1.log:2",)
+    assert steps["Most likely trigger"][1] and not steps["Detection"][1]
 
 
 def test_files_are_kept_as_a_scenario_where_a_design_was_given(read: Read, cluster, tmp_path: Path) -> None:

@@ -31,6 +31,13 @@ def test_a_second_node_saves_the_chain_and_five_masters_do_not(cluster):
     assert {(one.change, one.service) for one in found} == {("two nodes of each chain", "solana")}
 
 
+def test_added_machines_do_not_bridge_a_partition(cluster):
+    (isolated,) = (one for one in candidates(cluster) if one.name == "worker-1 disconnected")
+    assert "five control-plane nodes" not in {
+        one.change for one in otherwise(cluster, caused(isolated.fault), replicates=3)
+    }
+
+
 def saved(found, change, service):
     (one,) = (one for one in found if change in one.change and one.service == service)
     return one.saved[1]

@@ -77,7 +77,7 @@ def shown(browser: Any, report: Path) -> Iterator[Any]:
 
 
 def test_what_it_cost_and_what_to_do_are_both_on_the_first_screen(shown: Any) -> None:
-    for theirs in (re.compile("error budget|how long each service"), re.compile("bring back or|What to do:")):
+    for theirs in (re.compile("error budget"), re.compile("bring back or|I/O load|unseal")):
         box = shown.locator(".first :is(li, tr)", has_text=theirs).first.bounding_box()
         assert box["y"] + box["height"] <= 800
 

@@ -161,10 +161,13 @@ def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any], res
         (
             *(one.service, one.least, one.goes_on and not resolved if one.spells else None),
             *(predicted.get(one.service, {}).get(quantile) for quantile in ("p05", "p50", "p95")),
+            one.text,
         )
         for one in impacts
     ]
-    frame = _frame(rows, service=TEXT, observed_at_least_s=NUMBER, ongoing="boolean", **_PREDICTED)
+    frame = _frame(
+        rows, service=TEXT, observed_at_least_s=NUMBER, ongoing="boolean", **_PREDICTED, logged=TEXT
+    )
     return frame.set_index("service")
 
 

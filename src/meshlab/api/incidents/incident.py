@@ -350,7 +350,7 @@ class Incident(Result):
 
         A recording gives ``observed_s`` (including stalled writes), its range ``observed_min_s`` to
         ``observed_max_s``, and ``as_predicted``: whether that range overlaps the predicted one.
-        Logs give only ``observed_at_least_s``.
+        Logs give only ``observed_at_least_s``, described in ``logged``.
         ``predicted_p05_s``, ``predicted_p50_s`` and ``predicted_p95_s`` need a cluster and a cause that can be
         simulated.
         """
@@ -479,7 +479,8 @@ class Incident(Result):
 
         file = output_file(path, ".html")
         with Bar("Writing the replay"):
-            return write(file, incident_page(self._replay_panel(), "What happened?", self.title))
+            panel, notes = self._replay_panel(), () if self.recorded else self._simulation.notes
+            return write(file, incident_page(panel, "What happened?", " ".join([self.title, *notes])))
 
     @cached_property
     def _log_table(self) -> LogTable:

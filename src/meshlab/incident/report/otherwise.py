@@ -126,7 +126,11 @@ def otherwise(
     if not hit:
         return ()
     found: list[Otherwise] = []
+    machines = {machine.name for machine in topology.machines}
+    split = any(machines <= {name for side in fault.groups for name in side} for fault in was.faults)
     for words, design in _designs(topology):
+        if split and len(design.machines) > len(machines):
+            continue  # Added machines would be on neither side of the partition, and so bridge it.
         if not any(faults_findings(was, design)):  # a process may run elsewhere there
             found += _compared(words, hit, today, play(design, was))
     for words, scenario in _alarms(was, responded):

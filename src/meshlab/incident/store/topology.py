@@ -40,6 +40,7 @@ _HEAD, _MAX_BYTES = 64 << 10, 16 << 20
 _RESOURCE = re.compile(
     rb'type"?: ?"?(?:Members|Infos|PlatformMetadatas|KubeSpanPeerStatuses|SiderolinkStatuses)\.[\w.]*talos\.dev'
 )
+_CNI_LOG = re.compile(r"kube-system/.*\b(cilium|calico|flannel)\b")
 _MIN_UNLISTED = 3
 """With etcd logs from fewer nodes and no member list, the logs are more likely an excerpt than a whole cluster."""
 
@@ -77,10 +78,12 @@ def derived(read: Ingested, groups: Sequence[Mapping[str, Any]], provisional: To
     if not _control_plane(stated.parts):
         return provisional
     parts = (*stated.parts, *_raft_groups(stated, voters))
-    stated = replace(stated, parts=parts, doubts=(_INVENTORY + basis, *stated.doubts))
+    plugins = {match[1] for source in read.sources if (match := _CNI_LOG.search(source.name))}
+    versions = {**({"cni": plugins.pop()} if len(plugins) == 1 else {}), **stated.versions}
+    stated = replace(stated, parts=parts, versions=versions, doubts=(_INVENTORY + basis, *stated.doubts))
     try:
         few_enough([len(stated.of(Machine))], ORIGIN)
-        return possible(stated, stated.name or provisional.name, ORIGIN)
+        return possible(stated, stated.name or provisional.name.partition(".")[0], ORIGIN)
     except InputError:  # A contradictory inventory must not prevent the diagnosis.
         return provisional
 

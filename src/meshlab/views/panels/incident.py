@@ -110,7 +110,11 @@ class IncidentPanel(Panel):
         troubled = {i.component for t in histories for i in t.intervals if i.state is not State.UP}
         shown = [name for name in every if name in troubled] or every
         title = " and ".join(t.origin for t in histories)
-        rest = f"; {len(every) - len(shown)} other components stayed up" if len(shown) < len(every) else ""
+        rest = (
+            f"; {len(every) - len(shown)} without a known failure not shown"
+            if len(shown) < len(every)
+            else ""
+        )
         return plot_timeline(
             *histories,
             components=shown,
@@ -142,9 +146,12 @@ class IncidentPanel(Panel):
         return [(f"{duration(time)}: {', '.join(told)}", time) for time, told in sorted(changes.items())]
 
     def worst(self) -> float:
-        """Return the earliest time with the most unavailable components."""
+        """Return the earliest time with the most unavailable components, or else the most degraded ones."""
         times = [0.0, *(time for _, time in self.moments())]
-        return max(times, key=lambda t: (sum(not s.serving for s in self.seen(t).values()), -t))
+        counts = [sum(not state.serving for state in self.seen(time).values()) for time in times]
+        if not any(counts):
+            counts = [sum(state is not State.UP for state in self.seen(time).values()) for time in times]
+        return times[counts.index(max(counts))]
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""

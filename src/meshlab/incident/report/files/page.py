@@ -60,7 +60,14 @@ def log_report(
     episode, simulation = episode_of(incident, summary), simulation or simulated(incident, summary)
     outages, times, findings = impacts(episode), Times(summary), numbered(summary)
     causes, drawn = content.causes(summary), lanes(summary, list(findings.items()))
-    overview = [*limited(content.state(summary), 3), *content.current_episode(summary)]
+    overview = [
+        replace(entry, text=entry.text if number else f"{label}: {entry.text}")
+        for label, entries in (
+            ("State", content.state(summary)),
+            ("Episode", content.current_episode(summary)),
+        )
+        for number, entry in enumerate(limited(entries, 3, "State at capture"))
+    ]
     listed = {
         "Causes": causes,
         "Unusual messages": content.messages(summary, shown=causes),
@@ -171,7 +178,7 @@ def _commands(rows: Iterable[Row], times: Times) -> tuple[Table, ...]:
 def _cluster(incident: Incident) -> Iterator[Section]:
     if not modelled(incident):
         return
-    origin = "as given in the spec" if designed(incident) else "derived from the evidence"
+    origin = "as given in the spec" if designed(incident) else "derived from the evidence and partly assumed"
     caption = "Shaded components had findings in this episode; the state of the others is not shown."
     yield Section("Cluster", (Figure("topology", f"The cluster, {origin}", caption),))
     rows = [(first(names), gap) for gap, names in assumptions(incident.topology).items()]

@@ -30,7 +30,7 @@ from meshlab.parameters import Parameters
 from meshlab.simulate import Prediction, simulate
 
 LIKELY = 0.5
-"""The lowest probability at which a cause is simulated."""
+"""The lowest probability at which a low-confidence cause is simulated."""
 RECOVERY_S = 300.0
 """How long a simulation continues after a resolved episode."""
 
@@ -133,8 +133,12 @@ def replay(
 
 
 def trigger(incident: Incident, known: Summary) -> Finding | None:
-    """Gives the fact of the first cause, where that is likelier than all else together."""
-    likely = [one for one in known["ranking"]["causes"] if one["probability"] >= LIKELY]
+    """Return the finding of the first cause, if the evidence for it is strong enough."""
+    likely = [
+        one
+        for one in known["ranking"]["causes"][:1]
+        if one["probability"] >= LIKELY or one["confidence"] != "low"
+    ]
     return fact_of(incident, likely[0]) if likely else None
 
 
@@ -151,9 +155,11 @@ def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | 
         return NotSimulated(NO_DESIGN)
     if first is None:
         return NotSimulated(
-            "no cause is likely enough to simulate" if selected(known) else "no episode was found"
+            "the cause is unknown or too uncertain" if selected(known) else "no episode was found"
         )
-    incident, end = episode_of(incident, known), period(known)[1]
+    incident, (start, end) = episode_of(incident, known), period(known)
+    if first.proof and first.proof[0].rpartition(":")[0] in selected(known).get("truncated", ()):
+        first = replace(first, start=(start, start))  # The log lost its beginning, but the symptoms show it.
     if first.end is None and selected(known).get("resolved"):
         first = replace(first, end=(end, end))
     try:
