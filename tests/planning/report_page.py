@@ -63,7 +63,7 @@ class Page(HTMLParser):
 
 def numbers_of(text: str) -> list[str]:
     """Where numbers begin in a text: not the digits of a name, an address (10.0.0.0/8) or a setting (min = 1)."""
-    text = re.sub(r"\d+(\.\d+){3}(/\d+)?(:\d+)?|=\s?[\w.,]+", "", text)
+    text = re.sub(r"[Nn]\+1|\d+(\.\d+){3}(/\d+)?(:\d+)?|=\s?[\w.,]+", "", text)
     return re.findall(r"(?<![\w.\-/])\d", text)
 
 

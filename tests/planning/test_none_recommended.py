@@ -29,8 +29,8 @@ def test_the_nearest_misses_the_fewest_limits_and_those_by_least(none: Explorati
     assert none.recommendation.design is None
     near = none.recommendation.nearest
     assert near is not None and near.design == "today"  # a few weeks of memory; the others the budget too
-    assert near.misses == ("horizon",)
-    assert len(none.today.missed) == 1 and all(len(one.missed) == 2 for one in none.designs[1:])
+    assert near.misses == ("horizon", "n+1")
+    assert len(none.today.missed) == 2 and all(len(one.missed) == 3 for one in none.designs[1:])
     assert none.to_dict()["recommendation"]["nearest"]["design"] == "today"
 
 
@@ -43,10 +43,9 @@ def test_each_limit_has_one_line_with_its_count(none: Exploration) -> None:
 
 def test_no_line_is_longer_than_somebody_reads(none: Exploration) -> None:
     lines = advice(none.recommendation)
-    assert lines[:2] == [
-        "recommended: none, no design meets all requirements",
-        "closest design: today, which misses horizon",
-    ]
+    assert none.recommendation.why in lines[0] and all(
+        name in lines[1] for name in ("today", "horizon", "n+1")
+    )
     assert "worker-1's memory" in lines[2] and "within 23." in lines[2]
     assert max(len(line) for line in [*lines, *rejections(none)]) <= LONGEST
 
@@ -55,7 +54,7 @@ def test_the_plans_answer_says_it_on_its_first_page(none: Exploration, found: An
     told = first_table(found, none)["Which design?"]
     assert told[0] == "✖ none"
     assert told[1].startswith("None of 4 designs")
-    assert "Closest: the current design, which misses horizon: worker-1's memory" in told[1]
+    assert all(miss.constraint in told[1] and miss.reason in told[1] for miss in none.today.missed)
 
 
 def test_the_plans_answer_names_the_design_to_build_with_gain_and_price(found: Answers) -> None:

@@ -56,17 +56,16 @@ def test_the_head_says_when_by_whom_and_with_what(plan: Report, found: Answers) 
 
 
 def test_the_answer_begins_with_what_to_do_its_gain_and_its_price(
-    plan: Report, searched: Exploration
+    plan: Report, searched: Exploration, found: Answers
 ) -> None:
-    lead = plan.sections[0].blocks[0]
+    headroom, lead = plan.sections[0].blocks[:2]
     assert isinstance(lead, Sentence) and lead.lead
-    buys = searched.recommendation.buys
-    assert buys is not None
-    assert plain(lead.line).startswith("Recommended: Use three standalone instances")
-    assert f"Then use one spare worker (spare-workers=1) ({buys.costs.mid:+,.0f} USD per month)" in plain(
-        lead.line
-    )
-    assert "121 min" in plain(lead.line)
+    assert plain(headroom.line).startswith(found.sizing.headroom.summary)
+    assert found.findings[0].fix[:30] in plain(lead.line)
+    assert f"{found.sizing.fix.description} ({found.sizing.fix.price})" in plain(lead.line)
+    [row] = [row for row in plan.sections[1].blocks[0].rows if "spare-workers=1" in plain(row[1])]
+    assert "121 min" in plain(row[2])
+    assert plain(row[3]) == f"{searched.recommendation.buys.costs.mid:+,.0f}"
 
 
 def test_what_to_do_is_a_list_with_errors_first_and_what_is_left_counted(
@@ -78,10 +77,11 @@ def test_what_to_do_is_a_list_with_errors_first_and_what_is_left_counted(
     rows = [[plain(cell) for cell in row] for row in table.rows]
     errors = sum(f.severity == "error" for f in found.findings)
     assert [row[0] for row in rows] == [str(n) for n in range(1, len(rows) + 1)]
-    assert rows[errors][1].startswith("Use one spare worker")
+    assert rows[errors][1].lower() == found.sizing.fix.description.lower()
+    assert "spare-workers=1" in rows[errors + 1][1]
     assert all(row[3] == "not priced" for row in rows[:errors])
     assert any(row[1].startswith("Increase worker-1's memory within ") for row in rows)
-    more = sum(f.severity == "warning" for f in found.findings) + errors + 2 - len(rows)
+    more = sum(f.severity == "warning" for f in found.findings) + errors + 3 - len(rows)
     assert f"; {more} more " in plain(table.caption)
 
 

@@ -65,7 +65,7 @@ def test_a_twin_halves_what_the_machine_itself_loses() -> None:
 def test_growth_is_the_forecast_of_a_table_that_grows_faster(monkeypatch: pytest.MonkeyPatch) -> None:
     """Two ways: time stretched, against every growth and wear of the table multiplied, from the sizes on."""
     today = {key: replace(row, day=None) for key, row in growth_table().items()}
-    monkeypatch.setitem(forecast.__globals__, "growth", lambda: today)
+    monkeypatch.setitem(forecast.__globals__, "growth", lambda _: today)
     quick = grown(reference(), horizon=5 * YEAR, growth=3.0, samples=2_000)
     table = {
         key: replace(row, low=3 * row.low, mid=3 * row.mid, high=3 * row.high)
@@ -73,7 +73,7 @@ def test_growth_is_the_forecast_of_a_table_that_grows_faster(monkeypatch: pytest
         else row
         for key, row in today.items()
     }
-    monkeypatch.setitem(forecast.__globals__, "growth", lambda: table)
+    monkeypatch.setitem(forecast.__globals__, "growth", lambda _: table)
     for one, other in zip(quick, forecast(reference(), horizon=5 * YEAR, samples=2_000), strict=True):
         assert one.days_left.mid == pytest.approx(other.days_left.mid, rel=1e-9)
         assert one.within_horizon == pytest.approx(other.within_horizon, abs=1 / 2_000)

@@ -81,12 +81,11 @@ def asked(
     InputError
         An unknown service or kind of request, or what is not a share or a duration; all such words at once.
     """
-    from meshlab.availability import structure
     from meshlab.planning.explore import limits
     from meshlab.planning.explore.measures import DAYS_PER_MONTH
 
     months = seconds / 86_400 / DAYS_PER_MONTH
-    return limits(months, budget, least or [], most or [], structure(topology))
+    return limits(months, budget, least or [], most or [], topology.service_names)
 
 
 def search(

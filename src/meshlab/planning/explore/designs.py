@@ -10,7 +10,7 @@ from itertools import product
 from meshlab.model import InputError, Topology
 from meshlab.planning.explore.dimensions import DIMENSIONS
 from meshlab.planning.explore.sizing import WorkerChange
-from meshlab.planning.explore.workers import with_count, with_size
+from meshlab.planning.explore.workers import rebalanced, with_count, with_size
 
 TODAY = "today"
 MOST = 1_000
@@ -94,4 +94,4 @@ def _built(
     for name in DIMENSIONS:
         if name in choices:
             topology = changes[name](topology, choices[name])
-    return topology
+    return rebalanced(topology) if choices.keys() & {"workers", "worker-size"} else topology

@@ -7,17 +7,17 @@ from dataclasses import asdict, dataclass, replace
 from datetime import date
 from typing import Any, cast
 
-from meshlab.availability.exact.structure import structure
 from meshlab.model import InputError, Topology, UnknownComponent
 from meshlab.model.meeting import stranded
 from meshlab.planning.day import today
+from meshlab.planning.explore.data_centre import switches
 from meshlab.planning.explore.designs import Design, designs
 from meshlab.planning.explore.dimensions import DIMENSIONS, dimensions
 from meshlab.planning.explore.front import dominators, objectives
 from meshlab.planning.explore.limits import MINUTES_PER_YEAR, Limits, Rejected, missed, remedy
 from meshlab.planning.explore.measures import DAYS_PER_MONTH, Measurer, Measures, Shift, Waiting, shown_from
 from meshlab.planning.explore.recommendation import Recommendation, recommend
-from meshlab.planning.explore.sizing import Sizing, WorkerChange, size_workers
+from meshlab.planning.explore.sizing import Sizing, WorkerChange, size_workers, unbilled
 from meshlab.planning.progress import Progress, Steps
 from meshlab.planning.worlds import WORLDS
 
@@ -192,20 +192,30 @@ def explore(
     choices = dimensions(topology, words) if words else {}
     horizon = round(asked.horizon * DAYS_PER_MONTH * 86_400)
     sizing = size_workers(topology, horizon=horizon, day=day, seed=seed)
-    choices = choices or _default(topology, own, asked, sizing.fix)
-    chosen = designs(topology, choices, asked=bool(words), fix=sizing.fix)
+    fix = next(
+        (one for one in sizing.options if not words or one.size in choices.get("worker-size", ("1x",))), None
+    )
+    choices = choices or _default(topology, own, asked, fix)
+    if not words and "tor" in choices and measure.unpriced(switches(topology, "shared")) != own.unpriced:
+        del choices["tor"]  # every variant would include the unpriced switch and be rejected for it
+    chosen = designs(topology, choices, asked=bool(words), fix=fix)
     steps = Steps(len(chosen), progress)
     measured: list[Measures] = []
     shift = Shift(own, few)
     for design in chosen:
         steps.begin(design.name)
-        measured.append(shown_from(shift, few if design.is_today else measure(design.topology)))
+        one = shown_from(shift, few if design.is_today else measure(design.topology))
+        measured.append(
+            replace(one, unpriced={**one.unpriced, **unbilled(topology, design.topology, measure.prices)})
+        )
         _answered(measured[-1], asked)
     steps.end()
     base = next((i for i, design in enumerate(chosen) if design.told), 0)
     services = _compared(measured[base:], service)
-    if sizing.fix:  # what N+1 requires is not rejected for lack of a price
-        own = replace(own, unpriced={**own.unpriced, **measure.unpriced(sizing.fix.apply(topology))})
+    if fix:  # what N+1 requires is not rejected for lack of a price
+        fixed = fix.apply(topology)
+        required = {**measure.unpriced(fixed), **unbilled(topology, fixed, measure.prices)}
+        own = replace(own, unpriced={**own.unpriced, **required})
     misses = [
         (*missed(d.topology, m, asked, own, day), *sizing.missed_by(d.topology))
         for d, m in zip(chosen, measured, strict=True)
@@ -264,7 +274,7 @@ def _default(
 
 def _answerable(topology: Topology, service: str) -> None:
     """Refuses a service that there is not, before anything is measured."""
-    names = list(structure(topology))
+    names = topology.service_names
     if service and service not in names:
         raise UnknownComponent(service, names, "service")
 

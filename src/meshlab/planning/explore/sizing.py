@@ -23,6 +23,7 @@ from meshlab.planning.progress import Progress, Steps
 
 _MAX_POOLS = 3
 _PRICE_SAMPLES = 4_000
+_ON_UNSIZED_HOST = "capacity on hosts of unknown size: set the hosts' `memory` in the spec"
 
 
 @dataclass(frozen=True)
@@ -44,7 +45,8 @@ class WorkerChange:
     def apply(self, topology: Topology) -> Topology:
         """Return the topology with this change."""
         changed = workers.with_size(topology, self.size, self.resized)
-        return workers.with_count(changed, str(len(changed.workers) + len(self.added)), self.added)
+        count = len(changed.workers) + len(self.added)
+        return workers.rebalanced(workers.with_count(changed, str(count), self.added))
 
     @property
     def price(self) -> str:
@@ -113,12 +115,15 @@ class Sizing:
 
     def missed_by(self, topology: Topology) -> tuple[Rejected, ...]:
         """Return the N+1 requirement if a variant of the design misses it."""
-        loss = _first_failure(projected(topology, self.end, day=self.day, quantile=CONFIDENCE), self.domains)
+        later = projected(topology, self.end, day=self.day, quantile=CONFIDENCE)
+        loss = _first_failure(later, self.domains)
         if loss is None:
             return ()
         short = _short(loss)
         names = first_few(list(dict.fromkeys(one.workload for one in short)))
-        reason = f"by {self.end}, pods of {names} stay Pending if {loss.domain} {loss.name} is lost"
+        always = set(short) <= set(place(later, reschedule=True).pending)
+        when = "even with every node up" if always else f"if {loss.domain} {loss.name} is lost"
+        reason = f"by {self.end}, pods of {names} stay Pending {when}"
         pods = sum(one.pods for one in short)
         return (Rejected("n+1", pods, 0, reason, pods / max(1, pods + loss.moved)),)
 
@@ -263,8 +268,23 @@ def _models(topology: Topology, grown: Topology, loss: Loss, name: str) -> list[
     ]
 
 
+def unbilled(before: Topology, after: Topology, draws: Draws) -> dict[str, float]:
+    """Count the added capacity that looks free in the bill only because its price is unknown."""
+    import numpy as np
+
+    sizes = {m.name: (m.cores, m.memory) for m in before.machines}
+    changed = [m for m in after.machines if sizes.get(m.name) != (m.cores, m.memory)]
+    unsized = {host.name for host in after.hosts if not host.memory}
+    found = {_ON_UNSIZED_HOST: float(sum(m.host in unsized for m in changed))}
+    if resized := {m.name: m for m in changed if m.name in sizes and not m.host}:
+        alone = replace(before, components=tuple(resized.get(c.name, c) for c in before))
+        if np.array_equal(monthly_worlds(alone, draws)[0], monthly_worlds(before, draws)[0]):
+            found["the new size of resized machines"] = len(resized)
+    return {item: count for item, count in found.items() if count}
+
+
 def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> tuple[WorkerChange, ...]:
-    """Price and describe the changes. Those without a price come last, ordered by the capacity they add."""
+    """Price and describe the changes, and drop oversized ones. Unpriced ones come last, smallest first."""
     import numpy as np
 
     draws = Draws(_PRICE_SAMPLES, seed, topology=topology)
@@ -274,16 +294,10 @@ def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> t
     for change in changes:
         changed = change.apply(topology)
         new_cost, new_unpriced = monthly_worlds(changed, draws)
-        touched = [m for m in changed.machines if m.name not in topology or m.name in change.resized]
-        unsized_hosts = {host.name for host in changed.hosts if not host.memory}
-        more = float(np.median(new_cost - cost))
-        known = new_unpriced == unpriced and not any(m.host in unsized_hosts for m in touched)
-        if any(not topology.machine(name).host for name in change.resized):
-            # A price that does not follow the size is not the price of the new size.
-            resized_only = replace(change, added=()).apply(topology)
-            known = known and bool(np.any(monthly_worlds(resized_only, draws)[0] != cost))
+        more, hidden = float(np.median(new_cost - cost)), unbilled(topology, changed, draws)
+        known = new_unpriced == unpriced and not hidden
         description = _describe(change, topology, changed)
-        if any(m.host in unsized_hosts for m in touched):
+        if _ON_UNSIZED_HOST in hidden:
             description += ", if the hosts have the memory for it"
         found[description] = replace(
             change,
@@ -297,7 +311,12 @@ def _priced(topology: Topology, changes: Sequence[WorkerChange], seed: int) -> t
         price = math.inf if one.monthly is None else round(one.monthly)
         return price, round(one.cores / cores + one.memory / memory, 6), len(one.resized)
 
-    return tuple(sorted(found.values(), key=order))
+    kept: list[WorkerChange] = []
+    for one in sorted(found.values(), key=order):
+        alike = (k for k in kept if set(k.resized) <= set(one.resized) and len(k.added) <= len(one.added))
+        if not any(k.cores <= one.cores and k.memory <= one.memory for k in alike):
+            kept.append(one)
+    return tuple(kept)
 
 
 def _describe(change: WorkerChange, before: Topology, after: Topology) -> str:

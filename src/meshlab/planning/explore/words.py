@@ -92,6 +92,8 @@ def _p99(one: Waiting) -> str:
 
 def _dollars(one: Explored) -> str:
     low, mid, high = (one.measures.cost_quantile(p) for p in (0.05, 0.5, 0.95))
+    if one.measures.unpriced and not high:
+        return "unknown"
     return f"{'at least ' if one.measures.unpriced else ''}{mid:,.0f} ({low:,.0f} to {high:,.0f})"
 
 

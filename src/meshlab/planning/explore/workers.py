@@ -13,10 +13,11 @@ from meshlab.model import Firewall, InputError, Machine, MachineGroup, Topology
 from meshlab.model.components import stated
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.instances import InstanceType, instance_type, instance_types
+from meshlab.model.scheduling import place
 from meshlab.planning.explore.control_plane import inserted, next_address, unused
 
 MAX_WORKERS = 1_000
-_FACTOR = re.compile(r"\d{1,2}(\.\d{1,3})?x")
+_FACTOR = re.compile(r"(?P<factor>\d{1,2}(\.\d{1,3})?)x(-(?P<only>cpu|memory))?")
 _SERIES = re.compile(r"[^.]+\.|.+-|[a-z]+")
 """The part of an instance type's name that its sizes share: ``m6i.``, ``n2-standard-``, ``cx``."""
 
@@ -36,7 +37,7 @@ def pools(machines: Iterable[Machine]) -> list[list[Machine]]:
 
 def least_crowded(topology: Topology, candidates: Iterable[Machine]) -> Machine:
     """Return the candidate whose zone, and then whose host, has the fewest schedulable nodes."""
-    count = Counter(place for m in schedulable(topology) for place in (m.place, m.host))
+    count = Counter(name for m in schedulable(topology) for name in (m.place, m.host))
     return min(candidates, key=lambda m: (count[m.place], count[m.host]))
 
 
@@ -72,6 +73,19 @@ def _overcommitted_hosts(topology: Topology) -> list[str]:
     ]
 
 
+def rebalanced(topology: Topology) -> Topology:
+    """Move the application pods that overflow their stated machine to where the scheduler puts them."""
+    if not topology.applications or not place(topology).overcommitted:
+        return topology
+    nodes = place(topology, reschedule=True).nodes
+    moved = {
+        w.name: replace(w, machines=nodes[w.name], unscheduled=0)
+        for w in topology.applications
+        if w.machines and w.mobility != "none" and all(nodes[w.name]) and nodes[w.name] != w.bound
+    }
+    return replace(topology, components=tuple(moved.get(c.name, c) for c in topology))
+
+
 def is_count(value: str) -> bool:
     """Return whether the text is a supported number of workers."""
     return bool(re.fullmatch(r"0|[1-9][0-9]{0,3}", value)) and int(value) <= MAX_WORKERS
@@ -104,8 +118,16 @@ def with_count(topology: Topology, value: str, like: Sequence[Machine] = ()) -> 
 
 
 def is_size(value: str) -> bool:
-    """Return whether the text is a factor such as ``1.5x`` or a known instance type."""
-    return float(value[:-1]) > 0 if _FACTOR.fullmatch(value) else instance_type(value) is not None
+    """Return whether the text is a factor such as ``1.5x``, ``2x-memory`` or ``2x-cpu``, or a known instance type."""
+    return min(_factors(value)) > 0 or instance_type(value) is not None
+
+
+def _factors(value: str) -> tuple[float, float]:
+    """Return the factors for CPU and memory; zeros if the text is not a factor."""
+    if not (found := _FACTOR.fullmatch(value)):
+        return 0.0, 0.0
+    factor = float(found["factor"])
+    return 1.0 if found["only"] == "memory" else factor, 1.0 if found["only"] == "cpu" else factor
 
 
 def is_sized(machine: Machine) -> bool:
@@ -135,14 +157,14 @@ def _resized(machine: Machine, value: str) -> Machine:
     now, new = instance_type(machine.instance_type), instance_type(value)
     fields: dict[str, Any]
     if new is None and now is None:
-        factor = float(value[:-1])
+        cpu, ram = _factors(value)
         fields = {
             "instance_type": "",
-            "cores": math.ceil(machine.cores * factor),
-            "memory": machine.memory * factor,
+            "cores": math.ceil(machine.cores * cpu),
+            "memory": machine.memory * ram,
         }
     else:
-        new = new or (now and _scaled(now, float(value[:-1])))
+        new = new or (now and _scaled(now, *_factors(value)))
         if now is None or new is None or new.provider != now.provider:
             message = f"{machine.name} ({machine.instance_type or 'no instance type'}) is not available in this size"
             raise InputError.single(f"worker-size={value}", message, "use another factor or instance type")
@@ -158,18 +180,16 @@ def _series(name: str) -> str:
     return found[0] if (found := _SERIES.match(name)) else name
 
 
-def _scaled(now: InstanceType, factor: float) -> InstanceType | None:
+def _scaled(now: InstanceType, cpu: float, ram: float) -> InstanceType | None:
     series = (one for one in instance_types(now.provider) if _series(one.name) == _series(now.name))
-    return next(
-        (t for t in series if t.cores >= factor * now.cores and t.memory >= factor * now.memory), None
-    )
+    return next((t for t in series if t.cores >= cpu * now.cores and t.memory >= ram * now.memory), None)
 
 
 def larger_sizes(machines: Sequence[Machine]) -> tuple[str, ...]:
     """Return the sizes worth trying for these machines: the next instance types if they share one, else factors."""
     now = instance_type(machines[0].instance_type)
     if now is None or any(m.instance_type != machines[0].instance_type for m in machines):
-        return "1.5x", "2x", "4x"
+        return "1.5x-memory", "2x-memory", "2x-cpu", "1.5x", "2x", "4x"
     series = _series(now.name)
     # EC2's compute, general and memory series of one generation differ only in memory per vCPU.
     related = {letter + series[1:] for letter in "cmr"} if re.match(r"[cmr]\d.*\.", series) else {series}

@@ -54,7 +54,7 @@ def capacity_plan(
         standing.review(a, s),
         money.changes(a, s),
         searched(exploration, s) if exploration else None,
-        demand.limits(a.topology),
+        demand.limits(a.topology, s),
     ]
     made = tuple(section for section in sections if section)
     subtitle = asked(a, s, note)

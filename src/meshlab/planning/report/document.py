@@ -24,7 +24,7 @@ from meshlab.reporting.blocks import (
 __all__ = ["Basis", "Block", "Figure", "Line", "Number", "Section", "Sentence", "Table", "plain"]
 
 _NUMBER = re.compile(
-    r"(?P<name>N\+1|\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
+    r"(?P<name>[Nn]\+1|\d+(?:\.\d+){3}(?:/\d+)?(?::\d+)?|=\s?[\w.,]+)"
     r"|\d{4}-\d\d-\d\d|(?<![\w.\-/])\d(?:[\d,.]*\d)?(?:[a-zA-Z]+|\s?%)?"
 )
 """A number in running text, with the unit that is written to it; digits inside a name (worker-3, p95), of an address

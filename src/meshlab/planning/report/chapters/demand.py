@@ -6,10 +6,12 @@ from collections.abc import Iterable, Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.model import Topology
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.units import duration
 from meshlab.planning.capacity import Fit, Resource, nodes
 from meshlab.planning.capacity.fits import amount, shown
-from meshlab.planning.cost import borrowed
+from meshlab.planning.cost.borrowed import bill_notes
+from meshlab.planning.inputs import input_notes
 from meshlab.planning.report import words
 from meshlab.planning.report.answers import Answers
 from meshlab.planning.report.chapters.sources import Sources
@@ -293,8 +295,13 @@ def _members(s: Sources, group: str) -> tuple[str, ...]:
     return tuple(w.name for w in s.topology.workloads if w.group == group)
 
 
-def limits(topology: Topology) -> Section:
+def limits(topology: Topology, s: Sources) -> Section:
     """What a plan of this kind does not know."""
+    notes = [
+        text.rstrip(".")
+        for text in (*failover_assumptions(topology), *input_notes(topology), *bill_notes(topology))
+    ]
+    basis = s.basis("asked", s.stated("components", f"{len(topology.components)} components"))
     said = (
         "Availability excludes elections, restarts, unsealing and maintenance. Use meshlab simulate for those.",
         "Components fail independently unless the spec defines a shared failure domain. Other common causes, such as "
@@ -302,6 +309,6 @@ def limits(topology: Topology) -> Section:
         "Growth is assumed to be linear. A chain fork, fee change or pruning option can alter it abruptly.",
         "Estimates are marked under Sources. Replace those that affect a decision with your own figures, in the spec "
         "or the data tables, and regenerate the plan.",
-        *(f"{text[0].upper()}{text[1:]}." for text in borrowed(topology)),
+        *(f"{text[0].upper()}{text[1:]}." for text in notes),
     )
-    return Section("Limitations", tuple(Sentence((text,)) for text in said))
+    return Section("Limitations", tuple(Sentence(numbered(text, basis)) for text in said))

@@ -175,6 +175,8 @@ def priced(a: Answers, s: Sources) -> Row:
     basis = money.total_basis(a, s)
     least = ("at least ",) if a.total.missing else ()
     line: Line = (*least, Number(f"{words.money_between(a.total.monthly)} USD", basis), " per month")
+    if a.total.missing and not a.total.monthly.high:
+        line = ("Unknown: no item has a price",)
     biggest = sorted(a.bill, key=lambda item: (-item.monthly.mid, item.item))[:2]
     named = [item for item in biggest if item.monthly.mid]
     for k, item in enumerate(named):
