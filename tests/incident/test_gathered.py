@@ -11,7 +11,7 @@ from meshlab.commands.incidents.screen import screen
 from meshlab.incident.pipeline import GATHERED, gather, gathered_in, read_incident
 from meshlab.incident.post_mortem import post_mortem
 from meshlab.incident.record import SAMPLES, Incident, begin
-from meshlab.incident.report.files.facts import facts_page
+from meshlab.incident.report.files.page import log_report
 from meshlab.incident.report.markdown import markdown
 from meshlab.incident.store.events import events
 from meshlab.model import InputError
@@ -74,13 +74,13 @@ def test_every_event_has_its_line_as_it_was_written(saved: Path, tmp_path: Path)
 def test_no_cause_is_ranked_of_files_whoever_asks(saved: Path, tmp_path: Path) -> None:
     """Of most parts nothing is known: the ranking took that for health, and said that nothing had failed."""
     gather([saved], tmp_path / "incident")
-    with pytest.raises(InputError, match="only what somebody watched can be held against a simulation"):
+    with pytest.raises(InputError, match=r"recording.*meshlab incident "):
         post_mortem(tmp_path / "incident")
 
 
 def test_what_was_watched_is_not_written_over(saved: Path, tmp_path: Path) -> None:
     (tmp_path / SAMPLES).write_text('{"format": "meshlab-samples-1"}\n')
-    with pytest.raises(InputError, match="holds an incident that was watched"):
+    with pytest.raises(InputError, match="-o FOLDER"):
         gather([saved], tmp_path)
     assert [path.name for path in tmp_path.iterdir() if path != saved] == [SAMPLES]
 
@@ -98,7 +98,7 @@ def test_what_is_known_and_was_spoiled_is_said_to_be(saved: Path, tmp_path: Path
     gather([saved], tmp_path / "incident")
     known = json.loads((tmp_path / "incident" / GATHERED).read_text())
     (tmp_path / "incident" / GATHERED).write_text(json.dumps({**known, "findings": None}))
-    with pytest.raises(InputError, match="is not whole: findings - read the files again"):
+    with pytest.raises(InputError, match=r"gathered\.json.*: findings .*incident ingest"):
         gathered_in(tmp_path / "incident")
 
 
@@ -120,4 +120,4 @@ def test_lines_that_contradict_each_other_about_time_are_both_named_to_the_reade
     said = made.known["contradictions"][0]
     assert "etcd-cp-1.log:1" in said and "etcd-cp-1.log:2" in said
     assert "contradicts" in screen(made.known)
-    assert "contradicts" in markdown(facts_page(made.incident, made.known))
+    assert "contradicts" in markdown(log_report(made.incident, made.known))

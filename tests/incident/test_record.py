@@ -124,7 +124,7 @@ def test_a_folder_that_is_no_incident_is_named(tmp_path):
             "origin must be one of",
         ),
         ("incident.json", b"[" * 5_000, r"incident\.json:1"),
-        ("incident.json", b'{"format": "meshlab-incident-1", "about": 7}', "`about` is a map"),
+        ("incident.json", b'{"format": "meshlab-incident-1", "about": 7}', "`about`.*map"),
     ],
 )
 def test_a_damaged_file_of_an_incident_is_named(name, content, words, tmp_path, cluster):

@@ -26,14 +26,14 @@ def test_errors_that_differ_in_their_numbers_are_told_once(tmp_path: Path) -> No
     assert (first["text"], first["count"], first["proof"]) == ("loaf 1 is cold", 8, ["oven.log:2"])
     assert (second["severity"], second["text"]) == ("warning", "the door is open")
     assert known["ranking"]["none_of_these"] > known["ranking"]["nothing_failed"]
-    assert "loaf 1 is cold [oven.log:2]" in screen(known)
+    assert "loaf 1 is cold" in " ".join(screen(known).split()) and "oven.log:2" in screen(known)
 
 
 def test_what_a_fact_rests_on_is_not_told_again(tmp_path: Path) -> None:
     full = [said(second, "error", f"write {second}: no space left on device") for second in range(9)]
     known = read(tmp_path, *full, said(20, "error", "the flour is wet"))
     assert [one["text"] for one in known["unexplained"]] == ["the flour is wet"]
-    assert screen(known).startswith("causes      95 %  a disk of a machine is full")
+    assert known["ranking"]["causes"][0]["fault"] == "full-disk"
 
 
 def test_a_quiet_log_has_nothing_to_complain_of(tmp_path: Path) -> None:

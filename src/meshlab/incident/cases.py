@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
+from meshlab.incident.advise.watched import document
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.loading import stored_options
@@ -18,7 +19,7 @@ from meshlab.incident.pipeline import gather, gathered_in, read_incident
 from meshlab.incident.rank.joined import explained
 from meshlab.incident.rank.scenario import NotPlayedError, fact_of, staged
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
-from meshlab.incident.rank.watched import document, word_of
+from meshlab.incident.rank.watched import word_of
 from meshlab.incident.record import Incident
 from meshlab.model import InputError, Topology
 from meshlab.model.formats import check_document
@@ -71,7 +72,7 @@ def truth_of(text: str) -> Truth:
     kind, _, on = text.partition("=")
     if kind != NOTHING and kind not in FAULTS:
         near = near_names(kind, [*FAULTS, NOTHING])
-        hint = f"did you mean {near[0]!r}?" if near else "docs/faults.md has all"
+        hint = f"did you mean {near[0]!r}?" if near else "docs/faults.md lists the faults"
         raise InputError.single("--cause", f"there is no fault {kind[:60]!r}", hint)
     return Truth(kind, tuple(filter(None, on.split("+"))))
 
@@ -92,9 +93,9 @@ def keep(folder: Path, truths: Sequence[Truth]) -> tuple[Judged, Path | None]:
     for name in (name for truth in truths for name in truth.components if name not in known):
         hint = next(
             (f"did you mean {near!r}?" for near in near_names(name, known)),
-            "`meshlab triage` names the parts",
+            "`meshlab triage` lists the components",
         )
-        raise InputError.single("--cause", f"nothing of this incident is called {name[:60]!r}", hint)
+        raise InputError.single("--cause", f"this incident has no component called {name[:60]!r}", hint)
     judged, scenario = _judged(incident, truths)
     _write(folder, truths, judged)
     (folder / SCENARIO).unlink(missing_ok=True)
@@ -184,11 +185,11 @@ def _played(truth: Truth, topology: Topology) -> list[Candidate]:
 
 
 def entries_of(told: Mapping[str, Any]) -> list[Mapping[str, Any]]:
-    """Gives the causes of a ranking's JSON with "nothing failed" and "none of what I know", the likeliest first."""
+    """Gives the causes of a ranking's JSON with "nothing failed" and "unknown cause", the likeliest first."""
     entries = [
         *told["causes"],
         {"name": "nothing failed", "kind": NOTHING, "components": [], "probability": told["nothing_failed"]},
-        {"name": "none of what I know", "kind": "", "components": [], "probability": told["none_of_these"]},
+        {"name": "unknown cause", "kind": "", "components": [], "probability": told["none_of_these"]},
     ]
     return sorted(entries, key=lambda one: -one["probability"])
 
@@ -213,7 +214,7 @@ def _write(folder: Path, truths: Sequence[Truth], judged: Judged) -> None:
 
 def noted(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
     """Gives the causes that were noted of an incident, and where they stood then; raises `InputError` without any."""
-    again = "keep it again: meshlab incident keep"
+    again = "save it again: meshlab incident keep"
     said = read_json(folder / CASE, again)
     check_document("case", said, folder / CASE)
     try:
@@ -223,4 +224,4 @@ def noted(folder: Path) -> tuple[tuple[Truth, ...], Judged]:
         )
         return tuple(truth_of(str(one)) for one in said["causes"]), judged
     except (KeyError, TypeError, ValueError) as error:
-        raise InputError.single(folder / CASE, f"is no kept case: {error!r}", again) from None
+        raise InputError.single(folder / CASE, f"is not a valid saved case: {error!r}", again) from None

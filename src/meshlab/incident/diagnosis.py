@@ -11,6 +11,7 @@ from meshlab.incident.advise.actions import advice, check_command
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.changes import LANE
 from meshlab.incident.detect.interface import Evidence, Finding
+from meshlab.incident.detect.vault.pods import pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
 from meshlab.incident.episodes.grouping import NOTABLE, Episode, changes_before, episodes, uncited
 from meshlab.incident.episodes.selection import MAX_ERRORS
@@ -206,6 +207,8 @@ class _Writer:
         )
         chain = dict.fromkeys((one.kind, one.component) for one in effects)
         pods = [str(one.details["pod"]) for one in own if one.details.get("pod")]
+        if lead.fault and lead.fault.subject == "vault":
+            pods += [pod(self._evidence, one.component) for one in own]
         return {
             "kind": kind,
             "fault": lead.fault.id if lead.fault else kind,
@@ -216,7 +219,7 @@ class _Writer:
             "confidence": cause.confidence,
             "confidence_evidence": list(cause.confidence_evidence),
             "resolved": all(one.resolved for one in cause.signals),
-            "at": rfc3339(lead.start),
+            "at": rfc3339(min((one.start for one in cause.signals if one.dated), default=math.nan)),
             "text": lead.burst.template.example if lead.burst else own[0].text,
             "quote": self._line(places[0], "text") if places else None,
             "findings": [self.numbers[id(one)] for one in own],

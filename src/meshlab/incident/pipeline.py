@@ -42,7 +42,7 @@ from meshlab.model.reading import read_json
 from meshlab.model.spec import load
 
 GATHERED, FORMAT = "gathered.json", "meshlab-gathered-1"
-CUT_SHORT = "logs and events: the watch was cut short before they were collected"
+CUT_SHORT = "logs and events: the recording was cut short before they were collected"
 _NOTHING_YET = Timeline("observed", 0.0)
 MOST_LINES = 20
 """Lines of a file that were not understood whose numbers are kept."""
@@ -118,7 +118,7 @@ def gather(
     read = ingest(paths, folder, topology=topology, given=given, zone=zone, year=year, progress=progress)
     if not read.tallies:
         why = [Problem(one.name, 0, 0, one.why) for one in read.not_read[:MOST_LINES]]
-        raise InputError(why or [Problem(str(path), 0, 0, "holds nothing to read") for path in paths])
+        raise InputError(why or [Problem(str(path), 0, 0, "contains nothing to read") for path in paths])
     asked = {"designed": topology is not None, "map": dict(given or {}), "zone": zone, "year": year}
     if within != ALWAYS:
         asked["within"] = [end if math.isfinite(end) else None for end in within]
@@ -219,16 +219,16 @@ def _watch(read: Ingested, topology: Topology, designed: bool) -> tuple[Samples 
         try:
             samples = read_samples(source.path, source.name)
         except InputError as error:
-            left.append(f"{source.name} is no whole watch: {error.problems[0].message}")
+            left.append(f"{source.name} is an incomplete recording: {error.problems[0].message}")
             continue
         asked = samples.of("machine").keys()
         if designed and asked and all(name in topology for name in asked):
             found.append(samples)
         else:
-            left.append(f"{source.name} is a watch of machines that no design has: name its own with --spec")
+            left.append(f"{source.name} records machines that are not in the spec: pass its spec with --spec")
     found.sort(key=lambda one: -one.horizon)
     return next(iter(found), None), left + [
-        f"{one.source} is a second watch: read it by itself" for one in found[1:]
+        f"{one.source} is a second recording: analyse it separately" for one in found[1:]
     ]
 
 
@@ -255,12 +255,12 @@ def _analyse(
     folder, cluster, within = read.folder, known.topology, asked_within(known)
     samples, unwatched = (samples, []) if samples else _watch(read, cluster, designed)
 
-    whole = Evidence(ordered(rows(folder, bursts=True)), cluster, read.names, scan(folder, catalogue, within))
+    whole = Evidence(ordered(rows(folder, bursts=True)), cluster, read.names, scan(folder, catalogue))
     capture = capture_state(whole, capture_time(folder) or math.nan)
     evidence = _limited(whole, capture, within)
     logged = findings(evidence)
     if not samples and not within[1] < capture.at:
-        logged = (*logged, *unreported(capture, logged))
+        logged = (*logged, *unreported(capture, logged, evidence))
     watch = observed(_on_one_clock(samples, evidence.rows), cluster) if samples else None
     found = in_order((*logged, *(facts(watch, cluster) if watch else ())))
 
@@ -286,12 +286,15 @@ def _analyse(
 
 def _limited(evidence: Evidence, capture: Capture, within: tuple[float, float]) -> Evidence:
     """Return the evidence of a period, including status checks that failed earlier and still fail."""
+    if within == ALWAYS:
+        return evidence
     failing = {check.proof for check in capture.failing}
-    begun = (row for row in evidence.rows if row.t_lo <= within[1])
-    return replace(
-        evidence,
-        rows=tuple(row for row in begun if row.t_hi + row.took >= within[0] or row.evidence in failing),
-    )
+
+    def selected(row: Row) -> bool:
+        return row.t_lo <= within[1] and (row.t_hi + row.took >= within[0] or row.evidence in failing)
+
+    matches = tuple(match for match in evidence.matched if selected(match.row))
+    return replace(evidence, rows=tuple(filter(selected, evidence.rows)), matches=matches)
 
 
 def _with_names(evidence: Evidence, samples: Samples | None) -> tuple[Row, ...]:

@@ -102,7 +102,7 @@ class Incident:
         about = head(folder)
         if about.get("unfinished"):
             raise InputError.single(
-                folder, "is of a watch that was cut short", f"meshlab incident {folder} reads it"
+                folder, "contains a recording that was cut short", f"meshlab incident {folder} reads it"
             )
         if about.get("format") != FORMAT:
             raise InputError.single(
@@ -110,14 +110,16 @@ class Incident:
             )
         told, missing = about.get("about", {}), about.get("not_collected", [])
         if not isinstance(told, dict) or not isinstance(missing, list):
-            raise InputError.single(folder / ABOUT, "`about` is a map and `not_collected` a list", _AGAIN)
+            raise InputError.single(
+                folder / ABOUT, "`about` must be a map and `not_collected` a list", _AGAIN
+            )
         rows = folder / ROWS
         notes = folder / NOTES
         try:
             timeline = Timeline.from_dict(_json(folder / TIMELINE))
         except (AttributeError, KeyError, TypeError, ValueError) as error:
             raise InputError.single(
-                folder / TIMELINE, f"not a timeline: {error}", "make it again from the samples"
+                folder / TIMELINE, f"not a timeline: {error}", "recreate it from the samples"
             ) from error
         return cls(
             str(about.get("name", folder.name)),
@@ -151,8 +153,8 @@ def head(folder: Path) -> dict[str, Any]:
     if not (folder / ABOUT).exists() and (folder / SAMPLES).exists():
         raise InputError.single(
             folder,
-            "has samples, but not what was watched: the watch was cut short",
-            "say the design: meshlab incident FOLDER --spec SPEC",
+            "has samples but no topology: the recording was cut short",
+            "pass the spec: meshlab incident FOLDER --spec SPEC",
         )
     about = _json(folder / ABOUT)
     check_document("incident", about, folder / ABOUT)

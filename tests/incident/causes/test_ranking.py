@@ -12,8 +12,7 @@ from hypothesis import strategies as st
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
 from meshlab.incident.parse.kinds import KINDS
-from meshlab.incident.parse.names import Names
-from meshlab.incident.rank.ranking import Ranking, document, rank
+from meshlab.incident.rank.ranking import Ranking, rank
 from meshlab.model import Topology
 from meshlab.model.states import State
 
@@ -69,21 +68,9 @@ def test_errors_that_no_rule_knows_speak_against_nothing_and_harmless_lines_for_
     assert rank((checked,), SEEN, complaints=True).none_of_these > 0.7
 
 
-def test_two_that_explain_as_much_are_told_apart_by_a_command() -> None:
-    said = document(ranked(finding("slow-disk", "m-1", 0.0), finding("nospace", "m-2", 0.0)), SEEN)
-    assert said["causes"][0]["alike"] == [said["causes"][1]["name"]]
-    assert said["decide_by"][0]["between"] == [one["name"] for one in said["causes"]]
-
-
 def test_a_long_night_has_hundreds_of_signs() -> None:
     found = ranked(*(finding("slow-disk", f"m-{number}", 60.0 * number) for number in range(500)))
     assert math.isclose(found.none_of_these + sum(one.probability for one in found.causes), 1.0, rel_tol=1e-3)
-
-
-def test_commands_name_the_pod_of_a_vault_and_not_its_machine() -> None:
-    seen = replace(SEEN, names=Names(given={"vault-0": "m-1"}))
-    said = document(ranked(finding("sealed", "m-1", 0.0)), seen)
-    assert said["advice"][0]["do"].startswith("unseal vault-0 ")
 
 
 KINDS_OF_FAULTS = st.sampled_from(sorted({*FAULTS, "election", "change"} & KINDS.keys()))

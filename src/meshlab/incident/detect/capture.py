@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import Any
 
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, fault_of
+from meshlab.incident.detect.subjects import identify
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -99,9 +100,9 @@ class Capture:
                 noun = noun if kind in ("etcd", "seal") else noun.capitalize()
                 sentences.append(f"{noun} {checks[0].label} is {problem if failing else passing}.")
             elif failing:
-                more = f" and {len(failing) - _MAX_NAMES} more" if len(failing) > _MAX_NAMES else ""
                 count = f"{len(failing)} of {len(checks)} {noun}s {'is' if len(failing) == 1 else 'are'}"
-                sentences.append(f"{count} {problem}: {', '.join(failing[:_MAX_NAMES])}{more}.")
+                names = f": {', '.join(failing)}" if len(self.failing) <= _MAX_NAMES else ""
+                sentences.append(f"{count} {problem}{names}.")
             else:
                 every = "Both" if len(checks) == 2 else f"All {len(checks)}"
                 sentences.append(f"{every} {noun}s are {passing}.")
@@ -157,7 +158,7 @@ def _verdict(row: Row, at: float) -> bool | None:
     return None if starting and since is not None and at - since < STARTING_S else False
 
 
-def unreported(capture: Capture, found: Sequence[Finding]) -> Iterator[Finding]:
+def unreported(capture: Capture, found: Sequence[Finding], evidence: Evidence) -> Iterator[Finding]:
     """Yield a symptom for each failing check that no finding cites."""
     cited = {place for finding in found if fault_of(finding) for place in finding.proof}
     for check in capture.failing:
@@ -167,4 +168,16 @@ def unreported(capture: Capture, found: Sequence[Finding]) -> Iterator[Finding]:
             start = (since, since) if math.isfinite(since) else UNKNOWN
             component = check.name if check.kind == "pod" else check.node or check.name
             text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
-            yield Finding("unhealthy", component, text, start, None, State.DEGRADED, (check.proof,))
+            kind, fault = ("crash", "ends-again") if "CrashLoopBackOff" in check.status else ("unhealthy", "")
+            details = {"pod": check.name, "namespace": check.namespace} if check.namespace else {}
+            yield Finding(
+                kind,
+                component,
+                text,
+                start,
+                None,
+                State.DEGRADED,
+                (check.proof,),
+                fault,
+                details={**identify(component, evidence), **details},
+            )

@@ -60,8 +60,10 @@ class Episode:
 
 def _weight(signal: Signal) -> float:
     if signal.fault:
+        # Faults that are routine during a boot also come and go later, as when a switch restarts.
+        blip = signal.resolved and signal.fault.during_boot and signal.last - signal.start < GAP_S / 2
         isolated = signal.count == 1 and signal.resolved and signal.role != "cause"
-        return _SEVERITY[signal.fault.severity] * _ROLE[signal.fault.role] * (0.6 if isolated else 1)
+        return _SEVERITY[signal.fault.severity] * _ROLE[signal.fault.role] * (0.6 if isolated or blip else 1)
     return max(signal.burst.score, 0.0) * (0.6 if signal.serious else 0.4) if signal.burst else 1.0
 
 
@@ -107,17 +109,17 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
     effects = direct_effects([causal_view(one) for one in known], evidence)
     links = [(known[cause], known[effect]) for cause in effects for effect in sorted(effects[cause])]
     foreground = [one for one in known if not one.background]
+    links = [link for link in links if _concurrent(*link)]
+    current = _current(foreground, links)
     sets = UnionFind(foreground)
-    for pair in _neighbours(foreground, boots):
+    for pair in _neighbours([one for one in foreground if not (one.resolved and one in current)], boots):
         sets.union(*pair)
     related: dict[Signal, list[Signal]] = defaultdict(list)
     for cause, effect in links:
-        if not _concurrent(cause, effect):
-            continue
         if cause.background or effect.background:
             related[cause].append(effect)
             related[effect].append(cause)
-        elif bool(cause.resolved) == bool(effect.resolved) or cause.serious:
+        elif (cause in current) == (effect in current):
             sets.union(cause, effect)
     groups: dict[Signal, list[Signal]] = defaultdict(list)
     for one in foreground:
@@ -134,6 +136,18 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
         for group in groups.values()
     ]
     return sorted(found, key=lambda one: one.start if math.isfinite(one.start) else math.inf)
+
+
+def _current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]]) -> set[Signal]:
+    """Return the unresolved signals and their effects, plus their resolved causes unless a cause is still active."""
+    current = {one for one in foreground if not one.resolved}
+    explained = any(one.role == "cause" and one.serious for one in current)
+    for cause, effect in links:
+        if cause.serious and not cause.resolved:
+            current.add(effect)
+        elif cause.serious and not effect.resolved and not explained:
+            current.add(cause)
+    return current
 
 
 def _concurrent(cause: Signal, effect: Signal) -> bool:

@@ -99,7 +99,10 @@ def _headline(known: Document, episode: Document | None, captured: float) -> str
     label = {True: "Earlier", False: "Ongoing", None: "Possibly ongoing"}[episode["resolved"]]
     if episode["resolved"] and not episode["notable"]:
         label = "Earlier (minor)"
-    parts = [episode["title"]]
+    cause = episode["causes"][0] if episode["causes"] else {}
+    if cause.get("at") and not episode["truncated"]:
+        start = _seconds(cause["at"])
+    parts = [episode["title"] + (" (cause unknown)" if cause.get("role") == "symptom" else "")]
     if end - start >= 1:
         parts.append(f"for {'at least ' if episode['truncated'] else ''}{_roughly(end - start)}")
     if captured - end >= RETRY_S:

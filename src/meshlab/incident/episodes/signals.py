@@ -19,7 +19,7 @@ RETRY_S = 120.0
 SUSTAINED_LINES = 5
 """So many lines over half of `RETRY_S` are more than a transient error."""
 _CONTROL_PLANE = ("etcd", "kube-apiserver", "kubelet")
-_NODE_PROGRAMS = ("talos", "kernel", "kubelet", "containerd", "cri", "machined", "kubernetes")
+_NODE_PROGRAMS = ("talos", "kernel", "kubelet", "containerd", "cri", "machined", "kubernetes", "etcd")
 
 
 @dataclass(frozen=True, eq=False)
@@ -134,7 +134,7 @@ class _History:
 
     def __init__(self, evidence: Evidence, capture: Capture, baseline: Baseline) -> None:
         self._capture, self._baseline = capture, baseline
-        self._rows = {match.row.evidence: match.row for match in evidence.matches}
+        self._rows = {match.row.evidence: match.row for match in evidence.matched}
         self._rows |= {row.evidence: row for row in evidence.rows}
         self._failing = {check.proof: check for check in capture.failing}
         self._checks: dict[tuple[str, str], Check] = {}
@@ -153,6 +153,12 @@ class _History:
             (boot.component, boot.time, self._ready_after(boot.component, boot.time))
             for boot in evidence.of("booted")
             if boot.dated and not boot.keys.get("ready")
+        ]
+        # The kernel's first lines are often overwritten. A log that starts shortly before "ready" shows a boot too.
+        self._boots += [
+            (row.component, first, row.time)
+            for row in self._ready
+            if row.time - (first := baseline.span(row.source)[0]) < GAP_S
         ]
         self._starts = [row for row in evidence.of("started") if row.dated and row.actor in _CONTROL_PLANE]
 
@@ -221,7 +227,9 @@ class _History:
         if signal.finding and signal.finding.recovery:
             return False
         last = self._baseline.last_logged(signal.component, signal.service or signal.program)
-        if math.isinf(last):
+        if not (signal.component and signal.program):
+            last = self._baseline.span(signal.file)[1]
+        if not math.isfinite(last):
             return not self._capture.at - signal.last > GAP_S
         return not last - signal.last > RETRY_S / 2
 
@@ -268,9 +276,9 @@ class _History:
             if logged > timeout or (self._capture.checks and not signal.serious):
                 return True, quiet
             return None, "its log ends without showing a recovery"
+        if chronic and not persistent and (vouched or (self._capture.healthy and not signal.serious)):
+            return True, f"logged routinely, and {passing}"
         if vouched:
-            if chronic and not persistent:
-                return True, f"logged routinely, and {passing}"
             if self._during_startup(signal) or not (signal.serious or signal.sustained):
                 return True, f"transient, and {passing}"
             if signal.role != "cause" or not (persistent or signal.sustained):
