@@ -35,7 +35,7 @@ from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.reach.ways import Ways
 from meshlab.live.talos.talosconfig import Talosconfig
 from meshlab.live.target import NoTarget, Target
-from meshlab.model import InputError
+from meshlab.model import InputError, LiveError
 from meshlab.provision.cluster.bound import missing_clients, require_clients
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.maintenance.reboot import plan_reboot
@@ -387,3 +387,33 @@ def test_a_plan_creates_the_vpc_through_the_users_session(
     secret = lab.cloud.credentials.secret_key.reveal_bytes()
     assert not [path for path in state.rglob("*") if path.is_file() and secret in path.read_bytes()]
     assert dialled == []
+
+
+def test_a_bound_cluster_supplies_its_workloads_without_environment_values(server: Server) -> None:
+    container = {
+        "env": [{"name": "KEY", "value": TOKEN}],
+        "args": [TOKEN],
+        "resources": {"requests": {"memory": "3Gi"}},
+    }
+    spec = {"nodeName": server.nodes[-1]["metadata"]["name"], "containers": [container]}
+    server.pods[:] = [{"metadata": {"name": "web", "namespace": "shop"}, "spec": spec}]
+    live = CLUSTER.bind(kubernetes=server.clients["kubernetes"])
+    found = live.import_workloads()
+
+    assert (found["web"].machines, found["web"].memory) == (("worker-3",), 3 * 2**30)
+    assert found.workloads == CLUSTER.workloads
+    assert TOKEN not in str(found.to_dict())
+    assert any("PodDisruptionBudget" in note for note in found.left_out)
+    assert not any("secrets" in path or "configmaps" in path for path, _ in server.requests)
+    assert "web" in live.availability().to_frame().index
+
+
+def test_pods_that_cannot_be_listed_are_an_error_or_a_gap(server: Server) -> None:
+    del server.replies["/api/v1/pods"]
+    live = CLUSTER.bind(kubernetes=server.clients["kubernetes"])
+
+    with pytest.raises(LiveError, match="pods"):
+        live.import_workloads()
+    assert "workloads" in {
+        gap.field for gap in meshlab.load(live.binding.for_analysis(CLUSTER.topology)).gaps
+    }

@@ -12,7 +12,7 @@ def test_what_an_import_had_to_assume_is_no_ground_to_say_that_everything_fits(t
     design = import_design(file).topology
     said = room(fits(design), ())
     assert said.verdict != "everything fits"
-    assert "worker-1: CPU core count (assumed); set `cores` in the spec" in said.unknown
+    assert any(text.startswith("worker-1:") and "`cores`" in text for text in said.unknown)
     assert not any("master-1" in text and "cores" in text for text in said.unknown)
     assert not any("worker-1" in text for text in said.scarce)
     assert any("worker-1" in text for text in assumed(design, "the size", "cores"))

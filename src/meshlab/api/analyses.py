@@ -30,6 +30,10 @@ if TYPE_CHECKING:
 class Analyses(Design):
     """A design that can be simulated and evaluated; see `Cluster`."""
 
+    def _analysed(self) -> Topology:
+        """Return the design to analyse. A bound cluster adds its running workloads."""
+        return self._valid
+
     def _observed(self) -> Observed | None:
         """The live state to start from, if there is one."""
         return None
@@ -59,7 +63,8 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.failures import SteadyState, failable
 
-        return SteadyState(self._valid, failable(self, *components), self._observed())
+        design = self._analysed()
+        return SteadyState(design, failable(self._with(design), *components), self._observed())
 
     def scenarios(self) -> dict[str, Scenario]:
         """Return the bundled scenarios that apply to this cluster, with their targets chosen by role.
@@ -126,8 +131,9 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.failures import Simulation, scenario_of
 
-        chosen = scenario_of(self._valid, scenario, fail, duration, at, horizon, leaders)
-        return Simulation(self._valid, chosen, self._observed(), replicates, seed, parameters, workers)
+        design = self._analysed()
+        chosen = scenario_of(design, scenario, fail, duration, at, horizon, leaders)
+        return Simulation(design, chosen, self._observed(), replicates, seed, parameters, workers)
 
     def availability(self, service: str | None = None, *, seed: int = 0) -> Availability:
         """Compute the exact long-run availability of each service from the failure and repair rates.
@@ -153,7 +159,7 @@ class Analyses(Design):
         from meshlab.api.analysis.availability import Availability
 
         return Availability(
-            self._valid, service and arguments.name(service), arguments.integer("seed", seed, 0)
+            self._analysed(), service and arguments.name(service), arguments.integer("seed", seed, 0)
         )
 
     def latency(
@@ -221,7 +227,7 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.review import Review
 
-        return Review(self._valid, upgrade)
+        return Review(self._analysed(), upgrade)
 
     def advise(self, *down: Names) -> Table:
         """List the recovery options of each Raft group, safest first, and what not to do.
@@ -338,7 +344,7 @@ class Analyses(Design):
         ahead, day = arguments.seconds("horizon", horizon), arguments.day(on)
         table: Any = None if isinstance(growth, Real) else growth
         factor = arguments.number("growth", growth) if table is None else 1.0
-        design = with_inputs(self._valid, growth=table, requirements=requirements)
+        design = with_inputs(self._analysed(), growth=table, requirements=requirements)
         design = with_inputs(design, usage=usage, prometheus=prometheus, day=day if on else None)
         return Capacity(design, ahead, factor, day, **arguments.sampling(samples, seed))
 
@@ -408,7 +414,9 @@ class Analyses(Design):
         """
         from meshlab.api.analysis.designs import WorkerSizing
 
-        return WorkerSizing(self._with(self._valid), arguments.seconds("horizon", horizon), arguments.day(on))
+        return WorkerSizing(
+            self._with(self._analysed()), arguments.seconds("horizon", horizon), arguments.day(on)
+        )
 
     def explore(
         self,
@@ -456,7 +464,7 @@ class Analyses(Design):
         )
         min_availability = arguments.mapping("min_availability", min_availability, "{'etcd': 0.9999}")
         max_latency = arguments.mapping("max_latency", max_latency, "{'api-write': '50ms'}")
-        return compare(self._valid, dimensions, horizon, budget, min_availability, max_latency, options)
+        return compare(self._analysed(), dimensions, horizon, budget, min_availability, max_latency, options)
 
     def dimensions(self) -> dict[str, tuple[str, ...]]:
         """Return what `explore` can vary in this cluster, with the possible values.
@@ -542,4 +550,6 @@ class Analyses(Design):
 
         ahead, found = arguments.seconds("horizon", horizon), comparison.exploration if comparison else None
         against = arguments.mapping("against", against, "{'bigger': other_cluster}")
-        return CapacityReport(self._valid, files, ahead, against, found, **arguments.sampling(samples, seed))
+        return CapacityReport(
+            self._analysed(), files, ahead, against, found, **arguments.sampling(samples, seed)
+        )

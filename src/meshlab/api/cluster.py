@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Self
 from meshlab.api import arguments
 from meshlab.api.analyses import Analyses
 from meshlab.api.arguments import extras_named
-from meshlab.model import Machine, MeshlabError
+from meshlab.model import Machine, MeshlabError, Topology
 from meshlab.views.bar import Bar
 
 if TYPE_CHECKING:
@@ -191,6 +191,43 @@ class Cluster(Analyses):
         with extras_named():
             return self._bound("drift").drift(self._valid, timeout=timeout)
 
+    def import_workloads(self, *files: str | Path, timeout: float = 60.0) -> Self:
+        """Return the cluster with workloads from files or, without files, from the bound Kubernetes API.
+
+        An application of the same name and namespace is replaced; nothing is removed. Machines gain their labels,
+        taints and allocatable resources. The live cluster is only read, and no environment value is copied.
+
+        Parameters
+        ----------
+        *files
+            Manifests, rendered Helm or Kustomize output, kubectl output, or folders of them.
+        timeout
+            Seconds to wait for the Kubernetes API.
+
+        Raises
+        ------
+        InputError
+            A file is invalid or has to be rendered first.
+        NotBound, LiveError
+            No file was given, and the pods cannot be listed.
+
+        Examples
+        --------
+        >>> import meshlab, pathlib, tempfile
+        >>> with tempfile.TemporaryDirectory() as folder:
+        ...     file = pathlib.Path(folder, "web.yaml")
+        ...     _ = file.write_text("apiVersion: v1\\nkind: Pod\\nmetadata: {name: web, namespace: shop}")
+        ...     meshlab.reference().import_workloads(file)["web"].namespace
+        'shop'
+        """
+        if files:
+            from meshlab.model.exchange import import_design
+
+            paths = (arguments.path("file", file) for file in files)
+            return self._with(import_design(*paths, base=self._valid).topology)
+        with extras_named():
+            return self._with(self._bound("import_workloads").workloads(self._valid, timeout=timeout))
+
     def machine(self, name: str) -> Machine:
         """Return a machine. On a bound cluster it has ``status()``: EC2 state, Talos stage and Node condition.
 
@@ -271,6 +308,10 @@ class Cluster(Analyses):
                 f"{method}() needs live systems: call it on cluster.bind(...) or cluster.emulate()"
             )
         return self.binding
+
+    def _analysed(self) -> Topology:
+        with extras_named():
+            return self.binding.for_analysis(self._valid) if self.binding else self._valid
 
     def _observed(self) -> Observed | None:
         with extras_named():

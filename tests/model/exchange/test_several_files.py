@@ -121,12 +121,13 @@ def test_two_machines_of_one_file_stay_two_whatever_they_share() -> None:
     ] == ["a", "b"]
 
 
-def test_pods_on_a_machine_that_no_file_has_are_left_out(tmp_path: Path) -> None:
+def test_pods_on_a_machine_that_no_file_has_are_left_to_the_scheduler(tmp_path: Path) -> None:
     items = amber.node("a", "10.0.0.1", {}), amber.pod("shop-0", "StatefulSet/shop", "gone", "shop:1")
     (tmp_path / "k.json").write_text(amber.listed(*items))
     found = import_design(tmp_path / "k.json").topology
 
     assert found.left_out == ("k.json: Pod shop-0: shop on gone: no imported file defines these machines",)
+    assert found["shop"].bound == ("",)
 
 
 def test_files_without_a_machine_say_what_is_missing(tmp_path: Path) -> None:

@@ -99,12 +99,14 @@ def test_talhelpers_nodes_have_names_addresses_and_places(tmp_path: Path) -> Non
     )
     found = talhelper(tmp_path)
 
+    labels = (("topology.kubernetes.io/region", "hall"),)
     assert {m.name: m.said for m in found.of(c.Machine)} == {
-        "hall-1": {"role": "worker", "address": "10.50.0.11", "site": "hall"},
+        "hall-1": {"labels": labels, "role": "worker", "address": "10.50.0.11", "site": "hall"},
         "hall-2": {
             "role": "worker",
             "address": "10.50.0.12",
             "other_addresses": ("10.51.0.12",),
+            "labels": labels,
             "site": "hall",
         },
     }

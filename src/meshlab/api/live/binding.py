@@ -15,11 +15,13 @@ from meshlab.api.live.survey import TIMEOUT_S, survey
 from meshlab.live.clients import SYSTEMS, Clients
 from meshlab.live.target import NoTarget, Target, state_root
 from meshlab.live.target_lookup import target_for
-from meshlab.model import Topology, extras
+from meshlab.model import MeshlabError, Topology, extras
 from meshlab.model.near import near_names
 from meshlab.model.review.interface import stated
 
 __all__ = ["Binding", "Observed", "bind"]
+
+WORKLOADS_TIMEOUT_S = 60.0
 
 
 @dataclass(frozen=True, repr=False, eq=False)
@@ -50,6 +52,26 @@ class Binding:
     def drift(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> DriftReport:
         """Compare the spec with the live systems."""
         return drift(survey(topology, self.target, timeout), self.target, timeout)
+
+    def workloads(self, topology: Topology, *, timeout: float = WORKLOADS_TIMEOUT_S) -> Topology:
+        """Return the topology with the workloads that run in the cluster."""
+        from meshlab.api.live.workloads import with_live_workloads
+
+        return with_live_workloads(topology, self.target, timeout)
+
+    def for_analysis(self, topology: Topology) -> Topology:
+        """Add the running workloads if a Kubernetes client is bound and the spec lists no applications.
+
+        If they cannot be read, the result has a ``workloads`` gap instead.
+        """
+        if topology.applications or self.target.clients is None or self.target.clients.kubernetes is None:
+            return topology
+        try:
+            return self.workloads(topology)
+        except MeshlabError as error:
+            from meshlab.model.exchange.extend import with_workload_gaps
+
+            return with_workload_gaps(topology, [f"workloads: not read from the bound cluster: {error}"])
 
     def observe(self, topology: Topology, *, timeout: float = TIMEOUT_S) -> Observed:
         """Read the state that a simulation starts from: leaders, and what is already down."""

@@ -142,11 +142,16 @@ def aws_regions(topology: Topology) -> dict[str, str]:
     return {machine.name: sites[machine.site] for machine in topology.machines if machine.site in sites}
 
 
-def survey(topology: Topology, target: Target, timeout_s: float = TIMEOUT_S) -> Survey:
-    """Read every system that there are credentials for. A failed read is recorded, not raised."""
+def with_timeout(target: Target, timeout_s: float) -> Target:
+    """Validate a timeout, and return the target with call deadlines that fit within it."""
     if isinstance(timeout_s, bool) or not isinstance(timeout_s, (int, float)) or not 0 < timeout_s <= 3600:
         raise MeshlabError(f"timeout must be a number of seconds between 0 and 3600, got {timeout_s!r}")
-    target = replace(target, patience=replace(target.patience, call=timeout_s / 3, read_lag=0.0, retries=1.0))
+    return replace(target, patience=replace(target.patience, call=timeout_s / 3, read_lag=0.0, retries=1.0))
+
+
+def survey(topology: Topology, target: Target, timeout_s: float = TIMEOUT_S) -> Survey:
+    """Read every system that there are credentials for. A failed read is recorded, not raised."""
+    target = with_timeout(target, timeout_s)
     used = {
         "aws": bool(aws_regions(topology)),
         "vault": any(group.engine != "etcd" for group in topology.raft_groups),

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from itertools import chain, count
 from typing import Any
 
 from meshlab.model.components import Application, Component, Machine, Workload
+from meshlab.model.components import stated as is_stated
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.complete.machines import explicit_labels
 from meshlab.model.exchange.complete.services import on_known_machines
@@ -37,7 +38,7 @@ def extended(base: Topology, stated: Stated) -> Topology:
         Part(
             Machine,
             m.name,
-            {"address": "" if _assumed(m, "address") else m.address, "other_addresses": m.other_addresses},
+            {"address": m.address if is_stated(m, "address") else "", "other_addresses": m.other_addresses},
         )
         for m in base.machines
     )
@@ -65,7 +66,14 @@ def extended(base: Topology, stated: Stated) -> Topology:
     if found := objections(topology):
         message = f"the imported workloads are inconsistent with the spec: {found[0].message}"
         raise InputError.single(base.origin or base.name, message, "correct the source file")
-    return topology
+    return with_workload_gaps(topology, stated.doubts)
+
+
+def with_workload_gaps(topology: Topology, gaps: Iterable[str]) -> Topology:
+    """Record on the API service that workloads may be missing. Other gaps are ignored."""
+    holder = next((one for one in topology.services if one.role == "api"), topology.components[0])
+    own = (*holder.gaps, *(gap for gap in gaps if gap.startswith("workloads:")))
+    return topology.with_component(replace(holder, gaps=tuple(dict.fromkeys(own))))
 
 
 def _designed(base: Topology, part: Part) -> Iterator[Workload]:
@@ -105,7 +113,7 @@ def _machine(machine: Machine, node: Part) -> Machine:
     unknown = [
         key
         for key in _HARDWARE
-        if key in node.said and (not getattr(machine, key) or _assumed(machine, key.replace("_", "-")))
+        if key in node.said and (not getattr(machine, key) or not is_stated(machine, key.replace("_", "-")))
     ]
     fields |= {key: node.get(key) for key in unknown}
     fields["labels"] = tuple(sorted(dict((*machine.labels, *node.get("labels", ()))).items()))
@@ -117,7 +125,3 @@ def _machine(machine: Machine, node: Part) -> Machine:
     gaps = [gap for gap in machine.gaps if gap.partition(":")[0].replace("-", "_") not in unknown]
     gaps += [gap for gap in node.doubts if gap.partition(":")[0] in unknown]
     return explicit_labels(replace(machine, **fields, gaps=tuple(gaps)))
-
-
-def _assumed(machine: Machine, key: str) -> bool:
-    return any(gap.partition(":")[0] == key for gap in machine.gaps)

@@ -9,7 +9,7 @@ from meshlab.model import components as c
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.complete.cluster import networks, unsaid
 from meshlab.model.exchange.complete.links import links
-from meshlab.model.exchange.complete.machines import hosts, machines, with_classes
+from meshlab.model.exchange.complete.machines import hosts, machines, with_classes, without_host_zones
 from meshlab.model.exchange.complete.places import places
 from meshlab.model.exchange.complete.services import (
     groups_of_voters,
@@ -37,7 +37,7 @@ def complete(stated: Stated, name: str, origin: str) -> Topology:
     from meshlab.model.spec import reference
 
     like = reference()
-    stated = _without_strangers(with_classes(stated))
+    stated = _without_strangers(without_host_zones(with_classes(stated)))
     ranges = networks(stated)
     where = places(stated, ranges, like)
     stated = _without_needless_mesh(stated, len(where.sites))

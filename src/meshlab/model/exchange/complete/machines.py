@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.components import Disk, Host, Machine, MachineGroup
+from meshlab.model.components import Disk, Host, Machine, MachineGroup, Zone
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.exchange.complete.filling import AS_THERE, NO_RATES, Missing, filled
 from meshlab.model.exchange.complete.places import Places, Standing
@@ -32,6 +32,17 @@ def with_classes(stated: Stated) -> Stated:
         if one.name not in members and one.said
     )
     return replace(stated, parts=united((*stated.parts, *sized)), left_out=(*stated.left_out, *unused))
+
+
+def without_host_zones(stated: Stated) -> Stated:
+    """Drop zones that only repeat a hypervisor's name, so that one failure domain is not counted twice."""
+    zoned = [part for part in stated.of(Machine) if part.get("zone")]
+    if not zoned or any(part.get("zone") != f"{part.get('site')}-{part.get('host')}" for part in zoned):
+        return stated
+    kept = (part for part in stated.parts if part.kind is not Zone)
+    return replace(
+        stated, parts=tuple(replace(p, said={k: v for k, v in p.said.items() if k != "zone"}) for p in kept)
+    )
 
 
 def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:

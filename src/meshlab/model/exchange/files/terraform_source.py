@@ -113,6 +113,11 @@ class TerraformSource:
                 file, f"the configuration creates no supported machines{f' ({passed})' * bool(passed)}", _HINT
             )
         doubts = (*found.doubts, *_zones(worked))
+        doubts += tuple(
+            f"{key}: {version} is the value of a Terraform variable; check that the nodes run it"
+            for key, version in worked.versions.items()
+            if key not in found.versions
+        )
         parts = tuple(_counted(part, worked) for part in found.parts)
         return replace(
             found,

@@ -52,6 +52,8 @@ _TALOS_DATA = (
     "talos_image_factory_extensions_versions",
 )
 """Data sources whose arguments describe the cluster. They are evaluated like resources."""
+_NAMED_DATA = ("hcloud_location", "hcloud_datacenter", "hcloud_server_type", "vsphere_host")
+"""Data sources that look something up by name; the name stands in for the ID."""
 _VERSIONS = {"talos_version": "talos", "kubernetes_version": "kubernetes", "k8s_version": "kubernetes"}
 _LETTERS = "abcdef"
 _CALL = re.compile(r"module\.([\w-]+)")
@@ -208,6 +210,9 @@ class _Module:
         region = self._region(block) if block else ""
         if kind == "aws_region" and region and block and not {"name", "region"} & {*block.body.attributes}:
             return _partly(f"data.{kind}.{name}", name=region, id=region, region=region)
+        if kind in _NAMED_DATA and block and "name" in block.body.attributes:
+            given = block.body.attributes["name"].value(self.scope)
+            return _partly(f"data.{kind}.{name}", name=given, id=given, location={"name": given})
         if kind == "aws_availability_zones":
             self.worked.zones = region or "zone-"
             return _partly(f"data.{kind}.{name}", names=[self.worked.zones + letter for letter in _LETTERS])

@@ -82,6 +82,7 @@ def _machine(node: KubeObject, implied_taints: set[str]) -> list[Part]:
     own = node_labels(node)
     labels = {new: own[old] for old, new in _OLD_LABELS.items() if old in own} | own
     provider, _, instance = text(node.get("spec", "providerID")).partition("://")
+    provider = "oci" if provider.startswith("ocid1.") else provider
     location, places = place_by_labels(labels, node.where, provider)
     addresses: dict[str, list[str]] = {}
     for one in mappings(node.get("status", "addresses")):
@@ -95,7 +96,7 @@ def _machine(node: KubeObject, implied_taints: set[str]) -> list[Part]:
         "address": next(iter(internal), ""),
         "other_addresses": tuple(internal[1:]),
         "public_address": bool(external),
-        "instance_type": labels.get(_INSTANCE_TYPE),
+        "instance_type": "" if provider in ("k3s", "rke2", "proxmox") else labels.get(_INSTANCE_TYPE),
         # The Proxmox cloud controller manager reports the hypervisor as the zone.
         "host": labels.get(ZONE)
         if provider == "proxmox"
