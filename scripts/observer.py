@@ -23,7 +23,7 @@ from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.rank.simulation.candidates import Candidate, candidates
 from meshlab.incident.rank.simulation.explain import staged
 from meshlab.incident.rank.simulation.likelihood import Seen, seen
-from meshlab.incident.rank.simulation.looks import ANSWERED, SIGNS, Looks, sorts_of
+from meshlab.incident.rank.simulation.observation_model import ANSWERED, SIGNS, ObservationModel, sorts_of
 from meshlab.incident.rank.simulation.scores import Scales, Score
 from meshlab.incident.rank.simulation.search import Search
 from meshlab.incident.rank.simulation.window import Window, with_parts, without_stalls
@@ -61,7 +61,7 @@ class Counts:
             self.calm[sort] += sum(min(one.end, until) - one.start for one in own if one.start < until)
             self.strays[sort] += sum(one.sign > 0 and one.start < until for one in own[1:])
 
-    def add(self, what: Seen, score: Score, looks: Looks) -> None:
+    def add(self, what: Seen, score: Score, looks: ObservationModel) -> None:
         self.quiet(what, score.time - 2.0)
         foretold = score.foretold
         for row, (sort, own) in enumerate(zip(what.sorts, what.stretches, strict=True)):
@@ -98,8 +98,8 @@ class Counts:
                 for sign, count in zip(signs, shares, strict=True):
                     yield f"{sort}.{name}.{sign}", count / sum(shares), _source(sum(counted), "lanes")
 
-    def looks(self) -> Looks:
-        return Looks({name: value for name, value, _ in self.rows()})
+    def looks(self) -> ObservationModel:
+        return ObservationModel({name: value for name, value, _ in self.rows()})
 
 
 def assumed(sort: str, expected: int, sign: int) -> float:
@@ -135,7 +135,7 @@ def played(truth: Truth, topology: Topology) -> list[Candidate]:
     ]
 
 
-def counted(cases: Sequence[Path], looks: Looks) -> Counts:
+def counted(cases: Sequence[Path], looks: ObservationModel) -> Counts:
     counts = Counts()
     for case in cases:
         incident, truths = Incident.load(case), noted(case)[0]

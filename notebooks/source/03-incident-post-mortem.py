@@ -68,7 +68,7 @@ table(incident.files().nlargest(8, "unparsed_lines"))
 # `incident.state()` return the episodes and the state at capture as DataFrames.
 
 # %% tags=["varies"]
-incident.widget("episodes")
+incident if incident.recorded else incident.widget("episodes")
 
 # %% [markdown]
 # ## What happened?
@@ -91,7 +91,7 @@ table(findings.loc[selected, ["start", "duration_s", "component", "description"]
 # ranks first, no rule knows the cause: look for it in `incident.anomalies()` and `incident.changes()`.
 
 # %%
-table(incident.causes()[["cause", "role", "confidence", "confidence_evidence"]].dropna().head())
+table(incident.causes()[["cause", "role", "confidence", "confidence_evidence"]].head(3).fillna(""))
 
 # %% [markdown]
 # Check the first cause against the log records that it cites. The `text` column has each record as it was written.
@@ -118,6 +118,12 @@ incident.widget("logs")
 
 # %% [markdown]
 # ## Impact and next steps
+#
+# The leading cause is simulated on this cluster. Without `SPEC`, whatever the logs do not state is assumed; the report
+# lists those assumptions.
+
+# %%
+meshlab.load(incident.topology) if incident.topology else "The logs do not list the nodes; set SPEC."
 
 # %%
 incident.outages()

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from command_line import Done
 
-from meshlab.commands.incidents.told import Counting, Watching
+from meshlab.commands.incidents.recording import Counting, Watching
 from meshlab.commands.output import working
 from meshlab.incident.record import SAMPLES
 from meshlab.model.spec import reference
@@ -224,16 +224,14 @@ def test_an_incident_is_answered_in_its_first_lines(
 ) -> None:
     """It was 187 lines of progress and a table of 35 causes, 34 of them 0.0%."""
     monkeypatch.setenv("COLUMNS", "100")
-    monkeypatch.setattr("meshlab.commands.incidents.told.SAY_EVERY_S", float("inf"))
+    monkeypatch.setattr("meshlab.commands.incidents.recording.SAY_EVERY_S", float("inf"))
     refused = meshlab("incident", str(night))
     assert refused.returncode == 2 and "--spec SPEC" in refused.stderr
     done = meshlab("incident", str(night), "--spec", REFERENCE)
     assert done.returncode == 0, done.stderr
     assert done.stderr == ""
     first, *rest = done.stdout.splitlines()
-    assert re.match(
-        r"most likely cause: master-1 lost \((more than )?9\d %; indistinguishable from: ", first
-    )
+    assert re.match(r"most likely cause: master-1 lost \((more than )?9\d %; indistinguishable from: ", first)
     text = "\n".join(rest)
     assert "vault: away 8 s" in text and "; expected " in text
     assert "now: bring back or replace master-1" in text

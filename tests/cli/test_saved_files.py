@@ -44,8 +44,9 @@ def test_what_is_read_is_counted_line_by_line(
 
 def test_events_are_one_object_a_line(meshlab: Callable[..., Done], saved: str, tmp_path: Path) -> None:
     meshlab("incident", "ingest", saved, "-o", str(tmp_path / "out"))
-    (line,) = meshlab("incident", "events", str(tmp_path / "out"), "--json").stdout.splitlines()
+    line, unparsed = meshlab("incident", "events", str(tmp_path / "out"), "--json").stdout.splitlines()
     event = json.loads(line)
+    assert json.loads(unparsed)["raw"] == "nobody knows this"
     assert set(event) == {"from", "to", "component", "kind", "text", "file", "line", "raw"}
     assert (event["raw"], event["component"]) == (LINE, "cp-2")
 

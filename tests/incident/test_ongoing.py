@@ -9,7 +9,7 @@ import pytest
 
 from meshlab.commands.incidents.ongoing import cause, changes, screen
 from meshlab.incident.collect.observe.samples import Sample, Samples
-from meshlab.incident.ongoing.judge import Judge
+from meshlab.incident.ongoing.analysis import LiveAnalysis
 from meshlab.incident.ongoing.outlook import SETTLED_S, Course, joined, state
 from meshlab.incident.ongoing.silence import heard, silences
 from meshlab.incident.rank.simulation.explain import Explanation, explain
@@ -136,7 +136,7 @@ def test_a_screen_says_how_old_it_is_and_who_is_silent_now(cluster: Topology) ->
 def test_an_incident_is_judged_beside_its_watch_by_the_files_alone(cluster: Topology, tmp_path: Path) -> None:
     folder = raw_folder(tmp_path / "now")
     begin(folder, cluster, "now", {"profile": "embedded"})
-    with Judge(folder) as judge:
+    with LiveAnalysis(folder) as judge:
         until(lambda: judge.latest is not None, "the judge has said how it stands")
         assert judge.gone == ()
     assert judge.gone == ("state", "causes") and judge.latest is not None

@@ -9,7 +9,7 @@ import numpy as np
 import pytest
 
 from meshlab.incident.rank.simulation.likelihood import Points, Stretch, log_likelihoods, points_of, stretches
-from meshlab.incident.rank.simulation.looks import SIGNS, fitted, sign
+from meshlab.incident.rank.simulation.observation_model import SIGNS, fitted, sign
 from meshlab.incident.rank.simulation.window import Window
 from meshlab.model import Interval, State
 

@@ -17,7 +17,7 @@ from meshlab.incident.pipeline import Gathered, gather
 from meshlab.incident.rank.scenario import NotPlayedError, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
-from meshlab.incident.report.files.costs import shorter
+from meshlab.incident.report.files.downtime import shorter
 from meshlab.incident.report.files.impact import Impact, impacts
 from meshlab.incident.report.files.page import log_report
 from meshlab.incident.report.files.simulated import simulated

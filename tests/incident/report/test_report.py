@@ -21,9 +21,9 @@ from meshlab.incident.record import from_samples
 from meshlab.incident.report import sections
 from meshlab.incident.report.actions import actions
 from meshlab.incident.report.blocks import REPLAY, Page
+from meshlab.incident.report.counterfactuals import CHANGES, IN_THE_SPEC, Counterfactual
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.markdown import markdown
-from meshlab.incident.report.otherwise import CHANGES, IN_THE_SPEC, Otherwise
 from meshlab.incident.report.sections import _at_the_end
 from meshlab.incident.report.words import blur, outage_lines, percent, through_the_cluster
 from meshlab.incident.store.rows import Row
@@ -354,8 +354,8 @@ def test_numbers_and_proposals_cite_a_line_or_a_simulation_that_is_described(jud
 
 def test_a_change_is_proposed_by_its_place_in_the_spec_where_it_saves_more_than_by_chance(judged):
     tried = (
-        Otherwise(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
-        Otherwise(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
+        Counterfactual(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
+        Counterfactual(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
     found = actions(judged.incident, judged.explanation, (), Parameters.embedded(), tried)
     (one,) = [action for action in found if action.why.startswith("in this incident")]

@@ -13,8 +13,8 @@ from meshlab.incident.report.files.summary import numbers, seconds, selected
 
 if TYPE_CHECKING:
     from meshlab.incident.rank.simulation.replay import Outage
+    from meshlab.incident.report.counterfactuals import Counterfactual
     from meshlab.incident.report.files.impact import Impact
-    from meshlab.incident.report.otherwise import Otherwise
 
 TIME, TEXT, NUMBER = "datetime64[us, UTC]", "string", "float64"
 UNKNOWN, NO_FAULT = "unknown", "no-fault"
@@ -171,7 +171,7 @@ def logged_outages(impacts: Iterable[Impact], simulation: Mapping[str, Any], res
     return frame.set_index("service")
 
 
-def counterfactuals(tried: Iterable[Otherwise]) -> pd.DataFrame:
+def counterfactuals(tried: Iterable[Counterfactual]) -> pd.DataFrame:
     """Return the downtime that each change would have saved, the largest saving first."""
     ordered = sorted(tried, key=lambda one: -one.saved[1])
     rows = [(one.change, one.service, one.was, one.would, *one.saved) for one in ordered]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.incidents.evidence import At, Episode, episode_at, selection_time
-from meshlab.commands.incidents.told import Counting, found
+from meshlab.commands.incidents.recording import Counting, found
 from meshlab.commands.output import Json, Seed, answer, ready, say, topology_of, working, write
 from meshlab.model import InputError
 

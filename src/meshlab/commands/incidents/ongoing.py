@@ -15,7 +15,7 @@ from meshlab.model.units import duration
 from meshlab.views.terminal import told
 
 if TYPE_CHECKING:
-    from meshlab.incident.ongoing.judge import Judge
+    from meshlab.incident.ongoing.analysis import LiveAnalysis
 
 Known = Mapping[str, Any]
 
@@ -31,18 +31,18 @@ class Ongoing:
     def __init__(self, folder: Path, *, as_json: bool) -> None:
         self._folder, self._as_json = folder, as_json
         self._opened = ExitStack()
-        self._judge: Judge | None = None
+        self._judge: LiveAnalysis | None = None
         self._last: Known | None = None
         self._due = 0.0
 
     def __call__(self, now: float, end: float, silent: str) -> None:
-        from meshlab.incident.ongoing.judge import Judge
+        from meshlab.incident.ongoing.analysis import LiveAnalysis
 
         if now < self._due:
             return
         self._due = now + EVERY_S
         if self._judge is None:  # only now the folder holds this watch, and not the one before
-            self._judge = self._opened.enter_context(Judge(self._folder))
+            self._judge = self._opened.enter_context(LiveAnalysis(self._folder))
         latest = self._judge.latest
         if sys.stdout.isatty() and not self._as_json:
             lines = told(screen(latest, now, silent, self._judge.gone)).split("\n")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from meshlab.commands.incidents.ongoing import Ongoing, ended, kept
-from meshlab.commands.incidents.told import Watching
+from meshlab.commands.incidents.recording import Watching
 from meshlab.commands.output import Json, Spec, TargetName, answer, ready, say, span, target_of, topology_of
 from meshlab.model.units import duration
 from meshlab.views.text_table import text_table as table

@@ -17,7 +17,7 @@ from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
-from meshlab.incident.report.otherwise import BY_KMS, IN_THE_SPEC, Otherwise, worthwhile
+from meshlab.incident.report.counterfactuals import BY_KMS, IN_THE_SPEC, Counterfactual, worthwhile
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration
 
@@ -55,7 +55,7 @@ def actions(
     explanation: Explanation,
     table: Sequence[Outage],
     parameters: Parameters | None = None,
-    otherwise: Sequence[Otherwise] = (),
+    otherwise: Sequence[Counterfactual] = (),
 ) -> tuple[Action, ...]:
     """Gives the proposals, most urgent first; what several reasons ask for is one.
 
@@ -195,7 +195,7 @@ def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
     ]
 
 
-def changes(otherwise: Sequence[Otherwise]) -> list[Action]:
+def changes(otherwise: Sequence[Counterfactual]) -> list[Action]:
     """What to change in the spec or in conduct, each with what it saved in the simulation."""
     return [
         Action(

@@ -10,7 +10,7 @@ from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.rank.simulation.replay import Outage, Replay, outages
 from meshlab.incident.record import Incident
-from meshlab.incident.report import otherwise, sections
+from meshlab.incident.report import counterfactuals, sections
 from meshlab.incident.report.actions import Action, actions
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, blameless
 from meshlab.incident.report.quotes import quoted
@@ -33,7 +33,7 @@ class Report(Page):
     outages: tuple[Outage, ...]
     topology: Topology
     actions: tuple[Action, ...] = ()
-    tried: tuple[otherwise.Otherwise, ...] | None = None
+    tried: tuple[counterfactuals.Counterfactual, ...] | None = None
     """The counterfactuals; None if the cause is unknown."""
 
     def to_dict(self) -> dict[str, Any]:
@@ -85,7 +85,7 @@ def build_report(
     found = actions(incident, explanation, table, parameters, tried or ())
     later = [action for action in found if action not in urgent(found)]
     parts = {
-        "summary": sections.summary(incident, explanation, table, otherwise.worthwhile(tried or ())),
+        "summary": sections.summary(incident, explanation, table, counterfactuals.worthwhile(tried or ())),
         "actions": sections.to_do("Immediate actions", urgent(found), "Nothing is urgent."),
         "sequence": sections.course(incident, explanation),
         "impact": sections.impact(table, how),
@@ -96,7 +96,7 @@ def build_report(
         "automation": sections.automation(incident),
         "margin": sections.margin(incident),
         "follow-up": sections.to_do("Follow-up actions", later, "None."),
-        "counterfactuals": None if tried is None else otherwise.section(tried),
+        "counterfactuals": None if tried is None else counterfactuals.section(tried),
         "before": sections.before(incident),
         "events": sections.logs(incident),
         "explorer": sections.closer() if incident.folder and (incident.folder / FILE).exists() else None,
@@ -137,12 +137,14 @@ def _simulations(explanation: Explanation, how: str) -> dict[str, str]:
 
 def _otherwise(
     incident: Incident, explanation: Explanation, parameters: Parameters | None
-) -> tuple[otherwise.Otherwise, ...] | None:
+) -> tuple[counterfactuals.Counterfactual, ...] | None:
     """What another design would have saved; of a cause that is not known nothing can be said."""
     if not explanation.known or explanation.best.fault is None:
         return None
     responded = sections.responded(incident, explanation)
-    return otherwise.otherwise(incident.topology, explanation.best.scenario, parameters, responded=responded)
+    return counterfactuals.evaluate(
+        incident.topology, explanation.best.scenario, parameters, responded=responded
+    )
 
 
 def _title(incident: Incident, explanation: Explanation) -> str:

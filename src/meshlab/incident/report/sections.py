@@ -106,7 +106,7 @@ def _outages(incident: Incident, table: Sequence[Outage], *, foreseen: bool) -> 
 
 
 def helped_most(savings: Mapping[str, str]) -> list[Statement]:
-    """The first of what `otherwise.worthwhile` gives, where there is any."""
+    """The first of what `counterfactuals.worthwhile` gives, where there is any."""
     return [
         Statement(f"Most effective change: {change}, which {saves}.", (OTHERWISE,))
         for change, saves in list(savings.items())[:1]

@@ -12,7 +12,7 @@ from typing import Any
 from meshlab.incident.rank.simulation.candidates import NOTHING, Candidate, candidates
 from meshlab.incident.rank.simulation.hypotheses import Memory, Progress, Stage, scenario_of
 from meshlab.incident.rank.simulation.likelihood import Seen, seen
-from meshlab.incident.rank.simulation.looks import Looks, fitted, sorts_of
+from meshlab.incident.rank.simulation.observation_model import ObservationModel, fitted, sorts_of
 from meshlab.incident.rank.simulation.reasons import Reasons, reasons
 from meshlab.incident.rank.simulation.scores import ALIKE, Ranked, Scales
 from meshlab.incident.rank.simulation.search import SLOW_LAGS, Found, Search
@@ -205,7 +205,7 @@ def explain(
     favoured: Mapping[str, float] | None = None,
     progress: Progress | None = None,
     memory: Memory | None = None,
-    looks: Looks | None = None,
+    looks: ObservationModel | None = None,
 ) -> Explanation:
     """Gives the candidate faults ranked by how well their simulation tells what was observed.
 

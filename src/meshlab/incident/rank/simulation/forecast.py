@@ -7,9 +7,9 @@ from dataclasses import dataclass, field
 from functools import cache
 from typing import TYPE_CHECKING
 
-from meshlab.incident.rank.simulation.eyes import Lanes
 from meshlab.incident.rank.simulation.likelihood import Points, Seen
-from meshlab.incident.rank.simulation.looks import MOST_SIGNS, SIGNS, Looks, sign
+from meshlab.incident.rank.simulation.observation_model import MOST_SIGNS, SIGNS, ObservationModel, sign
+from meshlab.incident.rank.simulation.visibility import Lanes
 
 if TYPE_CHECKING:
     import numpy as np
@@ -53,7 +53,7 @@ class Forecast:
 
 
 def forecast(
-    replicates: Sequence[Lanes], edges: Sequence[float], horizon: float, what: Seen, looks: Looks
+    replicates: Sequence[Lanes], edges: Sequence[float], horizon: float, what: Seen, looks: ObservationModel
 ) -> Forecast:
     """Gives what replicates expect of the lanes that were seen.
 
@@ -113,7 +113,7 @@ def _instants(edges: tuple[float, ...], horizon: float) -> Floats:
 class Confusion:
     """From what is expected to how likely each sign is to be seen, for the lanes of one watch."""
 
-    def __init__(self, what: Seen, looks: Looks) -> None:
+    def __init__(self, what: Seen, looks: ObservationModel) -> None:
         import numpy
 
         tables = {sort: looks.confusion(sort) for sort in what.sorts}

@@ -6,8 +6,8 @@ from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from meshlab.incident.rank.simulation.candidates import Candidate
-from meshlab.incident.rank.simulation.eyes import VIEWS, Lanes, View, expected
 from meshlab.incident.rank.simulation.likelihood import Stretch
+from meshlab.incident.rank.simulation.visibility import VIEWS, Lanes, View, expected
 from meshlab.model import Topology
 from meshlab.parameters import Parameters
 from meshlab.simulate.run.run import histories

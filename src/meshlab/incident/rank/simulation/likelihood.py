@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from itertools import groupby
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.incident.rank.simulation.looks import ANSWERED, SIGNS, Looks, sign
+from meshlab.incident.rank.simulation.observation_model import ANSWERED, SIGNS, ObservationModel, sign
 from meshlab.incident.rank.simulation.window import BLIP_S, Window
 from meshlab.model import Interval, State, Timeline
 
@@ -120,7 +120,7 @@ def log_likelihoods(points: Points, shares: Floats, *, quiet: bool = False) -> F
     return numpy.add.reduceat(logs, numpy.flatnonzero(points.first), axis=1)
 
 
-def seen(observed: Timeline, sorts: Mapping[str, str], window: Window, looks: Looks) -> Seen:
+def seen(observed: Timeline, sorts: Mapping[str, str], window: Window, looks: ObservationModel) -> Seen:
     """Gives what a timeline has within a window, without the blips."""
     found = {name: stretches(observed.of(name), sorts[name], window) for name in observed.components}
     if any(sorts[name] == "tunnel" for name in found):

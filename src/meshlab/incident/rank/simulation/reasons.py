@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from meshlab.incident.rank.simulation.likelihood import Seen
-from meshlab.incident.rank.simulation.looks import SIGNS
+from meshlab.incident.rank.simulation.observation_model import SIGNS
 from meshlab.incident.rank.simulation.scores import Score
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.model import Interval

@@ -10,7 +10,7 @@ from typing import Any
 from meshlab.incident.collect.observe.observed import initial_leaders
 from meshlab.incident.rank.simulation.candidates import Candidate
 from meshlab.incident.rank.simulation.explain import Cause
-from meshlab.incident.rank.simulation.eyes import VIEWS, expected
+from meshlab.incident.rank.simulation.visibility import VIEWS, expected
 from meshlab.incident.rank.simulation.window import by_state
 from meshlab.model import Estimate, State, Timeline, Topology
 from meshlab.parameters import Parameters

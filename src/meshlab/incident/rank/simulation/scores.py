@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from meshlab.incident.rank.simulation.forecast import UNKNOWN, Confusion, Forecast, forecast
 from meshlab.incident.rank.simulation.hypotheses import Hypothesis, Part
 from meshlab.incident.rank.simulation.likelihood import Seen, log_likelihoods
-from meshlab.incident.rank.simulation.looks import Looks
+from meshlab.incident.rank.simulation.observation_model import ObservationModel
 
 if TYPE_CHECKING:
     import numpy as np
@@ -98,7 +98,7 @@ class Ranked:
 class Scales:
     """Weighs hypotheses against what was seen."""
 
-    def __init__(self, what: Seen, looks: Looks) -> None:
+    def __init__(self, what: Seen, looks: ObservationModel) -> None:
         self.what, self._looks, self._confusion = what, looks, Confusion(what, looks)
         self._troubled = [row for row, own in enumerate(what.stretches) if any(one.sign for one in own)]
         self._well: dict[tuple[float, ...], Floats] = {}

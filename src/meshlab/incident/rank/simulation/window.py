@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from meshlab.incident.collect.observe.observed import UNHEARD_S
-from meshlab.incident.rank.simulation.looks import SERVICES
+from meshlab.incident.rank.simulation.observation_model import SERVICES
 from meshlab.model import InputError, Interval, Machine, State, Timeline, Topology
 from meshlab.simulate.run.parts import Part, Sort
 

@@ -27,7 +27,7 @@ RELIEF = {"nospace": "alarm", "audit-blocked": "audit"}
 
 
 @dataclass(frozen=True)
-class Spell:
+class OutagePeriod:
     """One time in which a service was away, for `least` seconds or more.
 
     `last` is its end, or the last line that shows it where no line shows that it is `over`. Where it was away for its
@@ -47,7 +47,7 @@ class Impact:
     """What lines prove of one service. `troubles` are facts of it that prove no outage; `through` is what it needs."""
 
     service: str
-    spells: tuple[Spell, ...] = ()
+    spells: tuple[OutagePeriod, ...] = ()
     troubles: tuple[Finding, ...] = ()
     through: str = ""
 
@@ -118,7 +118,7 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
     topology, rows = incident.topology, {row.evidence: row for row in incident.rows if row.dated}
     called, found = services(topology), incident.findings
     known = topology.service_names if modelled(incident) else ()
-    spells: dict[str, list[Spell]] = {name: [] for name in known}
+    spells: dict[str, list[OutagePeriod]] = {name: [] for name in known}
     troubles: dict[str, list[Finding]] = {}
     several = {one.name for one in topology.workloads if one.replicas > 1 and one.role != "vault"}
     for one in found:
@@ -151,10 +151,10 @@ def impacts(incident: Incident, since: float = -math.inf, until: float = math.in
     return tuple(sorted(made.values(), key=lambda one: (not one.spells, -(one.least or 0), not one.troubles)))
 
 
-def _spell(one: Finding, rows: Mapping[str, Row]) -> Spell:
+def _spell(one: Finding, rows: Mapping[str, Row]) -> OutagePeriod:
     """Gives the spell of a fact. What one file says of both ends is exact, however far off its clock may be."""
     if one.start == UNKNOWN:
-        return Spell(UNKNOWN, UNKNOWN, 0.0, False, one.proof[:1])
+        return OutagePeriod(UNKNOWN, UNKNOWN, 0.0, False, one.proof[:1])
     own = [rows[line] for line in one.proof if line in rows]
     # Other lines of a fact may tell of what came of it, and not that it still held.
     first = _at(one.start, own)
@@ -173,14 +173,14 @@ def _spell(one: Finding, rows: Mapping[str, Row]) -> Spell:
     if one.end is None and least < BURST_S:
         least = 0.0
     proof = tuple(dict.fromkeys(row.evidence for row in (first, sure, last) if row)) or one.proof[:MOST_CITED]
-    return Spell(one.start, end, max(least, 0.0), one.end is not None, proof)
+    return OutagePeriod(one.start, end, max(least, 0.0), one.end is not None, proof)
 
 
 def _at(moment: Moment, rows: Iterable[Row]) -> Row | None:
     return next((row for row in rows if abs(row.time - sum(moment) / 2) < SAME_S), None)
 
 
-def _by_their_machines(found: Sequence[Finding], topology: Topology) -> Iterator[tuple[str, Spell]]:
+def _by_their_machines(found: Sequence[Finding], topology: Topology) -> Iterator[tuple[str, OutagePeriod]]:
     """Gives the times in which a design leaves a service too few machines that are on, or too few open servers."""
     off = [one for one in found if (one.kind, one.state) == ("instance", State.DOWN)]
     sealed = [one for one in found if (one.kind, one.state, one.fault) == ("sealed", State.SEALED, "")]
@@ -197,12 +197,12 @@ def _by_their_machines(found: Sequence[Finding], topology: Topology) -> Iterator
             end = (min(one[0] for one in ends), min(one[1] for one in ends)) if ends else start
             if len({one.component for one in some}) == len(some) and (not ends or end[0] > start[1]):
                 proof = tuple(line for one in some for line in one.proof[:1])
-                yield name, Spell(start, end, max(end[0] - start[1], 0.0), bool(ends), proof)
+                yield name, OutagePeriod(start, end, max(end[0] - start[1], 0.0), bool(ends), proof)
 
 
-def _overlapping(spells: Iterable[Spell]) -> list[list[Spell]]:
+def _overlapping(spells: Iterable[OutagePeriod]) -> list[list[OutagePeriod]]:
     """Gives spells in runs, of which no two can have been at one time; those without a time prove no length."""
-    runs: list[list[Spell]] = []
+    runs: list[list[OutagePeriod]] = []
     until = -math.inf
     for one in sorted((one for one in spells if one.start != UNKNOWN), key=lambda one: one.start):
         if one.start[0] > until:

@@ -11,11 +11,11 @@ from meshlab.incident.detect.words import counted, first, joined
 from meshlab.incident.rank.scenario import designed, modelled
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import Page, blameless
-from meshlab.incident.report.files import content, costs
+from meshlab.incident.report.files import content, downtime
 from meshlab.incident.report.files.content import Entry, limited
-from meshlab.incident.report.files.course import course
 from meshlab.incident.report.files.impact import impacts
 from meshlab.incident.report.files.lanes import Lane, lanes
+from meshlab.incident.report.files.sequence import course
 from meshlab.incident.report.files.simulated import NotSimulated, Simulated, episode_of, simulated
 from meshlab.incident.report.files.summary import (
     Summary,
@@ -82,14 +82,14 @@ def log_report(
             (
                 Sentence(summary["headline"], lead=True),
                 *_blocks(overview),
-                *costs.in_short(outages, simulation),
+                *downtime.in_short(outages, simulation),
             ),
         ),
         Section("Next steps", _blocks(content.actions(summary)) or (Statement("No action to recommend."),)),
         *(Section(title, _blocks(limited(entries, MAX_ENTRIES))) for title, entries in listed.items()),
         course(incident, summary, outages),
-        costs.impact(episode, outages, simulation),
-        *costs.shorter(simulation),
+        downtime.impact(episode, outages, simulation),
+        *downtime.shorter(simulation),
         Section("Timeline", (_TIMELINE,) * any(one.heard or one.marks for one in drawn) + (EVERY_LINE,)),
         Section("Findings", _facts(findings, times, changes=False)),
         Section(

@@ -19,7 +19,7 @@ from meshlab.incident.rank.scenario import (
     staged,
 )
 from meshlab.incident.record import Incident
-from meshlab.incident.report import otherwise
+from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.files.summary import Summary, in_scope, period, seconds, selected
 from meshlab.incident.store.topology import assumptions
@@ -41,7 +41,7 @@ class Simulated:
 
     staged: Staged
     prediction: Prediction
-    tried: tuple[otherwise.Otherwise, ...]
+    tried: tuple[counterfactuals.Counterfactual, ...]
     assumed: tuple[str, ...] = ()
     """The assumptions of a topology that was derived from the evidence."""
 
@@ -169,8 +169,8 @@ def simulated(incident: Incident, known: Summary, seed: int = 0) -> Simulated | 
     topology, scenario = incident.topology, made.scenario
     parameters = Parameters.embedded() if incident.about.get("profile") == "embedded" else None
     prediction = simulate(
-        topology, scenario, replicates=otherwise.REPLICATES, seed=seed, parameters=parameters
+        topology, scenario, replicates=counterfactuals.REPLICATES, seed=seed, parameters=parameters
     )
     responded = next((sum(one.start) / 2 - made.zero for one in changed_since(incident, made.finding)), None)
-    tried = otherwise.otherwise(topology, scenario, parameters, seed=seed, responded=responded)
+    tried = counterfactuals.evaluate(topology, scenario, parameters, seed=seed, responded=responded)
     return Simulated(made, prediction, tried, () if designed(incident) else tuple(assumptions(topology)))

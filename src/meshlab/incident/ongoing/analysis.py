@@ -37,7 +37,7 @@ KINDNESS = 10
 """How far the ranking stands back for the watch on a busy processor."""
 
 
-class Judge:
+class LiveAnalysis:
     """The processes that judge the incident in a folder."""
 
     def __init__(self, folder: Path) -> None:
@@ -54,7 +54,7 @@ class Judge:
         """What nobody judges any more, for its process has ended by itself; the watch goes on."""
         return tuple(what for what, teller in self._tellers.items() if teller.gone)
 
-    def __enter__(self) -> Judge:
+    def __enter__(self) -> LiveAnalysis:
         return self
 
     def __exit__(

@@ -71,7 +71,7 @@ def sign(sort: str, state: State) -> int:
 
 
 @dataclass(frozen=True)
-class Looks:
+class ObservationModel:
     """The numbers of the model by name, as in ``data/observer.csv``; `scripts/observer.py` fits them.
 
     - ``SORT.EXPECTED.SEEN``: how often a lane shows one sign where another is expected after a fault;
@@ -98,6 +98,8 @@ class Looks:
 
 
 @cache
-def fitted() -> Looks:
+def fitted() -> ObservationModel:
     """Gives the model that comes with meshlab."""
-    return Looks({row["name"]: float(row["value"]) for row in read_table(data_file("observer.csv")).rows})
+    return ObservationModel(
+        {row["name"]: float(row["value"]) for row in read_table(data_file("observer.csv")).rows}
+    )

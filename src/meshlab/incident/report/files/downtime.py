@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from meshlab.incident.detect.words import joined
 from meshlab.incident.record import Incident
-from meshlab.incident.report import otherwise
+from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.actions import changes
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
 from meshlab.incident.report.files.impact import Impact, impacts
@@ -37,14 +37,14 @@ def in_short(hit: Sequence[Impact], played: Simulated | NotSimulated) -> Iterato
     away = [
         f"{name} unavailable for {spread(one.p05, one.p95)}"
         for name, one in outlooks.items()
-        if one.p95 >= otherwise.WORTH_S
+        if one.p95 >= counterfactuals.WORTH_S
     ]
     within = duration(round(scenario.horizon - scenario.faults[0].at))
     said = joined(away) if away else "no outage of a second or more"
     endless = ", assuming that the fault persisted" * played.staged.endless
     derived = " on a topology derived from the evidence" * bool(played.assumed)
     yield Statement(f"Simulated for {within}{derived}{endless}: {said}.", (REPLAY,))
-    yield from helped_most(otherwise.worthwhile(played.tried))
+    yield from helped_most(counterfactuals.worthwhile(played.tried))
 
 
 def _not_known(hit: Sequence[Impact]) -> list[Statement]:
@@ -103,7 +103,7 @@ def shorter(played: Simulated | NotSimulated) -> tuple[Section, ...]:
     """What changes would have saved, and those of them that are worth making."""
     if isinstance(played, NotSimulated):
         return ()
-    section = otherwise.section(played.tried, "for the same period", played.prediction.seed)
+    section = counterfactuals.section(played.tried, "for the same period", played.prediction.seed)
     drawn = Statement(
         "Raft leaders are random; savings in fewer than half of the replicates are not shown.", (OTHERWISE,)
     )

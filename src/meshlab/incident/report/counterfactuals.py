@@ -32,7 +32,7 @@ FILLING = ("fill", "block-audit")
 
 
 @dataclass(frozen=True)
-class Otherwise:
+class Counterfactual:
     """One service's outage with another design, in seconds: as it is and as it would be, and what that saves.
 
     `was` and `would` are medians; `saved` has the median of the differences between the bounds of nine of ten.
@@ -93,14 +93,14 @@ IN_THE_SPEC = {
 """What each of the `CHANGES` is in a spec."""
 
 
-def otherwise(
+def evaluate(
     topology: Topology,
     was: Scenario,
     parameters: Parameters | None = None,
     replicates: int = REPLICATES,
     seed: int = 0,
     responded: float | None = None,
-) -> tuple[Otherwise, ...]:
+) -> tuple[Counterfactual, ...]:
     """Gives what each change would have saved each service, or cost it, within the time of a scenario.
 
     The same faults come at the same times, with the same random draws where both designs have the same part.
@@ -125,7 +125,7 @@ def otherwise(
     hit = [name for name, outlook in today.services.items() if outlook.p95 >= WORTH_S]
     if not hit:
         return ()
-    found: list[Otherwise] = []
+    found: list[Counterfactual] = []
     machines = {machine.name for machine in topology.machines}
     split = any(machines <= {name for side in fault.groups for name in side} for fault in was.faults)
     for words, design in _designs(topology):
@@ -180,7 +180,9 @@ def _designs(topology: Topology) -> Iterator[tuple[str, Topology]]:
             yield words, changed
 
 
-def _compared(words: str, services: list[str], today: Prediction, changed: Prediction) -> Iterator[Otherwise]:
+def _compared(
+    words: str, services: list[str], today: Prediction, changed: Prediction
+) -> Iterator[Counterfactual]:
     import numpy
 
     for service in services:
@@ -190,13 +192,13 @@ def _compared(words: str, services: list[str], today: Prediction, changed: Predi
         )
         low, mid, high = (float(q) for q in numpy.quantile(was - would, [0.05, 0.5, 0.95]))
         if abs(mid) >= WORTH_S:
-            yield Otherwise(
+            yield Counterfactual(
                 words, service, float(numpy.median(was)), float(numpy.median(would)), (low, mid, high)
             )
 
 
 def section(
-    found: tuple[Otherwise, ...], within: str = "for the length of the recording", seed: int = 0
+    found: tuple[Counterfactual, ...], within: str = "for the length of the recording", seed: int = 0
 ) -> Section:
     """Gives the section of a report; the greatest saving first."""
     if not found:
@@ -214,12 +216,12 @@ def section(
     return Section(TITLE, (Table(caption, headings, rows, source=(OTHERWISE,)),))
 
 
-def worthwhile(found: Sequence[Otherwise]) -> dict[str, str]:
+def worthwhile(found: Sequence[Counterfactual]) -> dict[str, str]:
     """Gives the changes that save more than they cost, the greatest saving first, with what they do to each service.
 
     One whose every interval reaches down to nothing may be chance, and is left out.
     """
-    by_change: dict[str, list[Otherwise]] = {}
+    by_change: dict[str, list[Counterfactual]] = {}
     for one in sorted(found, key=lambda one: -one.saved[1]):
         by_change.setdefault(one.change, []).append(one)
     return {
