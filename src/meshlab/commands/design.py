@@ -308,6 +308,7 @@ def simulate(
     from meshlab.parameters.measured import with_file
     from meshlab.simulate import load_scenario
     from meshlab.simulate import simulate as run
+    from meshlab.views.shortlist import most_affected, omitted, simulated_harm
 
     topology = topology_of(spec)
     faults = load_scenario(scenario, topology)
@@ -321,13 +322,15 @@ def simulate(
             seed=seed,
             workers=workers,
             scheduler=scheduler,
-            parameters=with_file(Parameters.defaults(), measured) if measured else None,
+            parameters=with_file(Parameters.defaults(), measured, topology) if measured else None,
             progress=lambda done, _: progress(done, replicates, ""),
         )
-    rows = [[name, *_outlook_cells(outlook)] for name, outlook in prediction.services.items()]
+    shown = most_affected(topology, simulated_harm(prediction))
+    rows = [[name, *_outlook_cells(prediction.services[name])] for name in shown]
     title = f"{faults.name}: seconds down in {faults.horizon:g} s, {replicates} replicates, seed {seed}"
     columns = ["service", "mean", "p05", "p50", "p95", "availability", "degraded p50"]
     lines = [table(title, columns, rows)] if rows else []
+    lines += omitted(len(prediction.services) - len(shown), "--json")
     answer(prediction.to_dict() if as_json else None, as_json, "\n".join([*lines, *prediction.notes]))
 
 
