@@ -90,7 +90,7 @@ class Analyses(Design):
         leaders: Mapping[str, str] | None = None,
         replicates: int = 100,
         seed: int = 0,
-        parameters: Parameters | None = None,
+        parameters: Parameters | str | Path | None = None,
         workers: int = 1,
     ) -> Simulation:
         """Simulate a failure over time: elections, timeouts, reboots and recovery.
@@ -113,7 +113,7 @@ class Analyses(Design):
         replicates, seed
             Number of runs, and the random seed. The same seed gives the same result.
         parameters, workers
-            Calibrated timings instead of the defaults, and the number of processes.
+            Calibrated timings or their file instead of the defaults, and the number of processes.
 
         Raises
         ------
