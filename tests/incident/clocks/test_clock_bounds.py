@@ -68,7 +68,7 @@ def test_a_contradiction_is_said_with_its_lines_and_a_step_explains_it():
         )
     )
     (contradiction,) = seen.settled.contradictions
-    assert "the clock of master-1 was set in between" in contradiction
+    assert "the clock of master-1 was stepped in between" in contradiction
     assert {"a.log:4", "a.log:5"} <= set(
         contradiction.replace(")", ",").replace("(", " ").replace(",", " ").split()
     )
@@ -87,7 +87,7 @@ def test_of_two_clocks_that_differ_it_is_said_that_either_may_be_right():
         .file("a.log", "master-1", [knows(f"{hour}:20:27.2Z", n, "a1") for n, hour in enumerate(hours)])
     )
     assert seen.settled.contradictions == (
-        "taken to be right: master-2; master-1, 573 s apart, may be right instead",
+        "reference clock: master-2; master-1 differs by 573 s and may be correct",
     )
     assert holds(seen.when("a.log:1"), "2026-03-11T04:30:00.2", 4.0)
 

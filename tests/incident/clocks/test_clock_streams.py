@@ -64,7 +64,7 @@ def test_where_nothing_says_the_year_it_is_the_last_that_can_be():
 
 
 def test_a_zone_that_is_none_is_refused():
-    with pytest.raises(InputError, match="no zone 'Middle/Earth'"):
+    with pytest.raises(InputError, match="zone 'Middle/Earth'"):
         Clocks(zone="Middle/Earth")
 
 

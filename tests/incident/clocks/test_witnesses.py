@@ -212,7 +212,7 @@ def test_a_log_that_leaps_after_the_last_election_has_both_times_and_says_so(las
     low, high = seen.when("a1.log:3")
     assert all(low <= instant(f"2026-03-11T09:{at}") <= high for at in (last, "10:08"))
     assert holds(seen.when("a1.log:2"), "2026-03-11T09:10:04", 1.0) and not seen.told("a1.log")["steps"]
-    assert any("its clock may have been set" in one for one in seen.settled.contradictions)
+    assert any("may have been stepped" in one for one in seen.settled.contradictions)
 
 
 def test_a_silence_that_another_log_outlasts_is_a_silence():

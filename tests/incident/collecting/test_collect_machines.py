@@ -79,7 +79,7 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
                 topology, quiet=frozenset({old}), talos=talos, etcd=(lambda: shared_bundle().etcd, loopback)
             )
             found = await asyncio.to_thread(collect, sources, folder)
-        assert found.missing == (f"all of {old}: the machine is silent",)
+        assert found.missing == (f"all of {old}: the machine is unresponsive",)
         files = {path.relative_to(folder).as_posix() for path in found.files}
         for name in left:
             assert {about(file)[0]["machine"] for file in files if name in file} == {name}

@@ -133,7 +133,7 @@ def test_all_of_it_ends_in_time_though_everybody_hangs(gather, monkeypatch: pyte
         *(holder(f"m{n}", **{f"log{n}-{i}": never for i in range(9)}) for n in range(9)), within_s=0.5
     )
     assert {one.outcome for one in found.values()} == {Outcome.SILENT, Outcome.CUT_SHORT}
-    assert "not asked: the time was over" in {one.why for one in found.values()}
+    assert "skipped: the time limit was reached" in {one.why for one in found.values()}
 
 
 def test_an_interrupt_keeps_what_has_come(gather, tmp_path) -> None:
@@ -190,7 +190,7 @@ def test_the_manifest_tells_of_each_piece_and_is_no_evidence_itself(gather, tmp_
     ]
     sources = opened([tmp_path], tmp_path.parent / "incident")
     assert [source.name for source in sources] == ["one/log.log"]
-    assert sources.not_read == [("one", "was silent when asked for gone: no answer")]
+    assert sources.not_read == [("one", "did not respond when asked for gone: no answer")]
 
 
 def test_who_gave_nothing_is_missing_once_for_each_reason(gather, tmp_path) -> None:
@@ -199,7 +199,7 @@ def test_who_gave_nothing_is_missing_once_for_each_reason(gather, tmp_path) -> N
     sources = opened([tmp_path], tmp_path.parent / "lacking")
     assert [source.name for source in sources] == ["one/d.log"]
     assert [one.why.partition(":")[0] for one in sources.not_read] == [
-        "was silent when asked for a and 1 more",
+        "did not respond when asked for a and 1 more",
         "refused when asked for c",
         "was cut short when asked for d",
     ]
@@ -212,4 +212,4 @@ def test_a_spoiled_manifest_is_said_to_be(pieces: str, tmp_path) -> None:
     (tmp_path / MANIFEST).write_text('{"format": "meshlab-collection-1", "pieces": ' + pieces)
     sources = opened([tmp_path / MANIFEST], tmp_path / "incident")
     assert list(sources) == []
-    assert sources.not_read == [(MANIFEST, "is spoiled: what the collection lacks is not known")]
+    assert sources.not_read == [(MANIFEST, "is damaged, so gaps in the collection cannot be listed")]

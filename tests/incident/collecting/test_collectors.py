@@ -18,7 +18,7 @@ import pytest
 from meshlab.incident.collect.collection import Collected, Outcome, collect
 from meshlab.incident.collect.collectors import machines
 from meshlab.incident.collect.collectors.interface import Sources
-from meshlab.incident.collect.observe.api_door import Reply
+from meshlab.incident.collect.observe.api_client import Reply
 from meshlab.incident.store.ingest import ingest
 from meshlab.live._generated import machine_pb2
 from meshlab.live.metrics import MetricsError
@@ -321,5 +321,5 @@ def test_machines_that_do_not_answer_are_told_and_stop_nothing(cluster: Topology
     sources = Sources(cluster, talos=deaf, quiet=frozenset({"worker-3"}), journal=tmp_path / "journal.sqlite")
     found = collect(sources, tmp_path / "bundle")
     assert [file.name for file in found.files] == ["journal.json"]
-    assert "all of worker-3: the machine is silent" in found.missing
+    assert "all of worker-3: the machine is unresponsive" in found.missing
     assert "all of master-2: master-2: LogsContainers: no answer (DEADLINE_EXCEEDED)" in found.missing

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from meshlab.incident.collect.observe.api_door import ApiDoor, Reply, hedge_after
+from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply, hedge_after
 from meshlab.incident.collect.observe.live_probes import ChainProbe, PodLine, VaultProbe, WriteProbe
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
@@ -85,7 +85,7 @@ def serving(
     answers: dict[str, Answer],
     patience_s: float = PATIENCE_S,
     dial: Callable[[str], str] = str,
-) -> Iterator[ApiDoor]:
+) -> Iterator[ApiProbeClient]:
     """API servers on the loopback addresses given; one whose answer is None keeps its client waiting."""
     release = threading.Event()
     servers: list[ThreadingHTTPServer] = []
@@ -120,7 +120,7 @@ def serving(
         port = server.server_address[1]
         threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True).start()
         servers.append(server)
-    door = ApiDoor(
+    door = ApiProbeClient(
         {a: a for a in answers}, kubeconfig(certificate[1]), port=port, patience_s=patience_s, dial=dial
     )
     try:
@@ -149,7 +149,7 @@ def test_a_silent_endpoint_costs_less_than_a_clients_patience(certificate, monke
     with serving(certificate, {OTHER: silent, GOOD: lambda *_: json_answer(200, {})}) as door:
         assert door.ask("GET", "/livez").endpoint == GOOD
         monkeypatch.setattr(
-            "meshlab.incident.collect.observe.api_door.HEDGE_S", PATIENCE_S
+            "meshlab.incident.collect.observe.api_client.HEDGE_S", PATIENCE_S
         )  # one is asked, no second
         assert door.ask("GET", "/livez", patience_s=60.0).endpoint == GOOD
 
@@ -322,7 +322,7 @@ def test_each_chain_is_asked_in_its_own_words(certificate, role, reply, syncing,
 
 def test_a_kubeconfig_that_cannot_be_used_is_said_without_showing_it():
     with pytest.raises(InputError, match="kubeconfig") as caught:
-        ApiDoor({"a": GOOD}, Secret('{"clusters": [], "users": [], "hidden": "sesame"}'))
+        ApiProbeClient({"a": GOOD}, Secret('{"clusters": [], "users": [], "hidden": "sesame"}'))
     assert "sesame" not in str(caught.value)
 
 
@@ -352,8 +352,8 @@ def test_behind_a_relay_its_own_silence_is_told_from_that_of_the_api(certificate
     """Through Omni one endpoint stands for all API servers, and for Omni itself."""
     authority = kubeconfig(certificate[1])
 
-    def through(port: int) -> ApiDoor:
-        return ApiDoor({"omni": GOOD}, authority, port=port, patience_s=PATIENCE_S, relay="Omni")
+    def through(port: int) -> ApiProbeClient:
+        return ApiProbeClient({"omni": GOOD}, authority, port=port, patience_s=PATIENCE_S, relay="Omni")
 
     with serving(certificate, {GOOD: lambda *_: (502, b"proxy error\n")}) as door:
         (port,) = (endpoint._port for endpoint in door._endpoints.values())

@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 
 from meshlab.incident.advise.condition import Condition
+from meshlab.incident.advise.watched import document
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.collect.observe.samples import read_samples
 from meshlab.incident.look import looked
 from meshlab.incident.rank.joined import explained
-from meshlab.incident.rank.watched import document
 from meshlab.incident.record import SAMPLES, from_samples
 from meshlab.incident.report.actions import NOT_THROUGH_OMNI, actions
-from meshlab.incident.report.words import answer_line
+from meshlab.incident.report.words import answer_line, unasked_line
 from meshlab.model import State, Topology
 from watching import BEGINS_S, END_S, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
 
@@ -48,10 +48,10 @@ def test_a_little_lateness_does_not_hide_a_talos_that_stays_silent(cluster: Topo
 def test_an_outage_comes_first_and_is_said_not_to_explain_it(cluster: Topology) -> None:
     lost: Changes = {**without_talos("master-2"), ("vault", "master-2"): SILENT}
     incident = from_samples(situation({**without_talos("worker-1"), **lost}), cluster, "night")
-    found, fact = explained(incident), "the Talos API of worker-1 is silent, and its pods answer"
+    found, fact = explained(incident), "the Talos API of worker-1 is unresponsive, but its pods respond"
     first = document(found, incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("machine-lost", ["master-2"])
-    assert first["against"][0]["text"] == fact and f"does not explain that {fact}" in answer_line(found)
+    assert first["against"][0]["text"] == fact and f"unexplained: {fact}" in answer_line(found)
 
 
 def test_the_advisor_counts_it_as_there_and_says_what_it_could_not_ask(cluster: Topology) -> None:
@@ -119,7 +119,7 @@ def test_a_starved_omni_is_not_taken_for_a_broken_cluster(
     found = explained(incident)
     first = document(found, incident.timeline, cluster)["causes"][0]
     assert (first["kind"], first["components"]) == ("provider-away", ["omni"])
-    assert "a fault of theirs is not excluded" in answer_line(found)
+    assert unasked_line(found) and unasked_line(found) in answer_line(found)
     (urgent,) = (one for one in actions(incident, found, ()) if one.kind in ("now", "wake"))
     assert urgent.text == NOT_THROUGH_OMNI.text and urgent.evidence
 
@@ -153,4 +153,4 @@ def test_an_omni_that_is_not_on_the_way_excuses_nobody(cluster: Topology) -> Non
 def test_the_advisor_says_whom_it_counts_without_having_heard_them(cluster: Topology) -> None:
     told, doubts = looked(situation({}, omni_s=starved(9.0)), cluster)
     assert told == Condition()
-    assert f"{', '.join(MACHINES)} could not be asked: counted as there, which is not known" in doubts
+    assert any(doubt.startswith(", ".join(MACHINES)) and "assumed" in doubt for doubt in doubts)

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from kubelab import Lab
-from meshlab.incident.collect.observe.api_door import ApiDoor
+from meshlab.incident.collect.observe.api_client import ApiProbeClient
 from meshlab.incident.collect.observe.live_probes import PodLine, WriteProbe
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.secret import Secret
@@ -17,7 +17,7 @@ from meshlab.live.secret import Secret
 def test_a_write_is_answered_until_etcd_dies_and_pods_are_then_not_known(tmp_path: Path) -> None:
     with Lab(tmp_path / "lab", nodes=()) as lab:
         kubeconfig = Secret(json.dumps(lab.kubeconfig()), name="kubeconfig")
-        door = ApiDoor({"n1": "127.0.0.1"}, kubeconfig, port=lab.servers[0].port, patience_s=20.0)
+        door = ApiProbeClient({"n1": "127.0.0.1"}, kubeconfig, port=lab.servers[0].port, patience_s=20.0)
         try:
             probe = WriteProbe(door)
             assert probe.ask() == {"endpoint": "n1"}

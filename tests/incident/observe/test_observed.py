@@ -91,7 +91,7 @@ def test_what_the_observing_machine_was_late_itself_is_not_held_against_the_clus
     seen = observed(written(writes, own, end=30.0), cluster)
     assert not late(seen)
     (note,) = [note for note in seen.notes if "busy" in note]
-    assert "a load of 9.5 on 2 processors, and it was up to 0.4 s late itself" in note
+    assert all(value in note for value in ("9.5", "2 CPUs", "0.4 s"))
 
 
 def test_no_interval_ends_after_the_watch(cluster):
@@ -160,7 +160,7 @@ def test_a_boot_between_two_answers_is_an_event_although_no_question_failed(clus
         return UP if t < 5 else ("answered", {"stage": "running", "ready": True, "boot_id": "b2"}, 0.01)
 
     seen = observed(written(asked("machine", "master-2", 10.0, says), end=10.0), cluster)
-    assert [e.text for e in seen.events] == ["master-2 has booted anew"]
+    assert [e.text for e in seen.events] == ["master-2 rebooted"]
     assert states(seen, "master-2") == ["up"]
 
 

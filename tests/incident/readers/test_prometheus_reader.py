@@ -51,7 +51,7 @@ def test_stretches_hold_every_sample_and_follow_one_another(values):
 def test_missing_samples_are_a_gap_and_not_a_change():
     before, gap, after = series("etcd_server_leader_changes_seen_total", 7, 7, 7, "-", "-", "-", 7, 7)
     assert (gap.kind, gap.stamp, gap.took) == ("gap", (1060.0, 1e-3, ""), 40.0)
-    assert "nothing is known" in gap.text
+    assert "unknown" in gap.text
     assert (gap.fields["target"], gap.fields["step_s"]) == ("m1:2381", 10.0)
     assert [before.kind, after.kind] == ["sample", "sample"]
 

@@ -182,7 +182,7 @@ def test_a_tunnel_that_never_shook_hands_says_never() -> None:
     down, other = read(PEER.format(state="down", received=0, shaken="0001-01-01T00:00:00Z") + "---\n" + up)
     assert (down.kind, down.level, down.fields["pair"]) == ("mesh", "warning", [NODE, "worker-9"])
     assert (down.fields["handshake"], down.fields["received"]) == (None, 0)
-    assert "never a handshake" in down.text
+    assert "no handshake yet" in down.text
     assert (other.level, other.fields["handshake"]) == ("info", 1777690980.0)
 
 

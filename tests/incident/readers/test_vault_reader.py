@@ -188,7 +188,7 @@ def test_an_audit_line_that_the_full_disk_has_cut_still_says_who() -> None:
     (said,) = read(
         audited("request", "read", "kv/data/app").partition('"accessor"')[0] + '"display_name":"app","x":['
     )
-    assert said.text == "app asked: something (the line is cut)"
+    assert said.text == "app asked: unknown request (truncated line)"
 
 
 def test_a_status_table_says_whether_vault_is_sealed() -> None:

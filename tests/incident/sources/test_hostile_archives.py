@@ -88,7 +88,7 @@ def test_a_cut_archive_gives_what_it_has(kind: str, kept: float, case: Path, rea
     assert len(whole) >= int(4 * kept) - 1
     last = found.texts.get(f"cut/{len(whole)}.log", "")
     assert LOG.decode().startswith(last)
-    assert found.why["cut"].startswith("is not whole: ")
+    assert found.why["cut"].startswith("is incomplete: ")
     if len(whole) < len(files):
         assert last
         assert "what came before is read" in found.why[f"cut/{len(whole)}.log"]
@@ -99,7 +99,7 @@ def test_a_cut_file_gives_what_it_has(case: Path, read: Callable) -> None:
     found = read(case)
     assert LOG.decode().startswith(found.texts["etcd.log"])
     assert len(found.texts["etcd.log"]) > len(LOG) // 2
-    assert found.why == {"etcd.log": "is not whole: it ends in the middle; what came before is read"}
+    assert found.why == {"etcd.log": "is incomplete: it is truncated; the intact part was read"}
 
 
 def test_a_damaged_member_is_said_and_the_others_are_read(case: Path, read: Callable) -> None:
@@ -108,7 +108,7 @@ def test_a_damaged_member_is_said_and_the_others_are_read(case: Path, read: Call
     (case / "z.zip").write_bytes(data)
     found = read(case)
     assert found.texts == {"z.zip/a.log": "X" + "a" * 39, "z.zip/b.log": "b" * 40}
-    assert "its checksum is wrong" in found.why["z.zip/a.log"]
+    assert "checksum" in found.why["z.zip/a.log"]
 
 
 def test_an_encrypted_member_says_what_to_do(case: Path, read: Callable) -> None:
@@ -132,7 +132,7 @@ def test_a_bomb_ends_with_a_word(
     (case / "etcd.log").write_bytes(LOG)
     found = read(case)
     assert list(found.texts) == ["etcd.log"]
-    assert "as a bomb does" in found.why["bomb"]
+    assert "1,000 times" in found.why["bomb"]
     assert {path.name for path in (case.parent / "incident" / "sources").rglob("*")} == {"etcd.log"}
 
 
@@ -142,7 +142,7 @@ def test_members_that_share_their_bytes_are_one_bomb(
     """D. Fifield, "A better zip bomb" (2019): each member is small, all of them together are not."""
     monkeypatch.setattr(unfolded, "SMALL", 1 << 20)
     (case / "bomb.zip").write_bytes(overlapping_zip(b"a" * 500_000, members=2_000))
-    assert "as a bomb does" in read(case).why["bomb.zip"]
+    assert "1,000 times" in read(case).why["bomb.zip"]
 
 
 def test_archives_within_each_other_are_opened_twice_and_no_further(case: Path, read: Callable) -> None:
@@ -152,9 +152,7 @@ def test_archives_within_each_other_are_opened_twice_and_no_further(case: Path, 
     (case / "top.zip").write_bytes(data)
     found = read(case)
     assert found.texts == {"top.zip/beside-3.log": "3", "top.zip/3.zip/beside-2.log": "2"}
-    assert found.why == {
-        "top.zip/3.zip/2.zip": "is an archive within 2 others: unpack it and name the folder"
-    }
+    assert found.why == {"top.zip/3.zip/2.zip": "is nested inside 2 archives: unpack it and pass the folder"}
 
 
 def test_a_file_packed_over_and_over_is_given_up(case: Path, read: Callable) -> None:
@@ -162,7 +160,7 @@ def test_a_file_packed_over_and_over_is_given_up(case: Path, read: Callable) -> 
     for _ in range(5):
         data = gzip.compress(data)
     (case / "x.gz").write_bytes(data)
-    assert "is packed more than 2 times" in read(case).why["x.gz"]
+    assert "is compressed more than 2 times" in read(case).why["x.gz"]
 
 
 def test_thousands_of_members_of_one_name_are_told_apart(case: Path, read: Callable) -> None:
@@ -187,7 +185,7 @@ def test_more_files_than_the_limit_are_said_once(case: Path, read: Callable) -> 
         (case / f"{number}.txt").write_text(f"text {number}")
     found = read(case, limits=Limits(size=1e6, depth=2, values=10))
     assert len(found.texts) == 10
-    assert found.why == {str(case): "has files beyond the 10 that are read: --limits values=100"}
+    assert found.why == {str(case): "exceeds the limit of 10 files: --limits values=100"}
 
 
 def test_what_is_beyond_the_size_is_left_out_and_smaller_files_are_read(case: Path, read: Callable) -> None:
@@ -219,7 +217,7 @@ def test_a_full_disk_is_said_before_anything_is_copied(case: Path, monkeypatch: 
     (case / "etcd.log").write_bytes(LOG)
     usage = shutil.disk_usage(case)._replace(free=store.RESERVE + 1_000)
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
-    with pytest.raises(InputError, match="there is no room for"):
+    with pytest.raises(InputError, match="256 MiB"):
         opened([case], case.parent / "incident")
 
 
@@ -231,7 +229,7 @@ def test_a_disk_too_small_for_what_is_packed_is_said(
     monkeypatch.setattr(shutil, "disk_usage", lambda path: usage)
     found = read(case)
     assert found.texts == {"a.zip/small.log": "small"}
-    assert "make room" in found.why["a.zip/big.log"]
+    assert "256 MiB" in found.why["a.zip/big.log"]
 
 
 ARCHIVES = {

@@ -147,10 +147,10 @@ def test_zeros_that_a_log_has_where_it_was_emptied_are_left_behind(case: Path, r
         (b"LPKSHHRH" + b"\0" * 50, "journalctl --file"),
         (b"age-encryption.org/v1\n-> X25519 abc\n", "--no-encryption"),
         (b"PAR1" + b"\0" * 50, "is a Parquet file"),
-        (bytes(range(256)) * 20, "is no text"),
+        (bytes(range(256)) * 20, "binary"),
         (b"", "is empty"),
-        (b"\0" * 9_000, "holds nothing but zeros"),
-        (b'{\n "format": "meshlab-timeline-1"}', "is meshlab's own file"),
+        (b"\0" * 9_000, "contains only zero bytes"),
+        (b'{\n "format": "meshlab-timeline-1"}', "metadata"),
     ],
 )
 def test_what_is_no_evidence_is_named_with_the_reason(
@@ -175,10 +175,10 @@ def test_what_cannot_be_opened_is_named_and_the_rest_is_read(case: Path, read: C
     assert found.why == {
         "pipe": "is a named pipe, not a file",
         "empty": "is an empty folder",
-        "again.log": "is a link: what it leads to is read where it stands",
-        "out.log": "is a link out of the folder: name the file itself",
-        "lost.log": "is a link that leads nowhere",
-        str(case / "her.log"): f"is not there: did you mean {case / 'here.log'}?",
+        "again.log": "is a link; its target is read separately",
+        "out.log": "is a link out of the folder: pass its target instead",
+        "lost.log": "is a broken link",
+        str(case / "her.log"): f"does not exist: did you mean {case / 'here.log'}?",
         "zero": "is a device, not a file",
     }
 
@@ -188,7 +188,7 @@ def test_one_file_twice_is_read_once_and_said(case: Path, read: Callable) -> Non
     (case / "etcd copy.log").write_bytes(LINE)
     found = read(case)
     assert list(found.texts) == ["etcd copy.log"]
-    assert found.why == {"etcd.log": "is the same as etcd copy.log, to the byte"}
+    assert found.why == {"etcd.log": "is identical to etcd copy.log"}
 
 
 def test_two_machines_that_say_the_same_are_both_read(case: Path, read: Callable) -> None:
@@ -204,7 +204,7 @@ def test_an_incident_within_what_is_named_is_not_read_again(case: Path, read: Ca
     assert len(list(earlier)) == 1
     found = read(case)
     assert list(found.texts) == ["etcd.log"]
-    assert "is an incident that meshlab wrote" in found.why["earlier"]
+    assert "incident folder" in found.why["earlier"]
 
 
 def test_what_was_collected_for_an_incident_is_read_where_it_is_named_by_itself(
@@ -230,10 +230,10 @@ def test_a_folder_with_files_of_others_is_never_written_to(case: Path) -> None:
     theirs = case.parent / "theirs"
     (theirs / "sources").mkdir(parents=True)
     (theirs / "sources" / "thesis.txt").write_text("dear")
-    with pytest.raises(InputError, match="holds files that meshlab did not write"):
+    with pytest.raises(InputError, match="contains files that meshlab did not write"):
         opened([case], theirs)
     (theirs / "incident.json").write_text('{"format": "meshlab-incident-1"}')
-    with pytest.raises(InputError, match="holds files that meshlab did not write"):
+    with pytest.raises(InputError, match="contains files that meshlab did not write"):
         opened([case], theirs)
     assert (theirs / "sources" / "thesis.txt").read_text() == "dear"
     assert not (theirs / "sources.json").exists()
@@ -243,7 +243,7 @@ def test_what_lies_in_the_folder_itself_is_refused_before_anything_is_lost(case:
     (case / "etcd.log").write_bytes(LINE)
     folder = case.parent / "incident"
     list(opened([case], folder))
-    with pytest.raises(InputError, match="which is written"):
+    with pytest.raises(InputError, match="inside the output folder"):
         opened([folder / "sources"], folder)
     assert (folder / "sources" / "etcd.log").exists()
 

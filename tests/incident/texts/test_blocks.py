@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 
 from meshlab.incident.parse.parsers.etcd import Etcd
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, Reader
-from meshlab.incident.parse.records import Piece, Pieces, Tally
+from meshlab.incident.parse.records import LineCounts, Piece, Pieces
 
 ELECTION = "2026-02-11 10:33:15.822471 I | raft: 3b9c6f21d07e5a84 became leader at term 42"
 TABLE = "NODE       MEMBER   ALARM\n10.8.0.4   5d       NOSPACE\n"
@@ -42,7 +42,7 @@ class Everything(Family):
 READERS = (Etcd(), Everything())
 
 
-def read(text: str) -> tuple[list[Piece], Tally]:
+def read(text: str) -> tuple[list[Piece], LineCounts]:
     pieces = Pieces(READERS)
     return list(pieces.read(io.BytesIO(text.encode()))), pieces.tally
 

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from meshlab.incident.parse.parsers.etcd import Etcd
 from meshlab.incident.parse.parsers.interface import Family, LogRecord
-from meshlab.incident.parse.records import Piece, Pieces, Tally
+from meshlab.incident.parse.records import LineCounts, Piece, Pieces
 from own_time import PATIENCE_S
 
 JSON_LINE = json.dumps(
@@ -33,7 +33,7 @@ class Wrapper(Family):
         return LogRecord(rest, None, "", "wrapper", name, inner=rest, cut=sign == ">")
 
 
-def read(text: str | bytes) -> tuple[list[Piece], Tally]:
+def read(text: str | bytes) -> tuple[list[Piece], LineCounts]:
     data = text.encode() if isinstance(text, str) else text
     pieces = Pieces([Etcd(), Wrapper()])
     found = list(pieces.read(io.BytesIO(data)))

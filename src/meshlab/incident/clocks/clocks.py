@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from meshlab.incident.clocks.dates import ASIDE_S, Given
 from meshlab.incident.clocks.ledger import Ledger, Moment
 from meshlab.incident.clocks.settled import Settled
-from meshlab.incident.clocks.solve import Clockwork
+from meshlab.incident.clocks.solve import ClockSolver
 from meshlab.incident.clocks.streams import Stream, Stretch
 from meshlab.incident.clocks.witnesses.interface import Witness
 from meshlab.incident.clocks.witnesses.table import WITNESSES
@@ -234,5 +234,5 @@ class Clocks:
             Gives the component that a machine's name, address or id means, where it has several.
         """
         streams = [stream for shapes in self._streams.values() for stream in shapes.values()]
-        clockwork = Clockwork(streams, self._ledger, called)
+        clockwork = ClockSolver(streams, self._ledger, called)
         return clockwork.settled(Given(self._zone, self._year, self._now, self._headers))

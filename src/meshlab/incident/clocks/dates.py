@@ -32,7 +32,7 @@ class Given(NamedTuple):
     headers: Mapping[str, float] = {}
 
 
-class Dial(NamedTuple):
+class TimeBase(NamedTuple):
     """What the stamps of a stream show when year, day and zone are in place: the UTC of a clock.
 
     Where `apart` is not 0 they may be off by their zone; streams with the same number are off by the same. `unknown`
@@ -63,7 +63,7 @@ class Dates:
     def __init__(
         self, streams: Sequence[Stream], ledger: Ledger, links: Sequence[Link], clock: Callable[[Stream], str]
     ) -> None:
-        self.dials: dict[Stream, Dial] = {}
+        self.dials: dict[Stream, TimeBase] = {}
         self._streams = streams
         self._clock = clock
         self._beside: dict[Stream, list[tuple[Stream, Pairs]]] = defaultdict(list)
@@ -78,7 +78,7 @@ class Dates:
         self._like: dict[object, Stream] = {}
         self._dated: Dated
 
-    def find(self, given: Given) -> dict[Stream, Dial]:
+    def find(self, given: Given) -> dict[Stream, TimeBase]:
         """Gives what each stream shows.
 
         What stamps say themselves comes first, then what stands beside them, then what the user says, then what is
@@ -87,7 +87,11 @@ class Dates:
         """
         for stream in sorted(self._streams, key=lambda stream: not stream.printed):
             if not stream.lacks and not self._astray(stream):
-                self._set(stream, 0.0, Dial(self._clock(stream), 0, "stated", "its stamps say their zone"))
+                self._set(
+                    stream,
+                    0.0,
+                    TimeBase(self._clock(stream), 0, "stated", "its timestamps include a time zone"),
+                )
         self._spread([stream for stream in self._streams if stream in self.dials])
         self._dated = Dated(filter(self._is_dated, self._streams), self._clock)
         guessed = [
@@ -95,18 +99,18 @@ class Dates:
         ]
         for stream in self._open():
             if stream.printed and stream.source in given.headers:
-                self._given(stream, _fixed(given.headers[stream.source]), "its header says its zone")
+                self._given(stream, _fixed(given.headers[stream.source]), "its header gives the time zone")
         printed = [stream for stream in self._open() if stream.printed]
         if given.zone is not None:
             for stream in printed or list(self._open()):
                 self._given(stream, given.zone)
         for stream in self._open():
             if not stream.printed:
-                self._assume(stream, "programs are taken to write UTC")
+                self._assume(stream, "assumed to be UTC")
         for stream in self._open():
-            self._assume(stream, "nothing says its zone: --zone does", "zone")
+            self._assume(stream, "unknown time zone: set it with --zone", "zone")
         for stream in guessed:
-            why = f"nothing says its year: --year does; {self.dials[stream].why}"
+            why = f"unknown year: set it with --year; {self.dials[stream].why}"
             self.dials[stream] = self.dials[stream]._replace(how="assumed", why=why)
         return self.dials
 
@@ -116,20 +120,20 @@ class Dates:
         pair = None if stream.printed else self._learn(stream, pairs)
         if pair is None or not stream.stretches[0].zone_s:
             return False
-        why = f"{pair[0].place} has two stamps, and its own is off by a zone"
-        self._know(stream, Dial(self._clock(stream), 0, "found", why))
+        why = f"{pair[0].place} has two timestamps that differ by a time zone offset"
+        self._know(stream, TimeBase(self._clock(stream), 0, "found", why))
         return True
 
     def _open(self) -> Iterator[Stream]:
         """Gives the streams that are not known yet, as they are when each one's turn comes."""
         return (stream for stream in self._streams if stream not in self.dials)
 
-    def _set(self, stream: Stream, zone_s: float, dial: Dial) -> None:
+    def _set(self, stream: Stream, zone_s: float, dial: TimeBase) -> None:
         for stretch in stream.stretches:
             stretch.zone_s = zone_s
         self._know(stream, dial)
 
-    def _know(self, stream: Stream, dial: Dial) -> None:
+    def _know(self, stream: Stream, dial: TimeBase) -> None:
         self.dials[stream] = dial
         if stream.lacks != "date":
             shape = self._clock(stream), stream.lacks, stream.resolution, stream.printed
@@ -139,22 +143,22 @@ class Dates:
         """Reads a stream as if it were UTC, apart from what is known; then all that stands beside it."""
         day = self._day(stream)
         if day is None:
-            day, why, unknown = 0.0, "nothing says its date", "date"
+            day, why, unknown = 0.0, "unknown date", "date"
         shape = self._clock(stream), stream.lacks, stream.resolution, stream.printed
         like = self._like.get(shape)
         if unknown == "zone" and like is not None:
-            dial = self.dials[like]._replace(why=f"its zone is taken to be that of {like.source}")
+            dial = self.dials[like]._replace(why=f"assumed to have the time zone of {like.source}")
             self._set(stream, like.stretches[-1].zone_s or 0.0, dial)
         else:
-            dial = Dial(self._clock(stream), len(self.dials) + 1, "assumed", why, unknown)
+            dial = TimeBase(self._clock(stream), len(self.dials) + 1, "assumed", why, unknown)
             self._set(stream, -day, dial)
         self._spread([stream])
 
-    def _given(self, stream: Stream, zone: Zone, why: str = "the user says its zone") -> None:
+    def _given(self, stream: Stream, zone: Zone, why: str = "time zone set with --zone") -> None:
         """Puts a zone in place that the user says, or the header of the file."""
         if stream in self.dials or (day := self._day(stream)) is None:
             return
-        self._set(stream, -day, Dial(self._clock(stream), 0, "given", why))
+        self._set(stream, -day, TimeBase(self._clock(stream), 0, "given", why))
         back = 0
         for stretch in stream.stretches:
             local = stretch.low + stretch.shift
@@ -171,7 +175,11 @@ class Dates:
                 if other not in self.dials and (pair := self._learn(other, pairs)):
                     how = dial.how if dial.apart else "found"
                     here, there = pair[0].place, pair[1].place
-                    why = f"{there} is also {here}" if here != there else f"{here} has two stamps"
+                    why = (
+                        f"{there} is the same line as {here}"
+                        if here != there
+                        else f"{here} has two timestamps"
+                    )
                     self._know(other, dial._replace(how=how, why=why))
                     known.append(other)
 

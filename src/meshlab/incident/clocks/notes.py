@@ -6,7 +6,7 @@ import math
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import pairwise
 
-from meshlab.incident.clocks.dates import Dial
+from meshlab.incident.clocks.dates import TimeBase
 from meshlab.incident.clocks.ledger import Ledger, Link, Moment
 from meshlab.incident.clocks.readings import FAR, Readings
 from meshlab.incident.clocks.solving.agreements import Note
@@ -20,7 +20,7 @@ NTP_S = 0.5
 class Notes:
     """Reads the ledger with the dates and zones that were found."""
 
-    def __init__(self, dials: Mapping[Stream, Dial], readings: Mapping[str, Readings]) -> None:
+    def __init__(self, dials: Mapping[Stream, TimeBase], readings: Mapping[str, Readings]) -> None:
         self._dials = dials
         self._readings = readings
 
@@ -54,7 +54,7 @@ class Notes:
         """Gives what a log says of its clock being set: how far off it was before, and that it was right then."""
         dial = self._dials[moment.stretch.stream]
         before, after = self._readings[dial.clock].set_at(moment, by)
-        link = Link(moment, moment, 0.0, 0.0, 3, False, f"its clock was set by {by:.3f} s")
+        link = Link(moment, moment, 0.0, 0.0, 3, False, f"its clock was stepped by {by:.3f} s")
         if not dial.unknown:
             for at, off in ((before, by), (after, 0.0)):
                 if math.isfinite(at):
@@ -72,7 +72,7 @@ class Notes:
                 then = Moment(other, other.low, 0.0, other.line)
                 (key, at), (_, other_at) = self._place(first), self._place(then)
                 by = at % FAR - other_at % FAR
-                link = Link(first, then, by, by + SILENCE_S, 1, True, "the log runs back")
+                link = Link(first, then, by, by + SILENCE_S, 1, True, "the timestamps jump back")
                 yield Note(key, at, key, other_at, link)
 
 

@@ -44,7 +44,7 @@ class Shift(NamedTuple):
 
 
 @dataclass(frozen=True)
-class Told:
+class ClockSummary:
     """What a person is told of one clock."""
 
     clock: str
@@ -65,7 +65,7 @@ class Settled:
     """
 
     shifts: Mapping[str, Shift] = field(repr=False)
-    clocks: Sequence[Told] = ()
+    clocks: Sequence[ClockSummary] = ()
     contradictions: Sequence[str] = ()
 
     def interval(self, stream: str, stamp: float, resolution: float = 0.0) -> Interval:

@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Mapping, Sequence
 
-from meshlab.incident.clocks.dates import Dates, Dial, Given
-from meshlab.incident.clocks.doubts import with_its_doubts
+from meshlab.incident.clocks.dates import Dates, Given, TimeBase
 from meshlab.incident.clocks.ends import with_its_ends
 from meshlab.incident.clocks.ledger import UTC, Ledger
 from meshlab.incident.clocks.notes import Notes
@@ -18,10 +17,11 @@ from meshlab.incident.clocks.solving.profiles import RIGHT, Profile, profile
 from meshlab.incident.clocks.solving.steps import Cut, Placed, explained
 from meshlab.incident.clocks.solving.truth import TRUE, Era, Key
 from meshlab.incident.clocks.streams import LEAP_S, Stream, Stretch
-from meshlab.incident.clocks.telling import contradictions, proofs, told
+from meshlab.incident.clocks.summary import contradictions, proofs, told
+from meshlab.incident.clocks.uncertainty import with_its_doubts
 
 
-class Clockwork:
+class ClockSolver:
     """The streams of an incident with the clocks that made their stamps.
 
     Parameters
@@ -37,7 +37,7 @@ class Clockwork:
         self._streams = streams
         self._ledger = ledger
         self._called = called
-        self._dials: dict[Stream, Dial] = {}
+        self._dials: dict[Stream, TimeBase] = {}
         self._readings: dict[str, Readings] = {}
 
     def settled(self, given: Given) -> Settled:

@@ -39,7 +39,9 @@ def zone(name: str) -> Zone | None:
         except (KeyError, ValueError, OSError):
             pass
     raise InputError.single(
-        "--zone", f"there is no zone {name!r}", "write +02:00, or a name as Europe/Berlin"
+        "--zone",
+        f"unknown time zone {name!r}",
+        "use an offset such as +02:00 or a name such as Europe/Berlin",
     )
 
 

@@ -18,7 +18,7 @@ from math import inf
 from pathlib import Path
 from typing import TypeVar
 
-from meshlab.incident.collect.collectors.alone import Alone, Heard
+from meshlab.incident.collect.collectors.background import BackgroundCall, Response
 from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
 from meshlab.incident.collect.collectors.table import COLLECTORS
 from meshlab.incident.collect.files.manifest import FORMAT
@@ -113,7 +113,7 @@ def collect(sources: Sources, folder: Path, *, within_s: float = WITHIN_S) -> Co
         if one.done() and isinstance(error := one.exception(), Exception)
     )
     quiet = (
-        Result(name, f"all of {name}", "", Outcome.SILENT, why="the machine is silent")
+        Result(name, f"all of {name}", "", Outcome.SILENT, why="the machine is unresponsive")
         for name in sorted(sources.quiet)
     )
     order = {holder.name: place for place, holder in enumerate(holders)}
@@ -129,7 +129,7 @@ class _Collection:
     def __init__(self, folder: Path, within_s: float) -> None:
         self._folder = folder
         self._end = time.monotonic() + within_s
-        self._alone = Alone()
+        self._alone = BackgroundCall()
         self.results: list[Result] = []
 
     def stop(self) -> None:
@@ -164,11 +164,13 @@ class _Collection:
                 size, outcome, why = 0, Outcome.REFUSED, f"cannot be written: {_told(error)}"
         return Result(holder, piece.what, name, outcome, size, why, dict(secrets))
 
-    def _asked(self, question: Callable[[], Iterable[T]], most: float = inf) -> tuple[Heard[T], Outcome, str]:
+    def _asked(
+        self, question: Callable[[], Iterable[T]], most: float = inf
+    ) -> tuple[Response[T], Outcome, str]:
         """Puts a question; gives the answer, what became of it, and why."""
         seconds = min(ANSWER_S, self._end - time.monotonic())
         if seconds <= 0:
-            return Heard(), Outcome.CUT_SHORT, "not asked: the time was over"
+            return Response(), Outcome.CUT_SHORT, "skipped: the time limit was reached"
         heard = self._alone.ask(question, seconds, most)
         error, some = heard.error, any(heard.parts)
         if heard.ended and (error is None or (isinstance(error, Nothing) and not some)):

@@ -26,7 +26,7 @@ from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.systems.vault.keys import INIT_REPLY
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.observe.api_door import ApiDoor
+    from meshlab.incident.collect.observe.api_client import ApiProbeClient
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.client import TalosClient
@@ -63,7 +63,7 @@ def reached(
             config = credentials(topology, connections.strongbox)
             return connections.reach.talos(topology.machine(machine).address, config, timeout_s=CALL_S)
 
-        def door() -> ApiDoor:
+        def door() -> ApiProbeClient:
             connections = live()
             made = door_to(topology, connections.strongbox, connections.reach, patience_s=CALL_S)
             opened.callback(made.close)
@@ -71,7 +71,7 @@ def reached(
 
         def etcd() -> CertificateAndKey:
             if live().through_omni:
-                raise CheckFailed("Omni keeps the authority of etcd's clients to itself")
+                raise CheckFailed("Omni does not expose the etcd client CA")
             return live().talos_secrets.etcd
 
         def as_root(pod: str, path: str) -> dict[str, Any]:

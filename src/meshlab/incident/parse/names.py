@@ -64,7 +64,7 @@ _PROGRAM = re.compile(
 """A program that a file is named after, where its lines do not say whose they are."""
 
 
-class Meant(NamedTuple):
+class ResolvedName(NamedTuple):
     """A component, and by what it was known: ``name``, ``address``, ``id``, ``file``, ``program``; or by nothing."""
 
     component: str
@@ -86,7 +86,7 @@ class Names:
         self._same: dict[str, str] = {}
         self._known: set[str] = set()
         self._components: set[str] = set()
-        self._found: dict[tuple[str, str, str], Meant] = {}
+        self._found: dict[tuple[str, str, str], ResolvedName] = {}
         self._hosts: dict[str, set[str]] = defaultdict(set)
         self._own: dict[str, set[str]] = defaultdict(set)
         self._short: dict[str, str] = {}
@@ -286,7 +286,7 @@ class Names:
         root = self._root(member)
         return root if self._rank(root) < 2 else member
 
-    def meant(self, of: str, file: str = "", program: str = "") -> Meant:
+    def meant(self, of: str, file: str = "", program: str = "") -> ResolvedName:
         """Gives the component that is meant by a name; else by the name of the file; else by the program.
 
         To be asked when all evidence was seen: what it learns later changes no answer that was given.
@@ -296,7 +296,7 @@ class Names:
             self._found[key] = self._meant(*key)
         return self._found[key]
 
-    def _meant(self, of: str, file: str, program: str) -> Meant:
+    def _meant(self, of: str, file: str, program: str) -> ResolvedName:
         name = _bare(of).rpartition("/")[2]
         static = _STATIC_POD.fullmatch(name)
         if static and (
@@ -308,18 +308,18 @@ class Names:
             root = self._root(name)
             if root == name and name not in self._known:
                 root = self._short.get(name.partition(".")[0], name)
-            return Meant(root, _HOW[self._rank(name)])
+            return ResolvedName(root, _HOW[self._rank(name)])
         owners = {self._root(_bare(own)) for own in self._own.get(file, ())}
         if len(owners) == 1:
-            return Meant(owners.pop(), "file")
+            return ResolvedName(owners.pop(), "file")
         for known in sorted(self._known | set(self._same.values()), key=len, reverse=True):
             if not self._rank(known) and re.search(rf"(?<![\w]){re.escape(known)}(?![\w]|-?\d)", file):
-                return Meant(known, "file")
+                return ResolvedName(known, "file")
         inside = _MACHINE.search(file)
         if inside:
-            return Meant(inside[1], "file")
+            return ResolvedName(inside[1], "file")
         program = program or program_of(file)
-        return Meant(_SERVICES.get(program, program), "program")
+        return ResolvedName(_SERVICES.get(program, program), "program")
 
 
 def program_of(file: str) -> str:

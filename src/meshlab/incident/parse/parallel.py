@@ -23,7 +23,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from meshlab.incident.collect.files.cores import cores
 from meshlab.incident.parse.blocks import Lines
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import Piece, Pieces, Run, Tally
+from meshlab.incident.parse.records import LineCounts, Piece, Pieces, Run
 
 if TYPE_CHECKING:
     from meshlab.incident.collect.files import Source
@@ -42,7 +42,7 @@ class Reading(NamedTuple):
 
     source: Source
     pieces: Iterator[Piece | Run]
-    tally: Tally
+    tally: LineCounts
 
 
 def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None, None]:

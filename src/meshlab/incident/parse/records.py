@@ -15,12 +15,12 @@ from meshlab.incident.parse.blocks import ANSI, LONGEST_LINE, Line, Lines, block
 from meshlab.incident.parse.layouts.documents import is_empty_list, items
 from meshlab.incident.parse.layouts.interface import Block, Record
 from meshlab.incident.parse.layouts.table import LAYOUTS
-from meshlab.incident.parse.parsers.alone import error
+from meshlab.incident.parse.parsers.bare_errors import error
 from meshlab.incident.parse.parsers.fallback import unparsed
 from meshlab.incident.parse.parsers.interface import Family, LogRecord, Reader
 from meshlab.incident.parse.parsers.shapes import Glances, Shapes
 from meshlab.incident.parse.timestamps import Stamp
-from meshlab.incident.parse.tolerant import Careful
+from meshlab.incident.parse.tolerant import TolerantReader
 
 OBJECT, UNPARSED, SECTION = "object", "unparsed", "section"
 """Forms of a record other than a log line: a document or table row, unknown text, and a marker between two logs."""
@@ -83,7 +83,7 @@ def in_full(reader: Reader, text: str) -> LogRecord:
 
 
 @dataclass
-class Tally:
+class LineCounts:
     """What became of the lines of a file: ``lines == rows + blank + not_understood``."""
 
     lines: int = 0
@@ -140,9 +140,9 @@ class Pieces:
     """Reads one file with a table of readers. `tally` is complete when the last piece was given."""
 
     def __init__(self, readers: Sequence[Reader], max_listed: int = MOST_LISTED) -> None:
-        self.tally = Tally()
+        self.tally = LineCounts()
         self._max_listed = max_listed
-        self._readers: tuple[Reader, ...] = tuple(Careful(reader.afresh()) for reader in readers)
+        self._readers: tuple[Reader, ...] = tuple(TolerantReader(reader.afresh()) for reader in readers)
         glancing = {reader.name for reader in readers if _glances(reader)}
         self._glancing = {reader.name: reader for reader in self._readers if reader.name in glancing}
         self._shapes = Shapes([reader.glance for reader in self._glancing.values()])

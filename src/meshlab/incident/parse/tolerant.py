@@ -12,7 +12,7 @@ _SPOILED = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """What comes of a number of 5,000 digits, a key that is missing, a list in the place of a text."""
 
 
-class Careful:
+class TolerantReader:
     """A reader that leaves what is too spoiled for it to the others, or to the list of lines not understood."""
 
     def __init__(self, reader: Reader) -> None:
@@ -20,7 +20,7 @@ class Careful:
         self._reader = reader
 
     def afresh(self) -> Reader:
-        return Careful(self._reader.afresh())
+        return TolerantReader(self._reader.afresh())
 
     def line(self, text: str) -> LogRecord | None:
         try:

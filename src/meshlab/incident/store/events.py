@@ -187,7 +187,7 @@ def insist_unchanged(folder: Path) -> None:
     """
     for name in changed(folder)[:1]:
         hint = "read the evidence again: meshlab incident ingest"
-        raise InputError.single(folder / SOURCES / name, "is gone, or was changed since it was read", hint)
+        raise InputError.single(folder / SOURCES / name, "is missing or was changed since it was read", hint)
 
 
 def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None, None]:

@@ -15,7 +15,7 @@ from meshlab.incident.collect.files.places import about_node_file, node_folders
 from meshlab.incident.parse.names import Names
 from meshlab.incident.parse.parallel import readings
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.records import SECTION, UNPARSED, Piece, Run, Tally
+from meshlab.incident.parse.records import SECTION, UNPARSED, LineCounts, Piece, Run
 from meshlab.incident.store.conclusions import conclude, span
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.origin import file_origin, section_origin
@@ -41,7 +41,7 @@ class Ingested:
     """
 
     folder: Path
-    tallies: Mapping[str, Tally]
+    tallies: Mapping[str, LineCounts]
     not_read: Sequence[NotRead]
     clocks: Sequence[Mapping[str, Any]]
     names: Names = field(repr=False)
@@ -76,7 +76,7 @@ def ingest(
         The folder is another's.
     """
     names, clocks = Names(topology, given), Clocks(zone=zone, year=year)
-    tallies: dict[str, Tally] = {}
+    tallies: dict[str, LineCounts] = {}
     sources = opened(paths, folder)
     files = list(sources)
     nodes = node_folders(source.name for source in files)
@@ -138,8 +138,8 @@ def insist_on_lines(ingested: Ingested, within: tuple[float, float]) -> None:
     """
     _, earliest, latest = span(ingested.folder)
     if math.isfinite(earliest) and (latest < within[0] or within[1] < earliest):
-        there = f"the lines are of {rfc3339(earliest)} to {rfc3339(latest)}"
-        raise InputError.single("--since, --until", "no line is of that time", there)
+        there = f"the logs cover {rfc3339(earliest)} to {rfc3339(latest)}"
+        raise InputError.single("--since, --until", "no log line falls in that period", there)
 
 
 def told(ingested: Ingested, within: tuple[float, float] = ALWAYS) -> dict[str, Any]:

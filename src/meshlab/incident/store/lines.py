@@ -6,27 +6,16 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.parse.blocks import ANSI, blocks, clean
+from meshlab.incident.parse.blocks import blocks, clean
 from meshlab.incident.parse.records import OBJECT
 from meshlab.incident.store.store import FILE, columns
-
-if TYPE_CHECKING:
-    import pyarrow as pa
 
 MAX_QUOTE = 4_000
 SEVERITY = {"warning": 1, "error": 2, "critical": 3}
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
-_ESCAPES = (
-    (ANSI.pattern, ""),
-    (r'(?:\\x5c|\\)+"', '"'),
-    (r"\\u003e", ">"),
-    (r"\\u003c", "<"),
-    (r"\\u0026", "&"),
-)
 
 
 def shorten(text: str, width: int) -> str:
@@ -41,15 +30,6 @@ def shorten(text: str, width: int) -> str:
         return text
     head = max(1, (width - 3) // 3)
     return f"{text[:head]} … {text[-max(1, width - 3 - head) :]}"
-
-
-def unescape(lines: pa.Array) -> pa.Array:
-    """Remove colours and the escapes of JSON and the kernel log from raw lines."""
-    import pyarrow.compute as compute
-
-    for pattern, replacement in _ESCAPES:
-        lines = compute.replace_substring_regex(lines, pattern, replacement)
-    return lines
 
 
 def original_lines(folder: Path, places: Iterable[str]) -> dict[str, str]:

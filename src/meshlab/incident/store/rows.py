@@ -96,7 +96,7 @@ class Row:
         if (given["t_lo"], given["t_hi"]) != (-math.inf, math.inf) and not (
             -1e12 < given["t_lo"] <= given["t_hi"] < 1e12
         ):
-            raise ValueError(f"{given['t_lo']:g} to {given['t_hi']:g} is no stretch of Unix time")
+            raise ValueError(f"{given['t_lo']:g} to {given['t_hi']:g} is not a valid interval of Unix time")
         return cls(**given)
 
 

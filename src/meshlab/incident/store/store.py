@@ -317,8 +317,8 @@ def _readable(path: Path) -> Iterator[None]:
     import pyarrow.parquet as parquet
 
     if not path.exists():
-        hint = "meshlab incident ingest PATH… makes a folder that has"
-        raise InputError.single(path.parent, "is no folder of an incident that was made of files", hint)
+        hint = "create one with meshlab incident ingest PATH…"
+        raise InputError.single(path.parent, "is not an incident folder with stored logs", hint)
     try:
         check_format("evidence", (parquet.read_metadata(path).metadata or {}).get(b"format"), path)
         yield

@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from meshlab.incident.clocks.dates import Dial
+from meshlab.incident.clocks.dates import TimeBase
 from meshlab.incident.clocks.settled import Interval
 from meshlab.incident.clocks.solving.steps import Cut
 from meshlab.incident.clocks.solving.truth import RIGHT_S, Key
@@ -36,7 +36,7 @@ RIGHT = Profile(((-RIGHT_S, RIGHT_S),))
 NEVER = Profile(((-math.inf, math.inf),))
 
 
-def profile(dial: Dial, linked: Mapping[Key, Profile]) -> Profile:
+def profile(dial: TimeBase, linked: Mapping[Key, Profile]) -> Profile:
     """Gives how far off the stamps of a stream are, by its own links and by those of its machine's other logs."""
     own = linked.get((dial.clock, dial.apart))
     if dial.unknown == "date" and own is None:

@@ -15,7 +15,7 @@ from meshlab.incident.parse.timestamps import full
 
 USED_S = 900.0
 """Certificates that are refused as too new were made in the last quarter of an hour, as a rule."""
-ISSUER = "who issued the certificate"
+ISSUER = "the certificate issuer"
 _BEFORE = re.compile(
     r"current time (\d{4}-\d\d-\d\dT\S+) is (before|after) (\d{4}-\d\d-\d\dT[\d:]+(?:Z|[+-]\d\d:\d\d))"
 )

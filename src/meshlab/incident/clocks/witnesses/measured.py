@@ -48,20 +48,22 @@ class Measured(Witness):
             if missing is not None:
                 self._beside_ntp(at, -missing if fields.get("way") == "fast" else missing, ledger)
             elif ahead is not None and peer:
-                why = "a member's clock beside its peer's"
+                why = "clock drift measured between etcd peers"
                 ledger.differs(at, ledger.clock(peer), -ahead - PROBED_S, -ahead + PROBED_S, why)
             elif ahead is not None:
                 self._beside_ntp(at, -ahead, ledger)
 
     def _beside_ntp(self, at: Moment, missing: float, ledger: Ledger) -> None:
-        why = "its clock beside an NTP server's"
+        why = "offset measured against an NTP server"
         ledger.differs(at, ledger.clock(UTC), missing - ASKED_S, missing + ASKED_S, why)
 
     def _scraped(self, said: LogRecord, at: Moment, ledger: Ledger) -> None:
         value = seconds(said.fields.get("value"))
         if said.fields.get("metric") == "node_time_seconds" and said.of and value:
             more = value - at.seconds
-            ledger.differs(at, ledger.clock(said.of), more - SCRAPED_S, more, "its clock as it was scraped")
+            ledger.differs(
+                at, ledger.clock(said.of), more - SCRAPED_S, more, "node time scraped by Prometheus"
+            )
 
 
 def seconds(value: Any) -> float | None:

@@ -12,7 +12,7 @@ from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.timestamps import DAY_S
 
 ASKS_S = 10.0
-"""It asks every machine within this time, unless the machine is silent."""
+"""It asks every machine within this time, unless the machine is unresponsive."""
 
 
 class Observer(Witness):

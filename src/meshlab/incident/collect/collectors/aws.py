@@ -1,4 +1,4 @@
-"""What AWS holds: the instances, who changed what, what Auto Scaling groups did, and the consoles."""
+"""What AWS holds: the instances, who changed what, Auto Scaling activities, and the consoles."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING
 
+from meshlab.incident.collect.collectors.formats import line
 from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.collect.collectors.written import line
 
 if TYPE_CHECKING:
     from meshlab.live.aws.session import AwsSession
@@ -30,7 +30,7 @@ def _pieces(sources: Sources, make: Callable[[], AwsSession]) -> Iterator[Piece]
     changes = partial(_lines, lambda: trail.changes(session, since, until))
     yield Piece("changes in the account", "aws/cloudtrail.json", changes)
     activities = partial(_lines, lambda: trail.activities(session, since))
-    yield Piece("what Auto Scaling groups did", "aws/scaling-activities.json", activities)
+    yield Piece("Auto Scaling activities", "aws/scaling-activities.json", activities)
 
     addresses = [machine.address for machine in topology.machines]
     reservations = trail.reservations(session, addresses, {"meshlab:cluster": topology.name})

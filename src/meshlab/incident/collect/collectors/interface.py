@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.observe.api_door import ApiDoor
+    from meshlab.incident.collect.observe.api_client import ApiProbeClient
     from meshlab.live.aws.session import AwsSession
     from meshlab.live.omni.client import OmniClient
     from meshlab.live.talos.client import TalosClient
@@ -83,7 +83,7 @@ class Sources:
     until: float = field(default_factory=time.time)
     quiet: frozenset[str] = frozenset()
     talos: Callable[[str], TalosClient] | None = None
-    door: Callable[[], ApiDoor] | None = None
+    door: Callable[[], ApiProbeClient] | None = None
     etcd: tuple[Callable[[], CertificateAndKey], Callable[[str], str]] | None = None
     vault: Callable[[], Callable[[str, str], dict[str, Any]] | None] = lambda: None
     aws: Callable[[], AwsSession] | None = None

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 
+from meshlab.incident.collect.collectors.formats import line
 from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.collect.collectors.written import line
 
 
 def journal(sources: Sources) -> Iterable[Holder]:

@@ -7,12 +7,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlencode
 
+from meshlab.incident.collect.collectors.formats import line
 from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
-from meshlab.incident.collect.collectors.written import line
 from meshlab.incident.collect.observe.probes import Refused
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.observe.api_door import ApiDoor, Reply
+    from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply
 
 LISTS = {
     "events": "/api/v1/events",
@@ -43,15 +43,15 @@ def _pieces(sources: Sources) -> Iterator[Piece]:
         )
 
 
-def _listed(door: ApiDoor, path: str) -> Iterator[bytes]:
+def _listed(door: ApiProbeClient, path: str) -> Iterator[bytes]:
     return map(line, items(door, path))
 
 
-def _metrics(door: ApiDoor, machine: str) -> Iterator[bytes]:
+def _metrics(door: ApiProbeClient, machine: str) -> Iterator[bytes]:
     yield body(door.read("/metrics", machine))
 
 
-def items(door: ApiDoor, path: str, fields: str = "") -> Iterator[dict[str, Any]]:
+def items(door: ApiProbeClient, path: str, fields: str = "") -> Iterator[dict[str, Any]]:
     """Gives the objects of a list, page after page, each with its kind, which the API tells of the list alone."""
     query = {"limit": str(PAGE)} | ({"fieldSelector": fields} if fields else {})
     while True:

@@ -11,8 +11,8 @@ from queue import Empty, SimpleQueue
 from time import monotonic
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from meshlab.incident.collect.collectors.formats import document, line, table
 from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
-from meshlab.incident.collect.collectors.written import document, line, table
 from meshlab.model.components import Machine
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ def _pieces(clients: Clients, machine: Machine) -> Iterator[Piece]:
         return Piece(what, file, partial(clients.ask, use))
 
     logs = _log_names(clients)
-    yield piece(f"the kernel's log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg())
+    yield piece(f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg())
     yield piece(f"events of {name}", f"machined-{name}.json", _events)
     for log in logs:
         file = f"etcd-{name}.log" if log == "etcd" else f"{folder}/service-logs/{log}.log"

@@ -7,8 +7,8 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import TYPE_CHECKING
 
+from meshlab.incident.collect.collectors.formats import document
 from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.collect.collectors.written import document
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -40,7 +40,7 @@ def _pieces(make: Callable[[], OmniClient], since: float, cluster: str) -> Itera
     yield Piece("Omni's audit log", "omni/audit-log.json", partial(_audit, make, since))
     for machine in machines:
         yield Piece(
-            f"what Omni has of {machine.id}",
+            f"Omni's logs for {machine.id}",
             f"omni/machine-logs/{machine.id}.log",
             partial(_log, make, machine.id),
         )

@@ -19,7 +19,7 @@ from meshlab.model.components import Machine
 from meshlab.provision.manifests import chains, vault
 
 if TYPE_CHECKING:
-    from meshlab.incident.collect.observe.api_door import ApiDoor
+    from meshlab.incident.collect.observe.api_client import ApiProbeClient
     from meshlab.live.talos.client import TalosClient
 
 NAMESPACES = ("kube-system", vault.NAMESPACE, chains.NAMESPACE)
@@ -56,7 +56,7 @@ def _piece(
     """Gives the log of a container of a pod (``namespace/name``), or of the one that ran there before."""
     namespace, _, name = pod.partition("/")
     folder = f"{folder_of(machine)}/namespaces/{namespace}/v1/pod/{name}/{container}"
-    what = f"the log of {name}, {container}" + ", before it was started again" * before
+    what = f"the log of {name}, {container}" + ", previous container" * before
     return Piece(what, f"{folder}/{'previous' if before else 'current'}.log", fetch)
 
 
@@ -74,7 +74,7 @@ def _container_log(client: TalosClient, id: str) -> Iterator[bytes]:
     return client.read_container_log(id)
 
 
-def _by_api(door: ApiDoor, machine: Machine, since: float) -> Iterator[Piece]:
+def _by_api(door: ApiProbeClient, machine: Machine, since: float) -> Iterator[Piece]:
     """Gives the logs that the API fetches from a machine's kubelet.
 
     Raises
@@ -83,7 +83,7 @@ def _by_api(door: ApiDoor, machine: Machine, since: float) -> Iterator[Piece]:
         The API has not heard of the kubelet either: each question would be waited for in vain.
     """
     if _is_lost(door.ask("GET", f"/api/v1/nodes/{quote(machine.name)}").data):
-        raise Silent("neither the machine nor its kubelet answers")
+        raise Silent("neither the Talos API nor the kubelet responds")
     for namespace in NAMESPACES:
         for pod in items(door, f"/api/v1/namespaces/{namespace}/pods", f"spec.nodeName={machine.name}"):
             name, status = f"{namespace}/{pod['metadata']['name']}", pod.get("status") or {}
@@ -101,7 +101,7 @@ def _is_lost(node: Mapping[str, Any]) -> bool:
     return all(one["status"] == "Unknown" for one in conditions if one["type"] == "Ready")
 
 
-def _log(door: ApiDoor, pod: str, container: str, since: float | None = None) -> Iterator[bytes]:
+def _log(door: ApiProbeClient, pod: str, container: str, since: float | None = None) -> Iterator[bytes]:
     """Gives the log of a container since a moment; without one, of the container that ran there before."""
     query = {"container": container, "timestamps": "true"}
     if since is None:

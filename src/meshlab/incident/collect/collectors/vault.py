@@ -6,8 +6,8 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any
 
+from meshlab.incident.collect.collectors.formats import line, table
 from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.collect.collectors.written import line, table
 from meshlab.incident.collect.observe.live_probes import PodLine
 from meshlab.incident.collect.observe.probes import Refused
 from meshlab.live.vault import VaultError
@@ -51,7 +51,7 @@ def _open(pod_line: PodLine, path: str) -> dict[str, Any]:
     answer = reply.data
     if not answer or "errors" in answer:
         raise Refused(
-            f"HTTP {reply.status}: {'; '.join(map(str, answer.get('errors') or ('no answer of Vault',)))}"
+            f"HTTP {reply.status}: {'; '.join(map(str, answer.get('errors') or ('no response from Vault',)))}"
         )
     return dict(answer)
 

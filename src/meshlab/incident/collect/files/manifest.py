@@ -16,7 +16,7 @@ FORMAT = "meshlab-collection-1"
 BEGINS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-collection-\d+"')
 LARGEST = 16 << 20
 """Bytes: a piece takes 200, and a machine has some fifty."""
-_LACKING = {"silent": "was silent", "refused": "refused", "cut short": "was cut short"}
+_LACKING = {"silent": "did not respond", "refused": "refused", "cut short": "was cut short"}
 
 
 def lacking(name: str, parts: Iterable[bytes]) -> list[NotRead]:
@@ -34,7 +34,7 @@ def lacking(name: str, parts: Iterable[bytes]) -> list[NotRead]:
             if how := _LACKING.get(piece["outcome"]):
                 asked[str(piece["holder"]), how, str(piece["why"])].append(str(piece["what"]))
     except (ValueError, KeyError, TypeError):
-        return [NotRead(name, "is spoiled: what the collection lacks is not known")]
+        return [NotRead(name, "is damaged, so gaps in the collection cannot be listed")]
     return [
         NotRead(holder, shown(f"{how} when asked for {what[0]}{_more(what)}: {why}"))
         for (holder, how, why), what in asked.items()

@@ -8,16 +8,16 @@ from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from pathlib import Path
 
-from meshlab.incident.collect.files.known import HEAD, as_utf8, no_evidence, with_line_feeds
+from meshlab.incident.collect.files.content_types import HEAD, as_utf8, no_evidence, with_line_feeds
 from meshlab.incident.collect.files.manifest import BEGINS, lacking
 from meshlab.incident.collect.files.masking.masked import masked
-from meshlab.incident.collect.files.named import Named, named
 from meshlab.incident.collect.files.names import safe, shown
 from meshlab.incident.collect.files.places import NOT_EVIDENCE, about
-from meshlab.incident.collect.files.source import NotRead, Over, Source
+from meshlab.incident.collect.files.source import LimitExceeded, NotRead, Source
 from meshlab.incident.collect.files.store import Store
 from meshlab.incident.collect.files.streams import Damaged, Stream
-from meshlab.incident.collect.files.unfolded import File, Unfolding
+from meshlab.incident.collect.files.unfolded import File, Unpacker
+from meshlab.incident.collect.files.walk import InputFile, named
 from meshlab.model import InputError
 from meshlab.model.reading import Limits, file_parts
 
@@ -95,7 +95,7 @@ class Opened:
                 for found in self._files(file):
                     if self._count == most:
                         raising = f"--limits values={10 * most}"
-                        self._leave(str(path), f"has files beyond the {most:,} that are read: {raising}")
+                        self._leave(str(path), f"exceeds the limit of {most:,} files: {raising}")
                         return
                     self._count += 1
                     if isinstance(found, NotRead):
@@ -104,10 +104,10 @@ class Opened:
                         self._skipped.append(found.names[0])
                     elif (source := self._source(found)) is not None:
                         yield source
-            except Over as over:
+            except LimitExceeded as over:
                 self._leave(file.names[0], str(over))
 
-    def _files(self, file: Named) -> Iterator[File | NotRead]:
+    def _files(self, file: InputFile) -> Iterator[File | NotRead]:
         """Gives the files within one that was named, or within a folder that was."""
         if file.why:
             yield NotRead(file.names[0], file.why)
@@ -117,7 +117,7 @@ class Opened:
             yield NotRead(file.names[0], stream.damage)
             return
         size = _size(file.path)
-        unfolding = Unfolding(self._store, self._limits.depth, lambda: size or stream.came)
+        unfolding = Unpacker(self._store, self._limits.depth, lambda: size or stream.came)
         yield from unfolding.files(File(file.names, stream, size or 0), None if size is None else file.path)
 
     def _source(self, file: File) -> Source | None:
@@ -131,9 +131,9 @@ class Opened:
         if head:
             why = no_evidence(head) or self._store.no_room(file.size)
         elif stream.damage:
-            why = f"is not whole: {stream.damage}"
+            why = f"is incomplete: {stream.damage}"
         else:
-            why = "holds nothing but zeros" if stream.came else "is empty"
+            why = "contains only zero bytes" if stream.came else "is empty"
         if why:
             self._leave(file.names[0], why)
             return None
@@ -151,12 +151,12 @@ class Opened:
             # Two machines may well say the same of themselves; that a person has one file twice is more likely.
             if other.about == said or not (sure and other_sure):
                 self._store.drop(source)
-                self._leave(name, f"is the same as {other.name}, to the byte")
+                self._leave(name, f"is identical to {other.name}")
                 return None
         self._alike[digest].append((source, sure))
         self.kept.append(source)
         if stream.damage:
-            self._leave(name, f"is not whole: {stream.damage}; what came before is read")
+            self._leave(name, f"is incomplete: {stream.damage}; the intact part was read")
         return source
 
     def _leave(self, name: str, why: str) -> None:

@@ -45,5 +45,5 @@ class NotRead(NamedTuple):
     why: str
 
 
-class Over(Exception):
+class LimitExceeded(Exception):
     """A limit is reached; the message says which, and how it is raised. What is in hand is given up."""

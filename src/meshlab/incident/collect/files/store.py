@@ -17,9 +17,9 @@ from pathlib import Path
 from tempfile import TemporaryFile
 from typing import Any, BinaryIO
 
-from meshlab.incident.collect.files.known import OURS
+from meshlab.incident.collect.files.content_types import OURS
 from meshlab.incident.collect.files.names import Names, safe
-from meshlab.incident.collect.files.source import NotRead, Over, Source
+from meshlab.incident.collect.files.source import LimitExceeded, NotRead, Source
 from meshlab.model import InputError
 from meshlab.model.formats import check_document
 from meshlab.model.reading import STDIN, Limits, read_json
@@ -35,7 +35,7 @@ RESERVE = 256 << 20
 """Bytes of the disk that stay free: others need it too, and what is found in the evidence is written as well."""
 _LOOK_AGAIN = 64 << 20
 _PART = "sources.part"
-_FULL = "needs more room than the disk has: make some, or name a folder elsewhere"
+_FULL = "does not fit on the disk: free some space or choose another output folder"
 
 
 class Store:
@@ -62,15 +62,17 @@ class Store:
         for path in paths:
             inside = Path(os.path.realpath(path)).is_relative_to(os.path.realpath(self.folder))
             if inside and str(path) != STDIN and not (path == self.folder and (path / WATCH).is_file()):
-                message = f"lies in {self.folder}, which is written"
-                raise InputError.single(path, message, "name another folder for it")
+                message = f"is inside the output folder {self.folder}"
+                raise InputError.single(path, message, "choose another output folder")
         with self._writing():
             self.folder.mkdir(parents=True, exist_ok=True)
             self._take_up()
             free = shutil.disk_usage(self.folder).free
             if min(size, self._limits.size) + RESERVE > free:
-                message = f"there is no room for {told(size)}: the disk has {told(free)} left"
-                raise InputError.single(self.folder, message, "make room, or name a folder elsewhere")
+                message = f"not enough space for {told(size)}: the disk has {told(free)} left"
+                raise InputError.single(
+                    self.folder, message, "free some space or choose another output folder"
+                )
             self._list({"unfinished": True, "before": sorted(self._before)})
 
     def _take_up(self) -> None:
@@ -79,8 +81,8 @@ class Store:
             self.root.unlink()
         there = {entry.name for entry in os.scandir(self.folder)} - {_PART}
         if there and (not is_ours(self.folder) or (SOURCES in there and LIST not in there)):
-            message = "holds files that meshlab did not write"
-            raise InputError.single(self.folder, message, "name a folder that is not there yet")
+            message = "contains files that meshlab did not write"
+            raise InputError.single(self.folder, message, "choose a new or empty folder")
         _check_formats(self.folder)
         if LIST in there:
             # One that was spoiled remembers nothing.
@@ -92,10 +94,12 @@ class Store:
     def no_room(self, size: int) -> str:
         """Gives why a file of so many bytes is not copied, before it is; nothing where there is room."""
         if size > self._left:
-            return f"is {told(size)} large, and {told(self._left)} are left of {self._most()}"
+            return f"needs {told(size)}, but only {told(self._left)} remain of {self._most()}"
         free = shutil.disk_usage(self.folder).free
         if size + RESERVE > free:
-            return f"needs {told(size)}, and the disk has {told(free)} left: make room, or name a folder elsewhere"
+            return (
+                f"needs {told(size)}, and the disk has {told(free)} left: free some space or write elsewhere"
+            )
         return ""
 
     @contextmanager
@@ -117,7 +121,7 @@ class Store:
 
         Raises
         ------
-        Over
+        LimitExceeded
             There is no room for all of it; nothing of it is left then.
         """
         path, half = self.root / name, self.folder / _PART
@@ -134,7 +138,7 @@ class Store:
             if path.is_dir() and not path.is_symlink():
                 shutil.rmtree(path)  # of an earlier run
             half.replace(path)
-        except Over:
+        except LimitExceeded:
             self._left = left
             raise
         finally:
@@ -176,24 +180,26 @@ class Store:
         try:
             yield
         except (FileExistsError, NotADirectoryError):
-            raise InputError.single(self.folder, "is a file, not a folder", "name a folder") from None
+            raise InputError.single(self.folder, "is a file, not a folder", "pass a folder") from None
         except OSError as error:
             why = (error.strerror or str(error)).lower()
-            raise InputError.single(self.folder, f"cannot be written: {why}", "name another folder") from None
+            raise InputError.single(
+                self.folder, f"cannot be written: {why}", "choose another folder"
+            ) from None
 
     def _take(self, size: int) -> None:
         self._left -= size
         self._unseen += size
         if self._left < 0:
-            raise Over(f"is larger than what is left of {self._most()}")
+            raise LimitExceeded(f"exceeds the remainder of {self._most()}")
         if self._unseen >= _LOOK_AGAIN:
             self._unseen = 0
             if shutil.disk_usage(self.folder).free < RESERVE:
-                raise Over(_FULL)
+                raise LimitExceeded(_FULL)
 
     def _most(self) -> str:
         most = self._limits.size
-        return f"{told(most)} in all: --limits size={ceil(4 * most / 1e9)}GB"
+        return f"the {told(most)} limit: --limits size={ceil(4 * most / 1e9)}GB"
 
     def _make(self, folder: Path) -> None:
         """Makes a folder for copies; a file of an earlier run that is in its place, or a link, is removed."""
@@ -223,7 +229,7 @@ def _room() -> Iterator[None]:
         yield
     except OSError as error:
         if error.errno in (errno.ENOSPC, errno.EDQUOT):
-            raise Over(_FULL) from None
+            raise LimitExceeded(_FULL) from None
         raise
 
 
@@ -241,7 +247,7 @@ def changed(folder: Path) -> list[str]:
         listed = {row["name"]: row["sha256"] for row in read_json(folder / LIST, again)["sources"]}
         return [name for name, digest in listed.items() if _digest(folder / SOURCES / safe(name)) != digest]
     except (KeyError, TypeError, AttributeError):
-        raise InputError.single(folder / LIST, "is no list of sources", again) from None
+        raise InputError.single(folder / LIST, "is not a valid list of sources", again) from None
 
 
 def _check_formats(folder: Path) -> None:

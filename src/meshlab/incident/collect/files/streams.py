@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 
 PART = 1 << 20
-CUT = "it ends in the middle"
+CUT = "it is truncated"
 
 
 class Damaged(Exception):

@@ -7,13 +7,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
+from meshlab.incident.collect.files.archives.compression import PACKINGS, Compression
 from meshlab.incident.collect.files.archives.members import BY_HAND, Members
-from meshlab.incident.collect.files.archives.packings import PACKINGS, Packing
 from meshlab.incident.collect.files.archives.tars import is_tar, tar_members
 from meshlab.incident.collect.files.archives.zips import BEGINNINGS, zip_members
-from meshlab.incident.collect.files.known import HEAD, past_zeros
+from meshlab.incident.collect.files.content_types import HEAD, past_zeros
 from meshlab.incident.collect.files.names import safe
-from meshlab.incident.collect.files.source import NotRead, Over
+from meshlab.incident.collect.files.source import LimitExceeded, NotRead
 from meshlab.incident.collect.files.store import Store
 from meshlab.incident.collect.files.streams import Damaged, Stream
 
@@ -35,7 +35,7 @@ class File(NamedTuple):
     size: int = 0
 
 
-class Unfolding:
+class Unpacker:
     """Takes one named file apart.
 
     Parameters
@@ -57,7 +57,7 @@ class Unfolding:
 
         Raises
         ------
-        Over
+        LimitExceeded
             More comes out of it than any evidence holds.
         """
         yield from self._files(file, file.names, place)
@@ -71,14 +71,14 @@ class Unfolding:
         packing = next((packing for packing in PACKINGS if head.startswith(packing.magic)), None)
         if packing is not None:
             if packings == MOST_PACKED:
-                yield NotRead(called[0], f"is packed more than {MOST_PACKED} times: {BY_HAND}")
+                yield NotRead(called[0], f"is compressed more than {MOST_PACKED} times: {BY_HAND}")
                 return
             stream = self._counted(Stream(packing.unpack(file.stream)))
             inner = File((_without_ending(file.names[0], packing), *called), stream)
             yield from self._files(inner, called, None, archives, packings + 1)
         elif head.startswith(BEGINNINGS) or is_tar(head):
             if archives == self._deepest:
-                yield NotRead(called[0], f"is an archive within {archives} others: {BY_HAND}")
+                yield NotRead(called[0], f"is nested inside {archives} archives: {BY_HAND}")
                 return
             name = self._store.names.first_free(called, folder=True)
             with self._members(file.stream, place) as members:
@@ -99,7 +99,7 @@ class Unfolding:
                         File((inner,), member.stream, member.size), (inner,), None, archives
                     )
         except Damaged as damage:
-            yield NotRead(name, f"is not whole: {damage}")
+            yield NotRead(name, f"is incomplete: {damage}")
         else:
             if empty:
                 yield NotRead(name, "is an empty archive")
@@ -120,8 +120,8 @@ class Unfolding:
             for part in source.parts():
                 self._grown += len(part)
                 if self._grown > SMALL and self._grown > MOST_GROWTH * self._packed():
-                    raise Over(
-                        f"holds more than {MOST_GROWTH:,} times its size, as a bomb does: if it is none, {BY_HAND}"
+                    raise LimitExceeded(
+                        f"expands to more than {MOST_GROWTH:,} times its size, like a zip bomb: if trusted, {BY_HAND}"
                     )
                 yield part
             if source.damage:
@@ -130,6 +130,6 @@ class Unfolding:
         return Stream(parts())
 
 
-def _without_ending(name: str, packing: Packing) -> str:
+def _without_ending(name: str, packing: Compression) -> str:
     ending = next((ending for ending in packing.endings if name.lower().endswith(ending)), "")
     return name[: len(name) - len(ending)] or name

@@ -126,7 +126,7 @@ class Changes:
     def _unheard(self) -> Iterator[Event]:
         for name, asked in self._samples.of("machine").items():
             words = (
-                ("talos-away", f"the Talos API of {name} is silent, and its pods answer"),
+                ("talos-away", f"the Talos API of {name} is unresponsive, but its pods respond"),
                 ("talos-back", f"the Talos API of {name} answers, or its pods no longer do"),
             )
             yield from self._turns(name, ((one, LIVES in one.answer) for one in asked), words)
@@ -143,7 +143,7 @@ class Changes:
                 one for one in asked if one.answered and one.answer.get("boot_id")
             ):
                 if before.answer["boot_id"] != sample.answer["boot_id"]:
-                    yield self._event(before, sample, name, "restart", f"{name} has booted anew")
+                    yield self._event(before, sample, name, "restart", f"{name} rebooted")
 
     def _members(self) -> Iterator[Event]:
         """Who says that it is a learner, whom the leader has as a member no more, and whom without a machine."""
@@ -164,7 +164,7 @@ class Changes:
                 (one, own.isdisjoint((*one.answer["voters"], *one.answer.get("learners", ()))))
                 for one in lists
             )
-            words = ("removed", f"{name} is no member of etcd"), ("member", f"{name} is a member of etcd")
+            words = ("removed", f"{name} is not a member of etcd"), ("member", f"{name} is a member of etcd")
             yield from self._turns(name, gone if own else (), words)
         yield from self._dead_voters(lists)
 
@@ -174,7 +174,10 @@ class Changes:
         for least in range(1, max(counts, default=0) + 1):
             comes, goes = "etcd has a voter without a machine", "each voter has a machine"
             if least > 1:
-                comes, goes = f"etcd has {least} voters without a machine", "one voter less has no machine"
+                comes, goes = (
+                    f"etcd has {least} voters without a machine",
+                    "etcd has one fewer voter without a machine",
+                )
             told = zip(lists, (count >= least for count in counts), strict=True)
             yield from self._turns("etcd", told, (("dead-voter", comes), ("live-voters", goes)))
 
@@ -184,7 +187,7 @@ class Changes:
             for s in _by_time(self._samples.of("etcd"))
             if s.answer.get("leader") == s.answer.get("member_id")
         )
-        words = ("alarm", "etcd has the alarm NOSPACE"), ("disarm", "etcd has no alarm")
+        words = ("alarm", "etcd raised the NOSPACE alarm"), ("disarm", "etcd has no alarm")
         return self._turns("etcd", ((one, readings.is_full(one)) for one in leading), words)
 
     def _disks_and_widths(self) -> Iterator[Event]:

@@ -9,7 +9,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
-from meshlab.incident.collect.observe.api_door import PATIENCE_S, ApiDoor
+from meshlab.incident.collect.observe.api_client import PATIENCE_S, ApiProbeClient
 from meshlab.incident.collect.observe.live_probes import (
     ApiServerProbe,
     ChainProbe,
@@ -67,7 +67,7 @@ class Connections:
 
     topology: Topology
     talos: Callable[[str], TalosClient] | None = None
-    door: ApiDoor | None = None
+    door: ApiProbeClient | None = None
     omni: Callable[[], object] | None = None
     vault_pods: dict[str, str] = field(default_factory=dict)
     notes: tuple[str, ...] = ()
@@ -96,7 +96,7 @@ class Connections:
             found.append(ManagementProbe(self.omni))
         return tuple(found)
 
-    def _pods(self, door: ApiDoor) -> Iterable[Probe]:
+    def _pods(self, door: ApiProbeClient) -> Iterable[Probe]:
         for pod, machine in self.vault_pods.items():
             line = PodLine(door, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
             yield VaultProbe(machine, line, pod)
@@ -170,7 +170,7 @@ def connect(
             talos,
             None,
             omni,
-            notes=("no kubeconfig yet: the API and its pods are not looked at",),
+            notes=("no kubeconfig yet: the API and its pods are not probed",),
             ways=ways,
             through_omni=config.through_omni,
         )
@@ -196,7 +196,7 @@ def credentials(topology: Topology, strongbox: Strongbox) -> Talosconfig:
     kept = strongbox.get(TALOSCONFIG)
     if kept is None:
         raise CheckFailed(
-            f"no credentials of {topology.name} are in the strongbox: bring it up first (`meshlab apply`), or import"
+            f"no credentials of {topology.name} are in the secret store: bring it up first (`meshlab apply`), or import"
             " its talosconfig"
         )
     return Talosconfig.from_yaml(Secret(kept.reveal_text(), name="talosconfig"))
@@ -209,7 +209,7 @@ def door_to(
     *,
     patience_s: float = PATIENCE_S,
     anyway: bool = False,
-) -> ApiDoor:
+) -> ApiProbeClient:
     """Gives the way to the Kubernetes API of a cluster.
 
     Raises
@@ -226,12 +226,12 @@ def door_to(
     if config.through_omni:
         server = urlsplit(Kubeconfig.read(kubeconfig).server)
         at = {"omni": str(server.hostname)}
-        return ApiDoor(at, kubeconfig, port=server.port or 443, patience_s=patience_s, relay="Omni")
+        return ApiProbeClient(at, kubeconfig, port=server.port or 443, patience_s=patience_s, relay="Omni")
     masters = {machine.name: machine.address for machine in topology.control_plane}
-    return ApiDoor(masters, kubeconfig, dial=ways.dial, patience_s=patience_s, anyway=anyway)
+    return ApiProbeClient(masters, kubeconfig, dial=ways.dial, patience_s=patience_s, anyway=anyway)
 
 
-def vault_pods(topology: Topology, door: ApiDoor) -> tuple[dict[str, str], tuple[str, ...]]:
+def vault_pods(topology: Topology, door: ApiProbeClient) -> tuple[dict[str, str], tuple[str, ...]]:
     """Gives the machine of each Vault pod; while the API is away, as the spec places them, with a note."""
     workload = next((w for w in topology.workloads if w.role == "vault"), None)
     if workload is None:
@@ -241,7 +241,7 @@ def vault_pods(topology: Topology, door: ApiDoor) -> tuple[dict[str, str], tuple
     try:
         reply = door.ask("GET", f"/api/v1/namespaces/{manifests_vault.NAMESPACE}/pods")
     except (Silent, NoPath):
-        return assumed, ("the API is away: Vault pods are taken to be where the spec places them",)
+        return assumed, ("the API is unreachable: Vault pods are assumed to be where the spec places them",)
     machines = {machine.name for machine in topology.machines}
     placed: dict[str, str] = {}
     for item in reply.data.get("items") or ():

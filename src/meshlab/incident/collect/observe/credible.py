@@ -84,7 +84,7 @@ def _in_omnis_time(samples: Samples, topology: Topology) -> Samples:
 
     def judged(one: Sample) -> Sample:
         if id(one) in ours:
-            return replace(one, outcome="no-path", answer={}, error="Omni was away or too slow")
+            return replace(one, outcome="no-path", answer={}, error="Omni was unreachable or too slow")
         if one.probe == "management" and one.answered and len(_near(missed, one)) >= len(heard):
             return replace(one, answer={**one.answer, TOO_SLOW: True})
         return one

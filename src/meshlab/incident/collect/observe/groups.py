@@ -48,8 +48,14 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
         return None, ""  # it could not be asked
     if not confirmed:
         if len(talking) >= group.quorum:
-            return State.NO_LEADER, f"{leader} is held for the leader but is silent, and nothing is committed"
-        return State.NO_QUORUM, f"only {', '.join(sorted(talking))} answers; its leader {leader} is silent"
+            return (
+                State.NO_LEADER,
+                f"{leader} is the reported leader but is unresponsive, and nothing is committed",
+            )
+        return (
+            State.NO_QUORUM,
+            f"only {', '.join(sorted(talking))} answers; its leader {leader} is unresponsive",
+        )
     if any(answer.full for answer in talking.values()):
         return State.DOWN, f"{leader} leads, and writes are refused: alarm NOSPACE"
     if missing:
@@ -62,7 +68,7 @@ def judge_etcd(group: RaftGroup, seen: EtcdSeen, names: Mapping[str, str]) -> tu
         return State.DEGRADED, f"{leader} leads; {', '.join(learners)} is a learner, and has no vote"
     still = sorted(name for name, answer in talking.items() if answer.stands)
     if still:
-        return State.DEGRADED, f"{leader} leads; the log of {', '.join(still)} stands still"
+        return State.DEGRADED, f"{leader} leads; the log of {', '.join(still)} is stalled"
     if leader in talking and (strangers := talking[leader].strangers):  # the lists of others may be old
         return State.DEGRADED, f"{leader} leads; it lists more voters than the design has, by {strangers}"
     return State.UP, f"{leader} leads in term {term}"

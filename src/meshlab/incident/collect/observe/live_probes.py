@@ -11,7 +11,7 @@ from datetime import UTC, datetime
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Any
 
-from meshlab.incident.collect.observe.api_door import ApiDoor, Reply
+from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
 from meshlab.model.profiles import PROFILES
@@ -67,7 +67,7 @@ class TalosLine:
             return answer
         except (TalosError, ValueError) as error:  # gRPC says by the latter that a channel is closed
             if client is not None and client is not self._client:
-                raise NoPath("its connection was given up for another question's sake") from None
+                raise NoPath("its connection was closed by another probe") from None
             if not isinstance(error, TalosError):
                 raise
             if error.code in ("UNAVAILABLE", "DEADLINE_EXCEEDED", "CANCELLED"):
@@ -194,7 +194,7 @@ class WriteProbe:
     component = "kubernetes-api"
     namespace = "meshlab-observer"
 
-    def __init__(self, door: ApiDoor) -> None:
+    def __init__(self, door: ApiProbeClient) -> None:
         self._door = door
         self._path = f"/apis/coordination.k8s.io/v1/namespaces/{self.namespace}/leases"
 
@@ -232,7 +232,7 @@ class ApiServerProbe:
 
     kind = "api-server"
 
-    def __init__(self, machine: str, door: ApiDoor) -> None:
+    def __init__(self, machine: str, door: ApiProbeClient) -> None:
         self.component = machine
         self._door = door
 
@@ -249,7 +249,7 @@ class NodesProbe:
     kind = "nodes"
     component = "kubernetes-api"
 
-    def __init__(self, door: ApiDoor) -> None:
+    def __init__(self, door: ApiProbeClient) -> None:
         self._door = door
 
     def ask(self) -> Mapping[str, Any]:
@@ -267,7 +267,7 @@ class PodLine:
 
     def __init__(
         self,
-        door: ApiDoor,
+        door: ApiProbeClient,
         namespace: str,
         pod: str,
         port: int,
@@ -336,7 +336,7 @@ class PodLine:
         except (Silent, Refused) as error:
             raise NoPath(str(error)) from None
         if not self._api_answers(LARGE):
-            raise NoPath("a large question does not reach the API")
+            raise NoPath("a large request does not reach the API")
         return False
 
 
@@ -367,7 +367,7 @@ class VaultProbe:
         reply = self._line.ask("GET", "/v1/sys/health")
         data = reply.data
         if "sealed" not in data:
-            raise Refused(f"no health in the answer (HTTP {reply.status})")
+            raise Refused(f"no health status in the response (HTTP {reply.status})")
         return {
             "pod": self.pod,
             "initialized": bool(data.get("initialized")),

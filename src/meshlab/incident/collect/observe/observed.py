@@ -51,7 +51,7 @@ def observed(samples: Samples, topology: Topology) -> Timeline:
         epoch=samples.epoch,
         parts=tuple(view.parts()),
         notes=(
-            f"seen by asking every {samples.interval:g} s; a change lies midway between the two answers that show it",
+            f"probed every {samples.interval:g} s; a change is placed midway between the two probes around it",
             *busy(samples),
         ),
     )
@@ -95,7 +95,7 @@ def busy(samples: Samples) -> tuple[str, ...]:
     load = max(float(sample.answer.get("load", 0.0)) for sample in own)
     cores = max(int(sample.answer.get("cores", 1)) for sample in own)
     itself = f", and it was up to {late:.2g} s late itself" if late else ""
-    return (f"{_BUSY}: a load of {load:g} on {cores} processors{itself}; late answers may be its own doing",)
+    return (f"{_BUSY}: a load of {load:g} on {cores} CPUs{itself}; this may have delayed the probes",)
 
 
 class _View:

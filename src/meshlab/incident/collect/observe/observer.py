@@ -62,7 +62,7 @@ class Observer:
         through_omni: bool = False,
     ) -> None:
         if interval_s <= 0:
-            raise ValueError("the interval between two questions must be positive")
+            raise ValueError("the probe interval must be positive")
         self.probes = tuple(probes)
         self.path = path
         self.interval_s = interval_s
@@ -77,7 +77,7 @@ class Observer:
     def start(self) -> None:
         """Begins to ask; returns at once."""
         if self._log is not None:
-            raise RuntimeError("this observer was started before; make a new one")
+            raise RuntimeError("this observer was already started; create a new one")
         self._zero = time.monotonic()
         self._log = SampleLog(
             self.path,

@@ -103,11 +103,11 @@ def _machines(samples: Samples) -> Told:
         heard = [one for one in asked if one.answered]
         running = (one for one in heard if one.answer.get("stage") == "running")
         away = ((one, "kubelet" in readings.services_away(one)) for one in running)
-        yield Part.of("kubelet", name), _said((one, _unless(gone), "Talos says so") for one, gone in away)
+        yield Part.of("kubelet", name), _said((one, _unless(gone), "reported by Talos") for one, gone in away)
         told = [one for one in heard if one.answer.get("boot_id")]
         first = told[0].answer["boot_id"] if told else ""
         boots = ((one, _unless(one.answer["boot_id"] != first, State.BOOTING)) for one in told)
-        yield Part.of("boot", name), _said((one, state, "it has another boot id") for one, state in boots)
+        yield Part.of("boot", name), _said((one, state, "its boot ID changed") for one, state in boots)
 
 
 def _unless(amiss: bool, state: State = State.DOWN) -> State:
@@ -190,7 +190,7 @@ def widths(samples: Samples) -> Told:
             run = list(some)
             if large or (large is not None and len(run) >= AGAIN):
                 marks += _said(
-                    (one, _unless(not large), "small questions are answered, large ones not") for one in run
+                    (one, _unless(not large), "small requests succeed, large ones fail") for one in run
                 )
             else:
                 marks += (Mark(one.sent, one.got, None, one) for one in run)
@@ -205,7 +205,9 @@ def disks_of(samples: Samples, topology: Topology) -> Told:
         for one in (one for one in asked if one.answered and one.answer.get("disks")):
             now = planned.intersection(map(str, one.answer["disks"]))
             if had := had | now:
-                told.append((one, _unless(now != had), f"Talos lists {', '.join(sorted(had - now))} no more"))
+                told.append(
+                    (one, _unless(now != had), f"Talos no longer lists {', '.join(sorted(had - now))}")
+                )
         yield Part.of("disk", name), _said(told)
 
 

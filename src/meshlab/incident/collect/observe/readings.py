@@ -256,7 +256,7 @@ def chain_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
             height, since = answer["height"], since if answer["height"] == height else mark.sample.got
             still = mark.sample.sent - since
         if still > stands_after(float(answer.get("block_s", 0.0))):
-            mark = replace(mark, value=State.DEGRADED, why="it says that it is healthy, and has no new block")
+            mark = replace(mark, value=State.DEGRADED, why="it reports healthy but has no new block")
         marks.append(mark)
     return marks
 
@@ -270,15 +270,15 @@ def _chain(sample: Sample) -> tuple[State | None, str]:
     if sample.outcome == "no-path":
         return None, ""
     if sample.outcome == "silent":
-        return State.UNREACHABLE, f"its pod is silent ({sample.error or 'no answer'})"
+        return State.UNREACHABLE, f"its pod is unresponsive ({sample.error or 'no answer'})"
     if sample.outcome == "refused":
         return State.DOWN, f"its health call fails: {sample.error}"
     lag = sample.answer.get("lag")
     if sample.answer.get("syncing"):
-        return State.SYNCING, "it says that it is syncing" + (f", {lag:g} blocks behind" if lag else "")
+        return State.SYNCING, "it reports that it is syncing" + (f", {lag:g} blocks behind" if lag else "")
     if sample.answer.get("healthy", True):
-        return State.UP, "it says that it is healthy"
-    return State.DEGRADED, "it says that it is not healthy"
+        return State.UP, "it reports healthy"
+    return State.DEGRADED, "it reports unhealthy"
 
 
 TOO_SLOW = "too_slow"

@@ -205,10 +205,10 @@ def read_samples(path: Path, source: str = "") -> Samples:
 
 def _sample(row: dict[str, Any], line: int) -> Sample:
     if row["outcome"] not in get_args(Outcome):
-        raise ValueError(f"{row['outcome']!r} is no outcome")
+        raise ValueError(f"{row['outcome']!r} is not a valid outcome")
     answer = row.get("answer", {})
     if not isinstance(answer, dict):
-        raise ValueError("its answer is no map")
+        raise ValueError("its answer is not a mapping")
     probe, component, error = str(row["probe"]), str(row["component"]), str(row.get("error", ""))
     sent, got = _finite(row["sent_s"]), _finite(row["got_s"])
     return Sample(probe, component, sent, got, row["outcome"], answer, error, line)
@@ -217,5 +217,5 @@ def _sample(row: dict[str, Any], line: int) -> Sample:
 def _finite(value: Any) -> float:
     number = float(value)
     if not math.isfinite(number):
-        raise ValueError(f"{value!r} is no finite number")
+        raise ValueError(f"{value!r} is not a finite number")
     return number

@@ -365,7 +365,7 @@ def _target(item: Item) -> Iterator[LogRecord]:
     if isinstance(target, dict) and isinstance(health, dict):
         of, state = str(target.get("Id", "")), str(health.get("State", ""))
         kind = {"healthy": "healthy", "unhealthy": "unhealthy"}.get(state, "state")
-        text = f"the load balancer holds {of} for {state} {health.get('Description') or ''}".strip()
+        text = f"the load balancer reports {of} as {state} {health.get('Description') or ''}".strip()
         level = "warning" if kind == "unhealthy" else "info"
         yield LogRecord(
             text, None, level, "elb", of, kind, {"state": state, "reason": health.get("Reason", "")}

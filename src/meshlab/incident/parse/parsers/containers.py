@@ -120,7 +120,7 @@ class Containers(Family):
         attempt = cells.get("attempt", "")
         if status == "Exited" and attempt.isdecimal() and int(attempt) >= AGAIN:  # ``crictl ps -a``
             fields |= {"reason": "CrashLoopBackOff", "name": cells.get("pod") or name, "count": int(attempt)}
-            text = f"container {name} was started {attempt} times, and ended"
+            text = f"container {name} exited after {attempt} attempts"
             return LogRecord(text, None, "error", "containers", of, "crash", fields)
         return LogRecord(f"container {name}: {status}", None, level, "containers", of, "state", fields)
 

@@ -30,10 +30,10 @@ WAYS = {
 }
 """Metrics that say how long things are on their way between two ends, and the labels that name these."""
 _MEANS: dict[str, tuple[str, str, str, str]] = {
-    "up": ("zero", "unhealthy", "warning", "Prometheus could not read from it"),
+    "up": ("zero", "unhealthy", "warning", "Prometheus could not scrape it"),
     "probe_success": ("zero", "unhealthy", "warning", "a probe failed"),
-    "etcd_server_has_leader": ("zero", "no-leader", "error", "etcd knows no leader"),
-    "etcd_server_leader_changes_seen_total": ("rises", "leader-known", "warning", "etcd saw another leader"),
+    "etcd_server_has_leader": ("zero", "no-leader", "error", "etcd has no leader"),
+    "etcd_server_leader_changes_seen_total": ("rises", "leader-known", "warning", "the etcd leader changed"),
     "etcd_server_proposals_failed_total": ("rises", "unhealthy", "warning", "proposals to etcd failed"),
     "etcd_server_heartbeat_send_failures_total": (
         "rises",
@@ -57,7 +57,7 @@ _MEANS: dict[str, tuple[str, str, str, str]] = {
         "rises",
         "overload",
         "warning",
-        "the API server cut requests off",
+        "the API server terminated requests",
     ),
     "apiserver_flowcontrol_rejected_requests_total": (
         "rises",
@@ -69,18 +69,18 @@ _MEANS: dict[str, tuple[str, str, str, str]] = {
         "rises",
         "started",
         "notice",
-        "a container was started again",
+        "a container restarted",
     ),
     "process_start_time_seconds": ("time", "started", "notice", "the process started"),
     "node_boot_time_seconds": ("time", "booted", "notice", "the machine booted"),
-    "node_vmstat_oom_kill": ("rises", "oom-kill", "error", "the kernel killed for memory"),
+    "node_vmstat_oom_kill": ("rises", "oom-kill", "error", "the kernel OOM-killed a process"),
     "node_filesystem_avail_bytes": ("zero", "nospace", "critical", "no space is left on a file system"),
-    "node_filesystem_readonly": ("one", "hardware", "error", "a file system can only be read"),
+    "node_filesystem_readonly": ("one", "hardware", "error", "a file system is read-only"),
     "node_timex_sync_status": ("zero", "clock", "warning", "the clock is not synchronised"),
     "node_network_up": ("zero", "unhealthy", "warning", "a network interface is down"),
     "vault_core_unsealed": ("zero", "sealed", "error", "Vault is sealed"),
-    "container_cpu_of_limit": ("above usual", "throttled", "warning", "its processor is used up"),
-    **dict.fromkeys(WAYS, ("above usual", "slow", "notice", "what is sent waits on its way")),
+    "container_cpu_of_limit": ("above usual", "throttled", "warning", "its CPU is saturated"),
+    **dict.fromkeys(WAYS, ("above usual", "slow", "notice", "outgoing packets are queued")),
 }
 """When a metric says something of note (``zero``, ``one``, ``rises``, ``above …``; ``time``: always), and what."""
 NEARLY_ALL = 0.75
@@ -250,7 +250,7 @@ def _means(name: str) -> tuple[str, str, str, str]:
 
 
 def _gap(labels: Mapping[str, str], begin: float, end: float, step: float) -> LogRecord:
-    text = f"no samples of {_title(labels)} for {end - begin:g} s: nothing is known of that time"
+    text = f"no samples of {_title(labels)} for {end - begin:g} s: the state in that period is unknown"
     fields = {**_whose(labels), "missing_s": end - begin, "step_s": step}
     return LogRecord(text, Stamp(end, 1e-3), "notice", "prometheus", _of(labels), "gap", fields, end - begin)
 
@@ -317,7 +317,7 @@ def _target(one: Mapping[str, Any]) -> LogRecord:
     labels, error = within(one.get("labels")), str(one.get("lastError") or "")
     well = one.get("health") == "up"
     of = _of(labels) or str(one.get("scrapeUrl", ""))
-    text = f"Prometheus reads from {of}" if well else f"Prometheus could not read from {of}: {error}"
+    text = f"Prometheus scrapes {of}" if well else f"Prometheus could not scrape {of}: {error}"
     kind, level = ("healthy", "info") if well else ("unhealthy", "warning")
     return LogRecord(
         text, full(str(one.get("lastScrape", ""))), level, "prometheus", of, kind, {"error": error}

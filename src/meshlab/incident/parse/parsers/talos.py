@@ -402,7 +402,7 @@ def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
     fields = {"key": match[2], "state": state, "endpoint": told.get("endpoint", ""), "handshake_ago": ago}
     fields |= {"received": received, "sent": sent, "allowed": told.get("allowed ips", "")}
     fields |= captured("tunnel", match[2], state == "up", state, age=ago)
-    shaken = "never a handshake" if ago is None else f"last handshake {ago:.0f} s ago"
+    shaken = "no handshake yet" if ago is None else f"last handshake {ago:.0f} s ago"
     whole = f"tunnel to {match[2]}: {state}, {shaken}, {received} B received, {sent} B sent"
     level = "info" if state == "up" else "warning"
     return LogRecord(

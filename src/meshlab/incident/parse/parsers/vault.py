@@ -403,7 +403,7 @@ def _audited(item: Item) -> LogRecord:
     # Sealing and stepping down are never answered; the rest counts once, when it is.
     told = answered != path.startswith(("sys/seal", "sys/step-down"))
     kind = "change" if changes and told and not error else ""
-    what = f"{operation} {path}".strip() or "something (the line is cut)"
+    what = f"{operation} {path}".strip() or "unknown request (truncated line)"
     text = f"{who} {'was answered' if answered else 'asked'}: {what}" + (f": {error}" if error else "")
     stamp = rfc3339(str(item["time"]))
     return LogRecord(text, stamp, "warning" if error else "info", "vault-audit", "", kind, fields)

@@ -7,8 +7,8 @@ from typing import NamedTuple
 
 from meshlab.incident.collect.files.streams import Stream
 
-LINK = "is a link: what it leads to is read where it stands"
-BY_HAND = "unpack it and name the folder"
+LINK = "is a link; its target is read separately"
+BY_HAND = "unpack it and pass the folder"
 DEVICE = "is a device or a pipe, not a file"
 
 

@@ -39,11 +39,11 @@ def tar_members(source: Stream) -> Members:
     while (head := source.take(BLOCK)).strip(b"\0"):
         info = _block(head)
         if info is None:
-            raise Damaged(source.damage or (CUT if len(head) < BLOCK else "it is damaged from here on"))
+            raise Damaged(source.damage or (CUT if len(head) < BLOCK else "the remaining data is damaged"))
         padding = -info.size % BLOCK
         if info.type in (_LONG_NAME, _PAX, _PAX_FOR_ALL, tarfile.GNUTYPE_LONGLINK, tarfile.SOLARIS_XHDTYPE):
             if info.size > _MOST_HEADER:
-                raise Damaged("it has a header that is larger than any name")
+                raise Damaged("it has an oversized header")
             data = source.take(info.size + padding)[: info.size]
             if info.type == _LONG_NAME:
                 name = _text(data.rstrip(b"\0"))
@@ -71,7 +71,7 @@ def tar_members(source: Stream) -> Members:
             yield Member(called, None, DEVICE)
         name, size, holes = "", None, False
     if not head:
-        raise Damaged(source.damage or "it has no end: what followed its last file is missing")
+        raise Damaged(source.damage or "the end-of-archive marker is missing")
 
 
 def _pass(source: Stream, head: bytes, size: int) -> None:

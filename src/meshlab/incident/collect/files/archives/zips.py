@@ -12,15 +12,15 @@ import zlib
 from collections.abc import Callable, Iterator
 from typing import BinaryIO
 
+from meshlab.incident.collect.files.archives.compression import IN_ZIP
 from meshlab.incident.collect.files.archives.members import BY_HAND, DEVICE, LINK, Member, Members
-from meshlab.incident.collect.files.archives.packings import IN_ZIP
 from meshlab.incident.collect.files.streams import CUT, PART, Damaged, Stream
 
 _MAGIC = b"PK\x03\x04"
 BEGINNINGS = (_MAGIC, b"PK\x05\x06")
 """Of an archive with members, and of one without."""
-_NO_LIST = "its list of files is missing, as where a copy was cut short"
-ENCRYPTED = "is encrypted: unpack it with its password and name the folder"
+_NO_LIST = "its central directory is missing; the file may be truncated"
+ENCRYPTED = "is encrypted: unpack it with its password and pass the folder"
 _HEADER = struct.Struct("<4sHHHHHLLLHH")
 _FARTHEST = 1 << 60
 """Beyond it no file can be asked."""
@@ -89,7 +89,7 @@ def _checked(parts: Iterator[bytes], expected: int) -> Iterator[bytes]:
         found = zlib.crc32(part, found)
         yield part
     if found != expected:
-        raise Damaged("some of it is not what was packed: its checksum is wrong")
+        raise Damaged("its checksum does not match")
 
 
 def _one_after_the_other(source: Stream, counted: Callable[[Stream], Stream]) -> Members:
@@ -128,7 +128,7 @@ def _one_after_the_other(source: Stream, counted: Callable[[Stream], Stream]) ->
 
 
 def _unknown(method: int) -> str:
-    return f"is packed in a way that is not read here (method {method}): {BY_HAND}"
+    return f"uses unsupported compression (method {method}): {BY_HAND}"
 
 
 class _Careful:

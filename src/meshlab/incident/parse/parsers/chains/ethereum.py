@@ -308,11 +308,11 @@ def _answered(item: Item) -> LogRecord | None:
         return LogRecord(text, None, "warning" if head > block else "info", "", "", "chain-behind", fields)
     if isinstance(result, str) and re.match(r"0x[0-9a-fA-F]{1,16}$", result):
         value = int(result, 16)
-        return LogRecord(f"an answer of JSON-RPC: {value} ({result})", None, "info", fields={"result": value})
+        return LogRecord(f"JSON-RPC response: {value} ({result})", None, "info", fields={"result": value})
     if isinstance(result, str) and re.match(r"\w+/v?\d", result):
         return LogRecord(f"the client is {result}", None, "info", "", "", "state", {"version": result})
     if result is False:
-        return LogRecord("an answer of JSON-RPC: false (not syncing, where that was asked)", None, "info")
+        return LogRecord("JSON-RPC response: false (not syncing, if the call was eth_syncing)", None, "info")
     return None
 
 

@@ -233,7 +233,7 @@ def _panic(thread: str, said: str) -> LogRecord:
     """Gives what a panic says: its words stand in quotes (before Rust 1.73) or on the next line."""
     said = said.split("\nstack backtrace:")[0].split("\nnote: ")[0].strip()
     place = _PLACE.search(said)
-    words = _PLACE.sub("", said).strip(" ,'\n") or "it ended by itself"
+    words = _PLACE.sub("", said).strip(" ,'\n") or "the process exited"
     fields = {"thread": thread, "error": words, **({"place": place["place"]} if place else {})}
     if reached := limit(words):
         fields["limit"] = reached
@@ -278,11 +278,11 @@ def _answered(result: object, error: object) -> LogRecord | None:
         if error.get("code") == -32005 or behind is not None:
             kind, fields = ("chain-behind", {"behind": behind}) if behind else ("unhealthy", {})
             return LogRecord(text, None, "warning", "solana", "", kind, fields)
-        return LogRecord(f"an error of JSON-RPC: {text}", None, "error", fields={"error": text})
+        return LogRecord(f"JSON-RPC error: {text}", None, "error", fields={"error": text})
     if result == "ok":
-        return LogRecord("the validator says that it is well", None, "info", "solana", "", "healthy")
+        return LogRecord("the validator reports healthy", None, "info", "solana", "", "healthy")
     if isinstance(result, int) and not isinstance(result, bool):
-        return LogRecord(f"an answer of JSON-RPC: {result}", None, "info", fields={"result": result})
+        return LogRecord(f"JSON-RPC response: {result}", None, "info", fields={"result": result})
     return _object(result) if isinstance(result, dict) else None
 
 
@@ -306,6 +306,6 @@ def _object(result: Mapping[str, Any]) -> LogRecord | None:
         return LogRecord(text, None, "info", "solana", "", "state", {"delinquent": lagging[:100]})
     context = result.get("context")
     if isinstance(context, dict) and "slot" in context:
-        text = f"an answer as of slot {context['slot']}"
+        text = f"response at slot {context['slot']}"
         return LogRecord(text, None, "info", "solana", "", "state", {"slot": context["slot"]})
     return None

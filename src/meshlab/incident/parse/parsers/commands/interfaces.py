@@ -72,12 +72,12 @@ def link(text: str) -> LogRecord | None:
         if dropped := [int(one) for found in _DROPS.findall(match["rest"]) for one in found]:
             fields["errors"] = sum(dropped)
         down = fields["state"] in ("DOWN", "LOWERLAYERDOWN") or "NO-CARRIER" in match["flags"]
-        told = f"{name} takes packets of {match['mtu']}, {fields['state'] or 'state unknown'}"
+        told = f"{name} has MTU {match['mtu']}, {fields['state'] or 'state unknown'}"
         kind, level = ("link", "warning") if down else ("mtu", "info")
         return LogRecord(told, None, level, "ip", name, kind, fields)
     sizes = dict(_SIZES.findall(text)) if _SIZES.match(text) else {}
     if sizes:
-        told = ", ".join(f"{name} takes packets of {size}" for name, size in sizes.items())
+        told = ", ".join(f"{name} has MTU {size}" for name, size in sizes.items())
         each = {name: int(size) for name, size in sizes.items()}
         return LogRecord(told, None, "info", "ip", "", "mtu", {"interfaces": each, "mtu": min(each.values())})
     brief = _BRIEF.match(text)
@@ -130,7 +130,7 @@ def rule(text: str) -> LogRecord | None:
         fields = {"packets": packets, "bytes": _count(match["bytes"]), "verdict": verdict.lower()}
         told = " ".join(f"{match['rule']} {verdict}".split())
         if blocks:
-            told = f"{packets} packets were kept out by: {told}"
+            told = f"{packets} packets were blocked by: {told}"
         return LogRecord(
             told, None, "warning" if blocks else "info", "filter", "", "blocked" if blocks else "", fields
         )

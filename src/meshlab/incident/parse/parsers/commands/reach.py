@@ -94,7 +94,7 @@ def ping(text: str) -> LogRecord | None:
         passed += f": {unreachable[0]}"
     elif size != _USUAL or most:
         kind, level = "mtu", "info" if received else "warning"
-        passed += f"; the path takes packets of {most[1]}" if most else ""
+        passed += f"; the path has MTU {most[1]}" if most else ""
     else:
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
     return LogRecord(passed, stamp, level, "ping", target, kind, fields, more=_PING_MORE)
@@ -111,7 +111,7 @@ def _ping_alone(text: str) -> LogRecord | None:
         sent, received = int(counted[1]), int(counted[2])
         kind, level = ("healthy", "info") if received == sent else ("timeout", "warning")
         fields = {"target": target, "sent": sent, "received": received, "passed": received > 0}
-        text = f"{received} of {sent} pings to {target or 'somebody'} were answered"
+        text = f"{received} of {sent} pings to {target or 'an unknown host'} were answered"
         return LogRecord(text, None, level, "ping", target, kind, fields, more=_PING_MORE)
     unknown = re.match(
         r"\S*ping6?: (\S+): (Name or service not known|.*[Nn]ame resolution.*|bad address.*)", text
@@ -151,8 +151,8 @@ def path(text: str) -> LogRecord | None:
     sizes = [int(size) for size in _PATH_MTU.findall(text)]
     reached = " reached" in text
     fields = {"passed": reached, **({"mtu": min(sizes)} if sizes else {})}
-    told = f"the path takes packets of {min(sizes)}" if sizes else "a path"
-    told += ", its end is reached" if reached else ""
+    told = f"the path has MTU {min(sizes)}" if sizes else "a path"
+    told += ", destination reached" if reached else ""
     return LogRecord(told, None, "info", "tracepath", "", "mtu" if sizes else "", fields, more=_PATH_MORE)
 
 

@@ -23,9 +23,9 @@ _NAMED = re.compile(
 """How versions before 1.13, and the store of events, name the same."""
 _PAIR = re.compile(r" (instance-id|node-name|kind)=(\S+)")
 _BY = {
-    "asg-lifecycle-term": ("group", "its Auto Scaling group ends it"),
-    "spot-itn": ("spot", "AWS takes a spot instance back"),
-    "aws-health": ("aws", "AWS has announced work on its host"),
+    "asg-lifecycle-term": ("group", "its Auto Scaling group is terminating it"),
+    "spot-itn": ("spot", "Spot Instance interruption"),
+    "aws-health": ("aws", "AWS scheduled maintenance of its host"),
 }
 
 
@@ -40,10 +40,10 @@ def drained(text: str, stamp: Stamp) -> LogRecord | None:
         node = told.get("NodeName") or told.get("LocalHostname", "")
     else:
         return None
-    by, why = _BY.get(event, ("", "its instance ends"))
+    by, why = _BY.get(event, ("", "its instance is terminating"))
     fields = {"instance": instance, "node": node, "became": "ended", **({"by": by} if by else {})}
     if event == "rebalance-recommendation":  # it may end, and mostly does not
         fields.pop("became")
-        why = "AWS says that it may end it"
-    said = f"{node or instance} is to be emptied: {why}"
+        why = "AWS recommends rebalancing"
+    said = f"{node or instance} is being drained: {why}"
     return LogRecord(said, stamp, "notice", "termination-handler", node or instance, "instance", fields)

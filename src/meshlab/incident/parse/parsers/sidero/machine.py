@@ -26,7 +26,7 @@ LEARNS = "rpc not supported for learner"
 _TASK = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
 
 
-class Sense(NamedTuple):
+class Classification(NamedTuple):
     """What something means: its kind, its severity, what it names."""
 
     kind: str = ""
@@ -47,7 +47,7 @@ _SERVICE = (
 )
 
 
-def service(name: str, state: str, message: str) -> Sense:
+def service(name: str, state: str, message: str) -> Classification:
     """Gives what a change of a service's state means. A runner that ends without an error was not asked to end."""
     fields: dict[str, Any] = {"service": name, "state": state}
     pid = _TASK.search(message)
@@ -57,20 +57,20 @@ def service(name: str, state: str, message: str) -> Sense:
         fields["learner"] = True
     for of, begin, kind, level in _SERVICE:
         if state == of and message.startswith(begin):
-            return Sense(kind, level, fields)
-    return Sense("", "info", fields)
+            return Classification(kind, level, fields)
+    return Classification("", "info", fields)
 
 
-def sequence(name: str, action: str, error: str = "") -> Sense:
+def sequence(name: str, action: str, error: str = "") -> Classification:
     """Gives what it means that a sequence (``boot``, ``reboot``, ``upgrade``) begins, ends or fails."""
     fields = {"sequence": name, "action": action}
     if error:
-        return Sense("crash", "error", fields | {"error": error})
+        return Classification("crash", "error", fields | {"error": error})
     if action != "START":
-        return Sense("", "info", fields)
+        return Classification("", "info", fields)
     if name in ("boot", "initialize", "install"):
-        return Sense("started" if name == "boot" else "", "info", fields)
-    return Sense("stopped", "notice", fields)
+        return Classification("started" if name == "boot" else "", "info", fields)
+    return Classification("stopped", "notice", fields)
 
 
 def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str, Any]) -> LogRecord:
@@ -94,7 +94,7 @@ def _worded(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> st
     return f"{name} {in_words(data, joint=' ')}".strip()
 
 
-def _meant(name: str, data: Mapping[str, Any]) -> Sense:
+def _meant(name: str, data: Mapping[str, Any]) -> Classification:
     if name == "ServiceState":
         return service(
             str(data.get("service", "")),
@@ -110,14 +110,14 @@ def _meant(name: str, data: Mapping[str, Any]) -> Sense:
         status = data.get("status")
         ready = status.get("ready", False) if isinstance(status, Mapping) else True
         fields = {"stage": str(data.get("stage", "")).lower(), "ready": ready}
-        return Sense("state", "info" if ready else "warning", fields)
+        return Classification("state", "info" if ready else "warning", fields)
     if name in ("ConfigLoadError", "ConfigValidationError"):
-        return Sense("crash", "error", {"error": str(data.get("error", ""))})
+        return Classification("crash", "error", {"error": str(data.get("error", ""))})
     if name == "Address":
-        return Sense(
+        return Classification(
             "state", "info", {"name": data.get("hostname", ""), "addresses": data.get("addresses", [])}
         )
-    return Sense("stopped", "notice") if name == "Restart" else Sense()
+    return Classification("stopped", "notice") if name == "Restart" else Classification()
 
 
 def in_words(value: Any, joint: str = ", ") -> str:

@@ -251,7 +251,7 @@ def _peer(
     if "lasthandshaketime" in spec:
         fields["handshake"] = shaken.seconds if shaken else None
         fields["endpoint_since"] = moved.seconds if moved else None
-        text += f", last handshake {spec['lasthandshaketime']}" if shaken else ", never a handshake"
+        text += f", last handshake {spec['lasthandshaketime']}" if shaken else ", no handshake yet"
     age = max(0.0, changed.seconds - shaken.seconds) if changed and shaken else None
     # Talos reports "unknown" for as long as it rotates through the endpoints of an unreachable peer.
     stale = age is not None and age > PEER_DOWN_S

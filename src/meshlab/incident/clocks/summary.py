@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 
-from meshlab.incident.clocks.dates import Dial
+from meshlab.incident.clocks.dates import TimeBase
 from meshlab.incident.clocks.ledger import Link
 from meshlab.incident.clocks.readings import FAR
-from meshlab.incident.clocks.settled import Step, Told
+from meshlab.incident.clocks.settled import ClockSummary, Step
 from meshlab.incident.clocks.solving.agreements import Agreement
 from meshlab.incident.clocks.solving.bounds import Widened
 from meshlab.incident.clocks.solving.profiles import Profile
@@ -22,7 +22,7 @@ LITTLE_S = 0.5
 """Bounds that miss each other by less are of no note."""
 
 
-def told(stream: Stream, dial: Dial, own: Profile, proofs: Mapping[Key, Link]) -> Told:
+def told(stream: Stream, dial: TimeBase, own: Profile, proofs: Mapping[Key, Link]) -> ClockSummary:
     """Gives what is known of the clock of a stream."""
     zone_s = stream.stretches[0].zone_s or 0.0
     zone_s -= round(zone_s / DAY_S) * DAY_S
@@ -37,7 +37,7 @@ def told(stream: Stream, dial: Dial, own: Profile, proofs: Mapping[Key, Link]) -
         how, why = _how(own_proof), _cited(own_proof)
     elif proof is not None:
         how, why = how if dial.apart or how == "given" else _how(proof), f"{why}; {_cited(proof)}"
-    return Told(stream.stretches[0].name, (low - zone_s, high - zone_s), steps, how, why)
+    return ClockSummary(stream.stretches[0].name, (low - zone_s, high - zone_s), steps, how, why)
 
 
 def _how(proof: Link) -> str:
@@ -68,12 +68,12 @@ def contradictions(
             before = [last for _, end, _, last in spans if end <= cut.before]
             after = [first for start, _, first, _ in spans if start >= cut.after]
             if before and after and before[-1] != after[0]:
-                yield f"{before[-1]} - contradicts {after[0]}: the clock of {key[0]} was set in between"
+                yield f"{before[-1]} - contradicts {after[0]}: the clock of {key[0]} was stepped in between"
     for group in placed.groups:
         yield from _undecided(group)
     for one, cost in placed.broken:
         if one.one != one.other and cost >= one.proof.weight > 1:
-            yield f"{_cited(one.proof)} - contradicts the rest, and was left out"
+            yield f"{_cited(one.proof)} - contradicts the other evidence and was ignored"
     cited = {ends(one, placed.cuts): _cited(one.proof) for one in seen}
     for around, by in widened:
         lines = [cited[pair] for a, b in around for pair in ((a, b), (b, a)) if pair in cited]
@@ -90,7 +90,7 @@ def _undecided(group: Mapping[Era, float]) -> Iterator[str]:
                 ", ".join(sorted({key[0] for (key, _), at in group.items() if abs(at - where) <= NEARLY_S}))
                 for where in (place, other)
             )
-            yield f"taken to be right: {right}; {instead}, {abs(place - other):.0f} s apart, may be right instead"
+            yield f"reference clock: {right}; {instead} differs by {abs(place - other):.0f} s and may be correct"
 
 
 def _span(one: Agreement, key: Key) -> tuple[float, float]:

@@ -46,15 +46,15 @@ def with_its_doubts(
     for before, after in readings[key[0]].turns_after(last):
         began, went_on = before % FAR + low, after % FAR + low
         if went_on < began:
-            both, why = (low, high + began - went_on + SILENCE_S), f"runs back by {began - went_on:.0f} s"
+            both, why = (low, high + began - went_on + SILENCE_S), f"jumps back by {began - went_on:.0f} s"
         elif len(ends) >= PARTNERS and all(began - NEAR_S <= end < went_on for end in ends):
             both, why = (
                 (low + began - went_on, high),
-                f"goes on {went_on - max(ends):.0f} s after the others' end",
+                f"resumes {went_on - max(ends):.0f} s after the other logs end",
             )
         else:
             continue
-        said = f"the log of {key[0]} {why}: its clock may have been set, and its last lines have both times"
+        said = f"the log of {key[0]} {why}: its clock may have been stepped, so later times are less certain"
         return Profile((*own.intervals, both), (*own.cuts, Cut(max(before, last + _JUST_S), after))), said
     return own, ""
 

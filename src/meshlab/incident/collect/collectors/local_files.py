@@ -8,7 +8,7 @@ from functools import partial
 from pathlib import Path
 
 from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
-from meshlab.incident.collect.files.known import HEAD, no_evidence
+from meshlab.incident.collect.files.content_types import HEAD, no_evidence
 
 _PART = 1 << 20
 

@@ -19,7 +19,7 @@ _MOST_MEMORY = 256 << 20
 _READ = 1 << 16
 
 
-class Packing(NamedTuple):
+class Compression(NamedTuple):
     """One way to pack a stream: its first bytes, the endings of names that say so, and how it is undone."""
 
     name: str
@@ -118,15 +118,15 @@ class _errors:
             raise Damaged("it takes more than 256 MiB of memory to unpack") from None
         if isinstance(error, (zlib.error, lzma.LZMAError, OSError, ValueError)):
             cut = "truncated" in str(error).lower()
-            raise Damaged(CUT if cut else "it is damaged from here on") from None
+            raise Damaged(CUT if cut else "the remaining data is damaged") from None
 
 
 PACKINGS = (
-    Packing("gzip", b"\x1f\x8b", (".gz", ".gzip"), gunzipped),
-    Packing("bzip2", b"BZh", (".bz2",), _bunzipped),
-    Packing("xz", b"\xfd7zXZ\0", (".xz",), _unxz),
-    Packing("zstd", b"\x28\xb5\x2f\xfd", (".zst", ".zstd"), _by_arrow("zstd")),
-    Packing("lz4", b"\x04\x22\x4d\x18", (".lz4",), _by_arrow("lz4")),
+    Compression("gzip", b"\x1f\x8b", (".gz", ".gzip"), gunzipped),
+    Compression("bzip2", b"BZh", (".bz2",), _bunzipped),
+    Compression("xz", b"\xfd7zXZ\0", (".xz",), _unxz),
+    Compression("zstd", b"\x28\xb5\x2f\xfd", (".zst", ".zstd"), _by_arrow("zstd")),
+    Compression("lz4", b"\x04\x22\x4d\x18", (".lz4",), _by_arrow("lz4")),
 )
 IN_ZIP: dict[int, Unpack] = {
     0: Stream.parts,

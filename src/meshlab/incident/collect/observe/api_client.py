@@ -133,7 +133,7 @@ class _Endpoint:
         self._pool.clear()
 
 
-class ApiDoor:
+class ApiProbeClient:
     """The way to the Kubernetes API over several endpoints.
 
     Parameters
@@ -284,7 +284,7 @@ class ApiDoor:
         """
         if endpoint and endpoint not in self._endpoints:
             raise NoPath(
-                f"{', '.join(self._endpoints)} asks whichever API server it finds, not {endpoint} by name"
+                f"{', '.join(self._endpoints)} routes to any API server and cannot target {endpoint}"
             )
         with self._lock:
             names = [endpoint] if endpoint else list(self._names)

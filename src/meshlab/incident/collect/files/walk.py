@@ -12,10 +12,10 @@ from meshlab.incident.collect.files.places import node_prefix
 from meshlab.incident.collect.files.store import LOGS, OWN_FILES, SOURCES, WATCH, is_ours
 from meshlab.model.reading import STDIN, near_file
 
-_OWN = "is an incident that meshlab wrote: to read what is copied in it, name it by itself"
+_OWN = "is an incident folder: pass it separately to read its files"
 
 
-class Named(NamedTuple):
+class InputFile(NamedTuple):
     """A file: the names that evidence may give it, the best one first, and where it is; or why it is not read."""
 
     names: tuple[str, ...]
@@ -23,33 +23,33 @@ class Named(NamedTuple):
     why: str = ""
 
 
-def named(path: Path, apart: Path) -> Iterator[Named]:
+def named(path: Path, apart: Path) -> Iterator[InputFile]:
     """Gives the files of a path, folder by folder in the order of their names.
 
     Inside a folder they are named from there on; `apart`, where the incident is written, is left out.
     """
     if str(path) == STDIN:
-        yield Named(("standard-input",), path)
+        yield InputFile(("standard-input",), path)
         return
     try:
         folder = path.is_dir()
         there = folder or os.path.lexists(path)
     except OSError as error:  # a folder above it is closed to us
-        yield Named((str(path),), path, f"cannot be read: {(error.strerror or str(error)).lower()}")
+        yield InputFile((str(path),), path, f"cannot be read: {(error.strerror or str(error)).lower()}")
         return
     if not there:
-        yield Named((str(path),), path, f"is not there: {near_file(path)}")
+        yield InputFile((str(path),), path, f"does not exist: {near_file(path)}")
     elif folder:
         prefix = "" if path.name == SOURCES else node_prefix(path.resolve(), by_name=False)
         for file in _inside(path, apart):
             yield file._replace(names=(prefix + file.names[0],)) if prefix else file
     elif prefix := node_prefix(path.parent.resolve(), by_name=True):
-        yield Named((prefix + path.name,), path)
+        yield InputFile((prefix + path.name,), path)
     else:
-        yield Named((path.name or "unnamed", f"{path.absolute().parent.name}/{path.name}"), path)
+        yield InputFile((path.name or "unnamed", f"{path.absolute().parent.name}/{path.name}"), path)
 
 
-def _inside(path: Path, apart: Path) -> Iterator[Named]:
+def _inside(path: Path, apart: Path) -> Iterator[InputFile]:
     top, apart = Path(os.path.realpath(path)), Path(os.path.realpath(apart))
     folders = [path]
     while folders:
@@ -73,7 +73,7 @@ def _inside(path: Path, apart: Path) -> Iterator[Named]:
             else:
                 yield _named(folder, path, top, _OWN)
         elif folder.name == ".git":
-            yield _named(folder, path, top, "is the inside of a repository")
+            yield _named(folder, path, top, "is Git metadata")
         else:
             inner = []
             for entry in entries:
@@ -85,16 +85,16 @@ def _inside(path: Path, apart: Path) -> Iterator[Named]:
             folders += reversed(inner)
 
 
-def _named(place: Path, path: Path, top: Path, why: str = "") -> Named:
+def _named(place: Path, path: Path, top: Path, why: str = "") -> InputFile:
     """Names a file from the folder on that was named; with that folder's name, where another has the same."""
     inner = place.relative_to(path).as_posix()
     whole = top.name or "root"
-    return Named((whole,) if inner == "." else (inner, f"{whole}/{inner}"), place, why)
+    return InputFile((whole,) if inner == "." else (inner, f"{whole}/{inner}"), place, why)
 
 
 def _link(place: Path, top: Path) -> str:
     try:
         inside = Path(os.path.realpath(place, strict=True)).is_relative_to(top)
     except OSError:
-        return "is a link that leads nowhere"
-    return LINK if inside else "is a link out of the folder: name the file itself"
+        return "is a broken link"
+    return LINK if inside else "is a link out of the folder: pass its target instead"

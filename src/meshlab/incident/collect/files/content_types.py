@@ -16,20 +16,20 @@ OURS = re.compile(rb'\s*\{\s*"format":\s*"meshlab-(?!samples-)')
 
 _ENCRYPTED = (
     "is encrypted with age, as talosctl and omnictl support do by default: decrypt it (age --decrypt -i KEY), "
-    "or make it again with --no-encryption"
+    "or create it again with --no-encryption"
 )
-_JOURNAL = "is systemd's journal in its own format: journalctl --file FILE -o json gives text of it"
-_CAPTURE = "is a capture of packets: tcpdump -tttt -n -r FILE gives text of it"
+_JOURNAL = "is a binary systemd journal: convert it with journalctl --file FILE -o json"
+_CAPTURE = "is a packet capture: convert it with tcpdump -tttt -n -r FILE"
 _FOREIGN: tuple[tuple[int, bytes, str], ...] = (
     (0, b"age-encryption.org/", _ENCRYPTED),
     (0, b"-----BEGIN AGE ENCRYPTED", _ENCRYPTED),
     (0, b"LPKSHHRH", _JOURNAL),
     (0, b"\xd4\xc3\xb2\xa1", _CAPTURE),
     (0, b"\x0a\x0d\x0d\x0a", _CAPTURE),
-    (0, b"ElfFile\0", "is a Windows event log: wevtutil qe FILE /lf /f:text gives text of it"),
-    (0, b"PAR1", "is a Parquet file: a table, as meshlab itself writes them, and no log"),
+    (0, b"ElfFile\0", "is a Windows event log: convert it with wevtutil qe FILE /lf /f:text"),
+    (0, b"PAR1", "is a Parquet file, not a log"),
     (0, b"SQLite format 3\0", "is a database (SQLite)"),
-    (16, b"\xed\xda\x0c\xed", "is a database (bbolt, as etcd and Vault keep theirs)"),
+    (16, b"\xed\xda\x0c\xed", "is a database (bbolt, used by etcd and Vault)"),
     (0, b"\x7fELF", "is a program or a core dump"),
     (0, b"JAVA PROFILE", "is a memory dump (Java)"),
     (0, b"\x89PNG", "is an image"),
@@ -61,12 +61,12 @@ def no_evidence(head: bytes) -> str:
         if head.startswith(magic, at):
             return why
     if OURS.match(head):
-        return "is meshlab's own file about an incident"
+        return "is meshlab incident metadata"
     if encoding(head):
         return ""
     text = _ZEROS.sub(b"", head)
     few = len(text) // 4 if _EXPORTED.match(head) else len(text) // 32 + 4
-    return "is no text: it is binary" if not text or len(_CONTROL.findall(text)) > few else ""
+    return "is a binary file" if not text or len(_CONTROL.findall(text)) > few else ""
 
 
 def past_zeros(stream: Stream) -> None:

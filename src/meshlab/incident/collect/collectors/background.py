@@ -12,7 +12,7 @@ from typing import Any, Generic, TypeVar
 T = TypeVar("T")
 
 
-class Heard(Generic[T]):
+class Response(Generic[T]):
     """What an answer has given so far.
 
     `ended` says that nothing more will come, `error` what the answer broke off with. Of parts with a length only the
@@ -66,17 +66,17 @@ class Heard(Generic[T]):
             self._enough.set()
 
 
-class Alone:
+class BackgroundCall:
     """Asks, each question by itself; `stop` ends all waiting, and whoever asks later gets nothing."""
 
     def __init__(self) -> None:
         self.stopped = False
-        self._waiting: set[Heard[Any]] = set()
+        self._waiting: set[Response[Any]] = set()
         self._lock = threading.Lock()
 
-    def ask(self, question: Callable[[], Iterable[T]], seconds: float, most: float = inf) -> Heard[T]:
-        """Gives what has been answered when the answer ends, or the time is over; see `Heard` for `most`."""
-        heard: Heard[T] = Heard(most)
+    def ask(self, question: Callable[[], Iterable[T]], seconds: float, most: float = inf) -> Response[T]:
+        """Gives what has been answered when the answer ends, or the time is over; see `Response` for `most`."""
+        heard: Response[T] = Response(most)
         with self._lock:
             if self.stopped:
                 return heard
