@@ -48,7 +48,7 @@ def test_versions_cni_and_ranges_are_those_that_run(found: Stated) -> None:
 
 def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated) -> None:
     vault, geth = found.of(c.Workload)
-    (shop,) = (one for one in found.of(c.Application) if "controller" not in one.said)
+    (shop,) = (one for one in found.of(c.Application) if one.name == "shop")
 
     assert (vault.name, vault.get("role"), vault.get("replicas")) == ("vault-server", "vault", 3)
     assert (geth.get("role"), geth.get("machines"), geth.get("storage")) == (
@@ -58,6 +58,7 @@ def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated)
     )
     assert shop.said == {
         "namespace": "kube-system",
+        "controller": "statefulset",
         "image": "example.org/shop:1",
         "replicas": 2,
         "machines": ("hall-1", "hall-2"),

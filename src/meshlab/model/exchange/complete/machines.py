@@ -13,7 +13,7 @@ from meshlab.model.exchange.stated import Part, Stated, united
 from meshlab.model.instances import fitting, instance_type
 from meshlab.model.topology import Topology
 
-UNKNOWN = "not specified; left unknown"
+UNKNOWN = "not specified or not resolvable; left unknown"
 _CLOUD_PEER = "not specified; assuming true, so that peers behind NAT can reach UDP 51820"
 _HOME_PEER = "not specified; assuming the machine is behind NAT"
 

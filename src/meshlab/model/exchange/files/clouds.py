@@ -22,6 +22,9 @@ from meshlab.model.exchange.stated import Part, Stated
 from meshlab.model.instances import GIB, instance_type
 
 _MIB = 2.0**20
+_TALOS_IMAGE = re.compile(
+    r"(?:(?:talos|(?:metal|nocloud)-a[mr][dm]64)[-_]|talos\.dev/image/\w+/)v?(1\.\d+\.\d+)"
+)
 
 
 @dataclass(frozen=True)
@@ -128,6 +131,14 @@ def elsewhere(resources: Resources, file: str) -> Stated:
         for part in _machine(resources, one, _FORMS[one.type], name, where):
             parts[part.kind, part.name] = part
     return Stated(tuple(parts.values()), left_out=tuple(left_out))
+
+
+def image_version(resources: Resources) -> dict[str, str]:
+    """Return the Talos version in the names of the boot images, if they agree on one."""
+    paths = "iso clone image cdrom.file_id disk.file_id disks.*.*.cdrom.iso file_name url"
+    names = (text(name)[:300] for one in resources.all for name in _values(one.values, paths))
+    found = {match[1] for name in names if (match := _TALOS_IMAGE.search(name))}
+    return {"talos": f"v{found.pop()}"} if len(found) == 1 else {}
 
 
 def _machine(resources: Resources, one: Resource, form: _Form, name: str, where: str) -> Iterator[Part]:

@@ -17,7 +17,7 @@ from meshlab.model.components import Machine
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.aws.machines import stated
 from meshlab.model.exchange.files.aws.resources import Resources
-from meshlab.model.exchange.files.clouds import elsewhere
+from meshlab.model.exchange.files.clouds import elsewhere, image_version
 from meshlab.model.exchange.files.hcl.configuration import Worked, overlay, worked_out
 from meshlab.model.exchange.files.hcl.syntax import Attribute, Body, parse
 from meshlab.model.exchange.files.shapes import mapping, mappings, text
@@ -26,7 +26,8 @@ from meshlab.model.exchange.stated import Part, Stated, merge
 from meshlab.model.reading import parse_json, read_text
 from meshlab.model.spec.load import data_file
 
-VALUES = (".tfvars", ".tfvars.json")
+_AUTOMATIC = (".tfvars", ".tfvars.json")
+VALUES = (*_AUTOMATIC, ".tfvars.example", ".tfvars.sample")
 _SOURCES = (".tf", ".tofu")
 _BLOCK = re.compile(
     r'^(?:resource|data)[ \t]+"\w+"[ \t]+"[\w-]+"[ \t]*\{|^(?:module|variable|provider)[ \t]+"[\w-]+"[ \t]*\{',
@@ -35,6 +36,7 @@ _BLOCK = re.compile(
 _SAID = re.compile(
     r"(?:instance_type|availability_zone|subnet_id|private_ip|cidr_block|min_size|desired_capacity|vpc_zone_identifier"
     r"|vpc_security_group_ids|root_block_device|ebs_block_device|size|server_type|machine_type|location|region|zone"
+    r"|network|initialization|ipconfig0|datacenter"
     r"|cpu|cores|memory|disks?|node_name|target_node|talos_version|kubernetes_version|all that it makes)\b"
 )
 """What of a resource says something of a design."""
@@ -112,9 +114,10 @@ class TerraformSource:
             raise InputError.single(
                 file, f"the configuration creates no supported machines{f' ({passed})' * bool(passed)}", _HINT
             )
+        worked.versions |= image_version(resources)
         doubts = (*found.doubts, *_zones(worked))
         doubts += tuple(
-            f"{key}: {version} is the value of a Terraform variable; check that the nodes run it"
+            f"{key}: {version} comes from a Terraform variable or image name; check that the nodes run it"
             for key, version in worked.versions.items()
             if key not in found.versions
         )
@@ -145,8 +148,8 @@ def _files(folder: Path) -> Iterator[Path]:
 
 def _given_by_itself(folder: Path) -> Iterator[Path]:
     """The files whose values Terraform takes without being told, in its order."""
-    first = (folder / f"terraform{ending}" for ending in VALUES)
-    others = sorted(path for ending in VALUES for path in folder.glob(f"*.auto{ending}"))
+    first = (folder / f"terraform{ending}" for ending in _AUTOMATIC)
+    others = sorted(path for ending in _AUTOMATIC for path in folder.glob(f"*.auto{ending}"))
     return (path for path in (*first, *others) if path.is_file())
 
 

@@ -342,6 +342,8 @@ def _read_spec(draft: _Draft, detail: Detail) -> None:
         and not draft.fields.get("priority")
     ):
         draft.gaps.append(f"priority: PriorityClass {name_of(name)} was not imported; assuming 0")
+    if not draft.pods and draft.group.source.kind in ("Prometheus", "Alertmanager"):
+        draft.gaps.append("sidecars: containers and default requests that the operator adds are not counted")
     if draft.spec.get("resourceClaims"):
         draft.gaps.append("resource-claims: dynamic resource allocation is not modelled")
 
