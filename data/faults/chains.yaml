@@ -108,7 +108,7 @@ damaged-chain:
     - program: [solana, tron, java-tron, ethereum, geth, erigon, reth, besu, nethermind, lighthouse, prysm, teku, nimbus, lodestar]
       event: [corrupt]
       fallback: true
-      matches: '[2026-05-02T03:04:05.120000000Z ERROR solana_ledger::blockstore] Failed to open ledger: Corruption: SST file is ahead'
+      matches: 'thread ''main'' panicked at ''Failed to open ledger: Corruption: SST file is ahead'', core/src/validator.rs:599:9'
       ignores: '[2026-05-02T03:04:05.120000000Z ERROR solana_core::validator] no port is free'
   check:
     - kubectl -n {namespace} logs {pod}

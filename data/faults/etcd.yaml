@@ -292,12 +292,6 @@ etcd-mute:
       min-count: 2
       matches: 'E0502 03:04:05.000000 7 status.go:71] apiserver received an error: etcdserver: request timed out'
       ignores: 'E0502 03:04:05.000000 7 status.go:71] apiserver received an error: etcdserver: leader changed'
-    - program: [etcd]
-      event: [timeout, no-leader]
-      error: 'etcdserver: (?:request timed out|unhealthy cluster|no leader)'
-      component: etcd
-      min-count: 2
-      matches: '{"level":"warn","ts":"2026-05-02T03:04:05.120Z","caller":"etcdserver/server.go:1","msg":"failed to revoke lease","error":"etcdserver: request timed out"}'
   check: talosctl etcd status
   advice:
     do: check how many members respond, how fast, and whether they agree on the leader
@@ -389,3 +383,4 @@ etcd-version:
     do: run the previous etcd version on {component}, and change one minor version at a time
     why: etcd refuses to start on data from a newer minor version
     never: do not delete its data directory
+  scenario: 'fail: etcd, machine: master-2'

@@ -165,7 +165,7 @@ api-away:
     effect: kill kubernetes-api --machine master-1
 
 leads-no-more:
-  title: '{component} cannot renew its leader election lease'
+  title: a controller on {component} cannot renew its leader election lease
   kind: lease
   role: symptom
   severity: minor
@@ -200,7 +200,7 @@ webhook:
   during-boot: true
   leads-to: [lease, pending, timeout, unhealthy, crash]
   signatures:
-    - error: 'failed calling (?:admission )?webhook \W*"|conversion webhook for .* failed'
+    - error: 'failed calling (?:admission )?webhook \W*"(?P<webhook>[\w.-]+)|conversion webhook for .* failed'
       component: kubernetes-api
       matches: 'E0502 03:04:05.000000 7 dispatcher.go:142] failed calling webhook "check.example": Post "https://hook.example": EOF'
       ignores: admission webhook "check.example" denied the request
@@ -249,6 +249,7 @@ network-plugin:
   kind: pending
   role: intermediate
   severity: critical
+  subject: pod
   during-boot: true
   leads-to: [pending, unhealthy, dns, sealed]
   signatures:
@@ -259,6 +260,7 @@ network-plugin:
       matches: 'failed to register network: failed to acquire lease: pod cidr not assigned'
     - event: [pending]
       error: plugin type=|network ?plugin|to setup network|cni config
+      unless: 'failed to destroy network|failed \(delete\)'
       matches: 'E0502 03:04:05.000000 7 pod_workers.go:1] Failed to create pod sandbox: networkPlugin cni failed to set up pod'
   recovery:
     - error: '\bNodeReady\b|kubelet is posting ready status|just became ready'
@@ -587,6 +589,7 @@ runtime-socket:
   advice:
     do: check that containerd is running with its CRI plugin, and listens on the kubelet's runtime endpoint
     why: the kubelet exits at startup without a runtime
+  scenario: 'fail: kubelet, machine: worker-1'
 
 kubelet-config:
   title: the kubelet on {component} rejects its configuration or host settings
@@ -606,6 +609,7 @@ kubelet-config:
   advice:
     do: correct the flag, configuration field or host setting in the quoted error
     why: the kubelet validates these at startup and exits
+  scenario: 'fail: kubelet, machine: worker-1'
 
 invalid-flag:
   title: '{component} is started with an invalid flag or feature gate'

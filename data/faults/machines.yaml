@@ -67,7 +67,7 @@ place-lost:
     effect: kill us-east-1a
 
 full-disk:
-  title: a disk of {component} is full
+  title: a disk of {component} is full or nearly full
   kind: nospace
   role: cause
   severity: critical
@@ -443,7 +443,7 @@ crash:
   during-boot: true
   leads-to: [unhealthy, peer-lost, sealed, election, no-leader, lease, refused]
   signatures:
-    - error: '\.service: Scheduled restart job, restart counter is at (?:[3-9]|\d\d+)\b'
+    - error: '\.service: Scheduled restart job, restart counter is at (?P<restarts>[3-9]|\d\d+)\b'
       matches: 'May  2 03:04:05 node-1 systemd[1]: kubelet.service: Scheduled restart job, restart counter is at 14.'
       ignores: 'May  2 03:04:05 node-1 systemd[1]: kubelet.service: Scheduled restart job, restart counter is at 1.'
   check: talosctl -n {address} services
@@ -455,7 +455,7 @@ crash:
     effect: kill etcd --machine master-2
 
 killed:
-  title: '{component} was killed'
+  title: a process on {component} was killed with SIGKILL
   role: intermediate
   severity: major
   leads-to: [unclean-shutdown, chain-stands, unhealthy, peer-lost, sealed, election, no-leader]
@@ -717,6 +717,7 @@ io-error:
   severity: major
   during-boot: true
   leads-to: [crash, unhealthy, pending]
+  source: 'errno(3): EIO, EROFS'
   signatures:
     - error: ': input/output error'
       unless: /dev/(?:pts|ptmx|tty|console)|/proc/|/sys/
@@ -786,3 +787,4 @@ overheating:
   advice:
     do: check its fans and airflow
     why: the kernel shuts the machine down at the critical temperature
+  scenario: 'fail: master-2'

@@ -87,6 +87,7 @@ no-way-out:
     do: check on its console that an interface is up with an address and a default route; a new kernel may lack the driver
     why: its own kernel refuses to send the packets
     never: do not look for the fault in the services it cannot reach
+  scenario: 'partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]'
   injection:
     symptoms: inject-log no-way-out worker-1
     log:
@@ -326,7 +327,7 @@ nic-hang:
   kind: link
   role: cause
   severity: critical
-  leads-to: [link, timeout, refused, peer-lost, dns, provider-away, lease, unhealthy, election, no-leader, mesh-down, mesh-pair-down, io-error]
+  leads-to: [link, timeout, refused, peer-lost, dns, provider-away, lease, unhealthy, election, no-leader, config, mesh-down, mesh-pair-down, io-error]
   source: Linux, e1000e, igb, igc and net/sched/sch_generic.c
   signatures:
     - error: 'Detected (?:Hardware|Tx) Unit Hang|NETDEV WATCHDOG: .*timed out|Reset adapter unexpectedly|PCIe link lost|TX timeout (?:on queue|detected)'
@@ -336,6 +337,7 @@ nic-hang:
   advice:
     do: disable segmentation offload (TSO and GSO) on the adapter, and update its driver and firmware
     why: the node is cut off until the driver resets the adapter
+  scenario: 'partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]'
 
 link-down:
   title: a network link of {component} went down
@@ -343,7 +345,7 @@ link-down:
   role: intermediate
   severity: major
   during-boot: true
-  leads-to: [timeout, peer-lost, dns, provider-away, lease, unhealthy, election, no-leader, mesh-down, mesh-pair-down, io-error]
+  leads-to: [timeout, peer-lost, dns, provider-away, lease, unhealthy, election, no-leader, config, mesh-down, mesh-pair-down, io-error]
   source: Linux network drivers
   signatures:
     - program: [kernel]
@@ -361,6 +363,7 @@ link-down:
   advice:
     do: check the cable, the switch port and the adapter's power saving settings
     why: no traffic passes while the link is down
+  scenario: 'partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]'
 
 tls-mismatch:
   title: '{component} and its peer disagree about using TLS'

@@ -101,6 +101,7 @@ etcd-not-joined:
     do: for a new cluster, run talosctl bootstrap once on one node; otherwise check that {component} reaches the other control plane nodes on ports 2379 and 2380
     why: Talos starts etcd only after a bootstrap or a successful join
     never: do not bootstrap a cluster that already has data
+  scenario: 'fail: etcd, machine: master-2'
 
 machine-config:
   title: '{component} cannot load its machine configuration'
@@ -186,7 +187,7 @@ talos-network-config:
 node-ip:
   title: no address of {component} matches the configured subnets
   kind: config
-  role: cause
+  role: symptom
   severity: critical
   during-boot: true
   leads-to: [unhealthy, pending, refused, lease]
@@ -202,6 +203,7 @@ node-ip:
   advice:
     do: correct kubelet.nodeIP.validSubnets or etcd.advertisedSubnets
     why: the kubelet and etcd wait for a matching address
+  scenario: 'fail: kubelet, machine: worker-1'
 
 subnet-overlap:
   title: the addresses of {component} overlap the pod or service subnet

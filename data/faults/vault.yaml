@@ -313,6 +313,7 @@ vault-mlock:
   advice:
     do: grant the IPC_LOCK capability, or set disable_mlock with integrated storage and no swap
     why: Vault exits at startup when mlock fails
+  scenario: 'seal: vault, machine: master-2'
 
 vault-storage:
   title: '{component} cannot open its storage'
@@ -336,6 +337,7 @@ vault-storage:
     do: check the ownership and mount of its data directory, and that no second process uses it
     why: Vault needs exclusive write access to its database files
     never: do not delete vault.db or raft.db
+  scenario: 'seal: vault, machine: master-2'
 
 vault-leases:
   title: '{component} holds too many leases'

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import tempfile
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -43,3 +44,9 @@ def found(
 def faults(*ids: str) -> Rule:
     """Return a rule that runs all detectors and keeps the findings with some fault ids."""
     return lambda seen: [one for one in findings(seen) if (one.fault or one.kind) in ids]
+
+
+def mentions(finding: Finding | str, *values: str) -> bool:
+    """Return whether a finding's text names some values, as whole words and in this order."""
+    text = finding if isinstance(finding, str) else finding.text
+    return bool(re.search(".*".join(rf"(?<!\w){re.escape(value)}(?!\w)" for value in values), text))

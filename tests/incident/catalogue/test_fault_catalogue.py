@@ -36,14 +36,15 @@ def test_examples_are_classified_as_stated_by_the_whole_catalogue() -> None:
         for matcher in BUILT_IN.matchers
         for text in (*matcher.signature.matches, *matcher.signature.ignores)
     ]
-    seen = evidence({f"{number}.log": f"{text}\n" for number, (_, text, _) in enumerate(examples)})
+    texts = sorted({text for _, text, _ in examples})
+    seen = evidence({f"{number}.log": f"{text}\n" for number, text in enumerate(texts)})
     matched = defaultdict(list)
     for match in seen.matched:
-        matched[int(match.row.source.removesuffix(".log"))].append(match.matcher)
+        matched[texts[int(match.row.source.removesuffix(".log"))]].append(match.matcher)
     wrong = [
-        (matcher.fault.id, text, [one.fault.id for one in matched[number]])
-        for number, (matcher, text, expected) in enumerate(examples)
-        if (matcher in matched[number]) != expected
+        (matcher.fault.id, text, [one.fault.id for one in matched[text]])
+        for matcher, text, expected in examples
+        if (matcher in matched[text]) != expected
     ]
     assert wrong == []
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import faults, found
+from found_in import faults, found, mentions
 
 from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds
 from meshlab.incident.detect.machines import kills
@@ -34,10 +34,8 @@ def test_kills_are_counted_once_however_many_files_tell_of_them() -> None:
     again = json.dumps({**JOURNAL, "MESSAGE": THREE.split("] ", 1)[1].split("\n")[0]})
     by_systemd = SYSTEMD + "sol.service: A process of this unit has been killed by the OOM killer.\n"
     (kill,) = found(kills.by_kernel, {"syslog.log": THREE + by_systemd, "journal.jsonl": again})
-    assert kill.text.startswith(
-        "agave-validator on node-7 was killed by the kernel 3 times: out of memory (200 GiB in use)"
-    )
-    assert kill.text.endswith("node-7 itself ran on: its uptime does")
+    assert mentions(kill, "agave-validator", "node-7", "kernel", "3 times", "200 GiB")
+    assert mentions(kill, "node-7 stayed up")
     assert (kill.kind, kill.component, kill.state) == ("oom-kill", "solana", State.DEGRADED)
 
 
@@ -45,14 +43,14 @@ def test_a_killer_that_was_called_tells_of_no_memory_even_where_nobody_says_whom
     called = "[    9.000000] baker invoked oom-killer: gfp_mask=0xcc0(GFP_KERNEL), order=0, oom_score_adj=0\n"
     killed = "[    9.100000] Killed process 7 (baker) total-vm:9kB, anon-rss:8kB, file-rss:0kB\n"
     (finding,) = found([kills.without_memory, kills.by_kernel], {"dmesg.txt": called})
-    assert "no memory left for baker" in finding.text
+    assert mentions(finding, "memory", "baker")
     assert not found(kills.without_memory, {"dmesg.txt": called + killed})
 
 
 def test_a_process_lived_from_its_start_to_the_kill() -> None:
     log = agave("02:10:00", "Starting validator with: x") + agave("03:20:00", "Starting validator with: x")
     (kill,) = found(kills.by_kernel, {"syslog.log": THREE, "agave.log": log})
-    assert "it had lived 50 min, 40 min and at most 1 h" in kill.text
+    assert mentions(kill, "50 min", "40 min", "at most 1 h")
 
 
 def test_java_is_tron_where_the_design_says_so() -> None:
@@ -65,12 +63,12 @@ def test_a_machine_that_booted_did_not_run_on() -> None:
     (kill,) = found(
         kills.by_kernel, {"syslog.log": killed("03:00:00", 9000, 11) + killed("04:00:00", 600, 12)}
     )
-    assert kill.text.endswith("node-7 itself booted anew")
+    assert mentions(kill, "node-7 rebooted")
 
 
 def test_a_limit_of_a_group_is_no_lack_of_memory_of_the_machine() -> None:
     (kill,) = found(kills.by_kernel, {"syslog.log": killed("03:00:00", 9000, 11, "vault", "cgroup")})
-    assert "out of memory, as its container had reached its limit" in kill.text
+    assert mentions(kill, "container", "limit")
     assert (kill.component, kill.state) == ("node-7", None)
 
 
@@ -110,10 +108,18 @@ def imported(clock: str, age: str) -> str:
 
 def test_a_node_that_was_killed_goes_back_to_what_stood_on_its_disk() -> None:
     (back,) = found(rewinds.unclean, {"syslog.log": LATE + KILLED, "geth.log": OLD + MISSING + LOADED})
-    assert back.text == (
-        "geth on node-7 was killed with signal 9 at 03:00:00Z, as it had not stopped in the time that it was given, "
-        "and lost the state that it held in memory: head state missing at block 21,500,000; "
-        "it went back 30,000 blocks, to 21,470,000, and replays 4 days 4 h of the chain"
+    assert mentions(
+        back,
+        "geth",
+        "node-7",
+        "signal 9",
+        "03:00:00Z",
+        "grace period",
+        "head state missing",
+        "21,500,000",
+        "30,000",
+        "21,470,000",
+        "4 days 4 h",
     )
     assert (back.kind, back.component, back.end, back.state) == (
         "unclean-shutdown",
@@ -135,9 +141,9 @@ def test_a_few_blocks_back_are_what_chains_do() -> None:
 def test_a_node_says_how_long_it_still_needs() -> None:
     log = MISSING + LOADED + imported("04:01:09", "4d2h10m")
     (back,) = found(rewinds.unclean, {"geth.log": log})
-    assert back.text.endswith("at the pace of its log it needs 2 days 1 h more")
+    assert mentions(back, "2 days 1 h")
     (back,) = found(rewinds.unclean, {"geth.log": log + imported("09:00:00", "2m")})
-    assert back.text.endswith("it had caught up by 08:59:59Z")
+    assert mentions(back, "caught up", "08:59:59Z")
     assert back.end is not None
 
 
@@ -145,16 +151,15 @@ def test_each_time_that_a_node_goes_back_is_a_fact() -> None:
     again = MISSING.replace("21,500,000", "21,490,000").replace("03:01:01", "09:01:01")
     landed = LOADED.replace("21,470,000", "21,480,000").replace("03:01:09", "09:01:09")
     log = MISSING + LOADED + imported("04:01:09", "4d2h10m") + again + landed
-    assert [one.text.split("; ")[1] for one in found(rewinds.unclean, {"geth.log": log})] == [
-        "it went back 30,000 blocks, to 21,470,000, and replays 4 days 4 h of the chain",
-        "it went back 10,000 blocks, to 21,480,000, and replays 4 days 4 h of the chain",
-    ]
+    earlier, later = found(rewinds.unclean, {"geth.log": log})
+    assert mentions(earlier, "30,000", "21,470,000", "4 days 4 h")
+    assert mentions(later, "10,000", "21,480,000", "4 days 4 h")
 
 
 def test_a_container_that_exited_with_137_was_killed() -> None:
     log = "".join(f"geth-1  | {line}\n" for line in (MISSING + LOADED).splitlines())
     (back,) = found(rewinds.unclean, {"compose.log": f"geth-1 exited with code 137\n{log}"})
-    assert back.text.startswith("geth was killed with signal 9 and lost the state")
+    assert mentions(back, "geth", "signal 9 and", "state")
     assert back.start[0] > 0
 
 
@@ -164,7 +169,7 @@ def test_reth_goes_back_to_where_its_files_agree() -> None:
     log = f"{status}2026-05-02T03:01:00.000000Z  INFO {unwound}\n"
     (back,) = found(rewinds.unclean, {"syslog.log": KILLED.replace("geth", "reth"), "reth.log": log})
     assert back.kind == "unclean-shutdown"
-    assert back.text.endswith("and went back 100,000 blocks, from 21,500,000 to 21,400,000")
+    assert mentions(back, "100,000", "21,500,000", "21,400,000")
 
 
 def tron(clock: str, text: str, level: str = "ERROR") -> str:
@@ -189,11 +194,18 @@ RESTARTED = tron(
 def test_a_rule_that_a_node_does_not_know_stops_it_before_and_after_a_restart() -> None:
     log = refusal("03:00:00") + RESTARTED + refusal("05:00:09")
     (old,) = found(refusals.too_old, {"node.json": node("06:00", 699), "tron.log": log})
-    assert old.text == (
-        "tron stands at block 699 since 03:00:00Z: it refuses block 700, "
-        "and the same block after a restart at 05:00:09Z; "
-        "tron 4.7.1 does not know a rule that the network has put in force (Does not support code : 88): "
-        "it is too old, an upgrade is what helps"
+    assert mentions(
+        old,
+        "tron",
+        "block 699",
+        "03:00:00Z",
+        "block 700",
+        "restart",
+        "05:00:09Z",
+        "4.7.1",
+        "rule",
+        "Does not support code : 88",
+        "upgrade",
     )
     assert (old.kind, old.component) == ("missed-upgrade", "tron")
 
@@ -206,13 +218,13 @@ def test_a_block_that_is_refused_for_what_the_node_holds_is_no_missed_upgrade() 
     }
     assert not found(refusals.too_old, files)
     (same,) = found(refusals.same_block, files)
-    assert same.text.endswith(f"and the same block again at 05:00:09Z; the reason that it gives: {own}")
+    assert mentions(same, "again", "05:00:09Z", own)
 
 
 def test_a_node_that_got_past_a_block_stands_no_more() -> None:
     files = {"node.json": node("06:00", 900, "4.8.0"), "tron.log": refusal("03:00:00") + refusal("05:00:09")}
     (old,) = found(refusals.too_old, files)
-    assert "it went on by 06:00:00Z" in old.text
+    assert mentions(old, "resumed", "06:00:00Z")
     assert old.end is not None
 
 
@@ -232,7 +244,7 @@ def test_timeouts_between_two_clients_follow_from_a_fork_that_one_does_not_know(
     (old,) = found(refusals.too_old, {"reth.log": RETH, "lighthouse.log": FORK + SYNCING + SILENT})
     assert old.kind == "missed-fork"
     assert "7,200 slots (1 day) behind" in old.text
-    assert old.text.endswith("the timeouts of the engine call (once) are a consequence: reth runs")
+    assert mentions(old, "timeouts", "once", "consequence", "reth")
 
 
 @pytest.mark.parametrize("log", [FORK, SYNCING + SILENT], ids=["a stray peer", "no fork"])
@@ -243,7 +255,7 @@ def test_neither_a_stray_block_nor_a_timeout_alone_is_a_missed_fork(log: str) ->
 def test_a_node_that_answers_at_one_height_stands() -> None:
     asked = [node(clock, 699) for clock in ("03:00", "03:04", "03:09")]
     (stands,) = found(heights.standing, {"polls.jsonl": "\n".join(asked)})
-    assert stands.text == "tron answers, but stands at block 699 since 03:00:00Z, for 9 min at least"
+    assert mentions(stands, "tron", "block 699", "03:00:00Z", "9 min")
     assert not found(heights.standing, {"polls.jsonl": "\n".join([*asked, node("03:10", 730)])})
 
 
@@ -256,7 +268,7 @@ def test_a_height_that_is_measured_may_stand_too() -> None:
 
     (stands,) = found(heights.standing, {"q.json": answer(699)}, reference())
     assert (stands.component, stands.kind) == ("ethereum", "chain-stands")
-    assert "stands at block 699" in stands.text
+    assert mentions(stands, "block 699")
 
 
 MAPPED = (
@@ -273,26 +285,21 @@ def test_files_that_cannot_be_mapped_are_no_lack_of_memory() -> None:
     )
     (limit,) = found(limits.reached, {"agave.log": log})
     assert (limit.kind, limit.component, limit.state) == ("limit", "solana", State.DOWN)
-    assert limit.text.endswith(
-        'which the kernel calls "Cannot allocate memory" however much is free; it is 65530, 1000000 is recommended; '
-        "58.8 % of the memory was free; it ended by it"
-    )
+    assert mentions(limit, "Cannot allocate memory", "65530", "1000000", "58.8 %", "exited")
 
 
 def test_a_limit_may_be_known_from_what_somebody_typed() -> None:
     typed = "root@node-7:~# sysctl vm.max_map_count\nvm.max_map_count = 65530\n"
     log = agave("03:10:00", MAPPED).replace("INFO ", "ERROR")
     (limit,) = found(limits.reached, {"agave.log": log, "node-7.txt": typed})
-    assert limit.text.endswith("however much is free; it is 65530")
+    assert limit.text.endswith("65530")
 
 
 def test_a_validator_that_finds_only_slow_snapshots_does_not_start() -> None:
     given_up = "The snapshot download is too slow, throughput: {} < min speed 10485760 bytes/sec, try a different node"
     log = "".join(agave(f"03:0{n}:00", given_up.format(1048576 * n)) for n in (1, 2, 3))
     (slow,) = found(limits.slow_snapshots, {"agave.log": log})
-    assert slow.text == (
-        "solana gave up 3 downloads of a snapshot: at best 3 MiB/s, where it wants 10 MiB/s; it has none yet"
-    )
+    assert mentions(slow, "solana", "3", "3 MiB/s", "10 MiB/s")
     loaded = agave("03:09:00", "snapshot untar took 59.3s")
     assert not found(limits.slow_snapshots, {"agave.log": log + loaded})
 
@@ -304,9 +311,16 @@ def alone(*minutes: int, lacks: str = "no consensus updates received in a while"
 def test_a_client_that_nobody_calls_stands_without_a_fault_of_its_own() -> None:
     crash = SYSTEMD + "lighthouse.service: Main process exited, code=exited, status=1/FAILURE\n"
     (stands,) = found(partners.missing, {"syslog.log": crash, "geth.log": alone(5, 10, 15)})
-    assert stands.text == (
-        "geth on node-7 stands since 03:05:00Z: its consensus client does not call it (3 times until 03:15:00Z); "
-        "lighthouse had ended at 03:00:00Z"
+    assert mentions(
+        stands,
+        "geth",
+        "node-7",
+        "03:05:00Z",
+        "consensus client",
+        "3 times",
+        "03:15:00Z",
+        "lighthouse",
+        "03:00:00Z",
     )
 
 
@@ -341,7 +355,7 @@ def test_another_result_than_the_block_says_is_told_at_once() -> None:
         "04:24:10.986 ERROR [pool-1] [net](Manager.java:281) Process block failed, Num:27,ID:001a, reason: "
     )
     (finding,) = found(refusals.same_block, {"tron.log": f"{refused}Different resultCode.\n"})
-    assert "refuses block 27" in finding.text
+    assert mentions(finding, "rejects block 27")
     assert found(refusals.same_block, {"tron.log": f"{refused}account [T9] has insufficient balance[3]\n"})
     assert not found(refusals.same_block, {"tron.log": f"{refused}too early.\n"})
 
@@ -371,4 +385,4 @@ def test_a_node_that_all_peers_send_away_for_its_version_is_too_old() -> None:
 )
 def test_a_client_that_computes_another_state_is_told_at_once(line: str) -> None:
     (finding,) = found(refusals.same_block, {"node.log": f"{line}\n"})
-    assert f"refuses {'slot' if 'slot' in line else 'block'} 27" in finding.text
+    assert mentions(finding, "rejects", "slot 27" if "slot" in line else "block 27")

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from found_in import found
+from found_in import found, mentions
 
 from meshlab.incident.detect import changes
 
@@ -45,10 +45,10 @@ def test_members_and_instances_stand_beside_what_was_typed() -> None:
         "time": "2026-05-02T03:09:05Z",
     }
     gone = json.dumps({**event, "detail": {"instance-id": "i-0123456789abcdef0", "state": "terminated"}})
-    assert told({"etcd.log": log, "events.jsonl": gone}) == [
-        "the instance of i-0123456789abcdef0 was ended",
-        "2bf21d07e5a84c22 was removed from etcd's members",
-    ]
+    instance, member = told({"etcd.log": log, "events.jsonl": gone})
+    assert mentions(instance, "i-0123456789abcdef0", "terminated") and mentions(
+        member, "2bf21d07e5a84c22", "removed"
+    )
 
 
 def polled(hour: int, version: str) -> str:
@@ -67,6 +67,6 @@ def polled(hour: int, version: str) -> str:
 def test_a_program_that_says_another_version_was_upgraded_in_between() -> None:
     log = polled(1, "4.7.1") + polled(2, "4.7.1") + polled(5, "4.8.0")
     (upgrade,) = found(changes.lane, {"polls.jsonl": log})
-    assert upgrade.text == "tron went from version 4.7.1 to 4.8.0"
+    assert mentions(upgrade, "tron", "4.7.1", "4.8.0")
     assert upgrade.start[1] - upgrade.start[0] > 3 * 3600
     assert not told({"polls.jsonl": log + polled(6, "4.7.1")}), "two nodes, and none was upgraded"

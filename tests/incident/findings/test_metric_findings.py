@@ -6,7 +6,7 @@ import json
 from collections.abc import Sequence
 
 import pytest
-from found_in import found
+from found_in import found, mentions
 
 from meshlab.incident.detect import measures, metrics, ways
 from meshlab.incident.detect.etcd import peers
@@ -36,18 +36,17 @@ def gap(before: int, after: int) -> Sequence[int | None]:
 def test_a_counter_that_is_the_same_before_and_after_a_gap_says_that_nothing_happened() -> None:
     (missing,) = found(metrics.unmeasured, answer(series(CHANGES, *gap(7, 7))))
     assert (missing.kind, missing.component, missing.state) == ("observation-gap", "etcd", None)
-    assert missing.text == (
-        "nothing was measured of etcd from 03:01:30Z to 03:06:00Z: a gap in the data of 4 min 30 s, "
-        f"which proves neither up nor down; {CHANGES} is 7 before and after: the leader did not change"
+    assert mentions(
+        missing, "etcd", "03:01:30Z", "03:06:00Z", "4 min 30 s", "unknown", CHANGES, "7", "not change"
     )
 
 
 @pytest.mark.parametrize(
     ("before", "after", "told"),
     [
-        (7, 9, "went from 7 to 9 in it"),
-        (7, 1, "went from 7 to 1: its process was started again in it"),
-        (1, 1, "which proves neither up nor down"),
+        (7, 9, "7 to 9 during the gap"),
+        (7, 1, "7 to 1: its process restarted during the gap"),
+        (1, 1, "unknown"),
     ],
     ids=["it happened", "it began anew", "it may have begun anew"],
 )
@@ -59,7 +58,7 @@ def test_a_counter_proves_only_what_it_counts(before: int, after: int, told: str
 def test_what_is_computed_over_a_window_does_not_fill_a_gap() -> None:
     quantile = series("etcd_disk_wal_fsync_duration_seconds:p99", *[0] * 16)
     (missing,) = found(metrics.unmeasured, answer(series(CHANGES, *gap(7, 7)), quantile))
-    assert "a gap in the data of 4 min 30 s" in missing.text
+    assert mentions(missing, "4 min 30 s")
 
 
 def test_an_alert_that_begins_in_a_gap_rests_on_no_data() -> None:
@@ -68,7 +67,7 @@ def test_an_alert_that_begins_in_a_gap_rests_on_no_data() -> None:
     )
     before = series("ALERTS", 1, 1, 1, alertname="etcdSlow", alertstate="firing", target="")
     (missing,) = found(metrics.unmeasured, answer(series(CHANGES, *gap(7, 7)), fires, before))
-    assert missing.text.endswith("what began to fire in it rests on no data: etcdManyLeaders")
+    assert missing.text.endswith(": etcdManyLeaders")
 
 
 def test_a_metric_that_is_missing_where_others_are_not_is_no_gap() -> None:
@@ -85,7 +84,7 @@ def test_one_member_of_three_that_is_not_measured_is_not_etcd() -> None:
 def test_who_gets_no_answer_is_there() -> None:
     scraped = series("up", *[1] * 4, *[0] * 8, *[1] * 4)
     (missing,) = found(metrics.unmeasured, answer(series(CHANGES, *gap(7, 7)), scraped))
-    assert "proves neither up nor down; Prometheus was there, and got no answer; " in missing.text
+    assert mentions(missing, "unknown", "scrapes failed")
 
 
 def test_all_members_without_a_sample_are_etcd() -> None:

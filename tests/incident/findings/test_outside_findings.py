@@ -69,7 +69,7 @@ def test_an_address_that_is_asked_once_is_no_finding() -> None:
     line = "E0502 03:04:05.120301       1 reflector.go:140] Failed to watch: dial tcp 192.0.2.9:443: i/o timeout\n"
     assert not found(outside.unanswered, {"operator.log": line})
     (finding,) = found(outside.unanswered, {"operator.log": line + line.replace("04:05", "05:05")})
-    assert "got no answer from 192.0.2.9" in finding.text
+    assert (finding.component, finding.kind) == ("192.0.2.9", "timeout")
 
 
 @pytest.mark.parametrize(
@@ -99,21 +99,19 @@ def etcd(error: str) -> str:
 
 def test_who_shows_a_certificate_does_not_know_why_it_is_refused() -> None:
     (finding,) = found(certificates.shown, {"etcd-m-1.log": etcd("remote error: tls: bad certificate")})
-    assert (
-        "others refuse the certificate that m-1 shows" in finding.text or finding.fault == "certificate-shown"
-    )
+    assert finding.fault == "certificate-shown"
 
 
 def test_a_connection_that_is_closed_without_a_word_is_a_check_and_no_fault() -> None:
     (finding,) = found(harmless.probes, {"etcd-m-1.log": etcd("EOF")})
-    assert finding.state is None and "nothing failed by it" in finding.text
+    assert (finding.kind, finding.state) == ("probe", None)
     assert not found(harmless.probes, {"etcd-m-1.log": etcd("remote error: tls: bad certificate")})
 
 
 @pytest.mark.parametrize("stamp", ["", "2026/05/02 03:04:05 ", "2026-05-02T03:04:05.181Z "])
 def test_a_name_server_that_asks_itself_is_no_name_that_is_gone(stamp: str) -> None:
     lines = f"{stamp}[INFO] CoreDNS-1.5.0\n{stamp}[FATAL] plugin/loop: Loop (127.0.0.1:3 -> :53) detected\n"
-    (finding,) = found([faults("dns-loop"), outside.unresolved], {"log.txt": lines})
+    (finding,) = found(faults("dns-loop", "dns", "name-gone"), {"log.txt": lines})
     assert (finding.component, finding.fault) == ("coredns", "dns-loop")
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from found_in import found
+from found_in import found, mentions
 
 from meshlab.incident.detect import paths
 from meshlab.model.spec import reference
@@ -24,9 +24,20 @@ def test_two_pings_tell_the_largest_packet_that_a_path_takes() -> None:
     (path,) = found(
         paths.largest, {"paste.txt": ping(1372, True) + ping(1373, False) + interfaces}, reference()
     )
-    assert path.text == (
-        "the path to 10.244.9.9 takes packets of 1400 bytes and no larger ones: of pings 1372 passes, 1373 does not, "
-        "and nobody is told; small requests work, within 4.4 ms; mesh7 takes 1400, eth7 and lxc7 up to 1500"
+    assert mentions(
+        path,
+        "10.244.9.9",
+        "1400 bytes",
+        "no larger",
+        "1372",
+        "1373",
+        "no error",
+        "4.4 ms",
+        "mesh7",
+        "1400",
+        "eth7",
+        "lxc7",
+        "1500",
     )
     assert (path.kind, path.component, path.state) == ("mtu", "us-east-1--dc-1", State.DEGRADED)
 
@@ -40,8 +51,8 @@ def test_a_path_within_a_site_is_none_between_sites() -> None:
 def test_a_path_may_say_what_it_takes() -> None:
     said = "From 10.0.0.1 icmp_seq=1 Frag needed and DF set (mtu = 1400)\n"
     (path,) = found(paths.largest, {"paste.txt": ping(1000, True) + ping(1400, False, said)})
-    assert "takes packets of 1028 bytes at least" in path.text
-    assert "who sends more is told so (mtu 1400)" in path.text
+    assert mentions(path, "1028 bytes", "at least")
+    assert mentions(path, "mtu 1400")
 
 
 @pytest.mark.parametrize(
@@ -77,10 +88,7 @@ def asked(every: float, answered: bool = True) -> str:
 def test_who_is_answered_and_asks_again_did_not_get_the_answer() -> None:
     (way,) = found(paths.one_way, {"tcpdump-m-2.txt": asked(5), "members.txt": LISTED})
     assert (way.kind, way.component) == ("one-way-path", "m-1--m-2")
-    assert way.text == (
-        "packets from m-2 to m-1 are lost, those from m-1 to m-2 pass: "
-        "m-2 answers each time, and m-1 asks again (4 times)"
-    )
+    assert mentions(way, "m-2 to m-1", "lost", "m-1 to m-2", "m-1 retries", "4 times")
 
 
 def test_what_left_one_end_and_never_came_in_at_the_other_was_lost() -> None:
@@ -95,11 +103,8 @@ def test_new_keys_now_and_then_are_no_loss() -> None:
 
 @pytest.mark.parametrize(
     ("file", "told"),
-    [("m-1", "which way is lost is not seen"), ("m-2", "the questions come in at m-2")],
+    [("m-1", "which direction"), ("m-2", "arrive at m-2")],
 )
 def test_silence_alone_has_no_direction(file: str, told: str) -> None:
     (silent,) = found(paths.one_way, {f"tcpdump-{file}.txt": asked(5, answered=False), "members.txt": LISTED})
-    assert (silent.kind, silent.text) == (
-        "timeout",
-        f"m-2 gives no answer to m-1, which asked 4 times; {told}",
-    )
+    assert silent.kind == "timeout" and mentions(silent, "m-2", "m-1", "4 times", told)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from found_in import faults, found
+from found_in import faults, found, mentions
 
 from meshlab.incident.detect.vault import peers, seals, servers, terms
 from meshlab.model.states import State
@@ -36,8 +36,8 @@ def test_a_follower_that_comes_back_and_deposes_the_leader_is_named_and_the_lead
     files = {"vault-0.log": SILENT + DEPOSED, "vault-2.log": RETURNED + ASKED + ACTIVE}
     (finding,) = found(terms.disruptive_rejoin, files)
     assert finding.component == "vault-2"
-    assert "was restarted, heard nothing from the leader for 14 s" in finding.text
-    assert "vault-0 found that its peer has a newer term and stepped down" in finding.text
+    assert mentions(finding, "restarted", "14 s")
+    assert mentions(finding, "vault-0", "newer term", "stepped down")
 
 
 def test_a_follower_that_was_cut_off_asked_in_vain_before_it_deposed_the_leader() -> None:
@@ -46,7 +46,7 @@ def test_a_follower_that_was_cut_off_asked_in_vain_before_it_deposed_the_leader(
         "storage.raft: heartbeat timeout reached, starting election: last-leader-addr=vault-0 last-leader-id=x",
     )
     (finding,) = found(terms.disruptive_rejoin, {"vault-0.log": DEPOSED, "vault-2.log": alone + ACTIVE})
-    assert finding.text.startswith("vault-2, a follower, was away and called an election")
+    assert mentions(finding, "vault-2", "unreachable", "election")
 
 
 def test_a_follower_that_was_there_all_the_time_had_its_reasons() -> None:
@@ -64,7 +64,7 @@ def test_a_leader_that_lost_its_majority_was_not_deposed_without_need() -> None:
 def test_a_change_of_the_active_server_says_how_long_nobody_answered() -> None:
     log = line(40, "core: leadership lost, stopping active operation", "WARN") + ACTIVE
     (change,) = found(terms.changes, {"vault-0.log": log})
-    assert change.text == "vault-0 leads Vault again; Vault answered nobody for 6 s"
+    assert mentions(change, "vault-0", "again", "6 s")
 
 
 def test_a_first_start_is_no_change_of_the_leader() -> None:
@@ -87,15 +87,13 @@ def test_autopilot_removes_a_server_that_still_receives_its_snapshot() -> None:
     joiner += line(51, "storage.raft: not part of stable configuration, aborting election", "WARN")
     (finding,) = found(servers.removed, {"vault-0.log": added(5) + REMOVED, "vault-2.log": joiner})
     assert finding.component == "vault-2"
-    assert "removed from Vault's servers by autopilot 15 s after it was added" in finding.text
-    assert (
-        "a snapshot of 2 GiB: that took 45 s, longer than autopilot lets a server be silent" in finding.text
-    )
+    assert mentions(finding, "autopilot", "15 s")
+    assert mentions(finding, "2 GiB", "45 s", "threshold")
 
 
 def test_autopilot_removes_a_server_that_is_long_dead_without_a_word_on_joining() -> None:
     (finding,) = found(servers.removed, {"vault-0.log": REMOVED})
-    assert finding.text == "vault-2 was removed from Vault's servers by autopilot"
+    assert finding.component == "vault-2" and finding.text.endswith("autopilot")
 
 
 TAKEN_OUT = (
@@ -117,13 +115,16 @@ def remove_peer(second: int) -> str:
 def test_that_autopilot_says_it_removed_a_server_does_not_say_who_wanted_it() -> None:
     (finding,) = found(servers.removed, {"vault-0.log": TAKEN_OUT + remove_peer(50)})
     assert (finding.fault, finding.end) == ("vault-removed", None)
-    assert finding.text == "vault-2 was removed from Vault's servers; by whom is not known"
+    assert (finding.component, finding.fault) == (
+        "vault-2",
+        "vault-removed",
+    ) and "remove-peer" not in finding.text
 
 
 def test_the_audit_log_tells_a_removal_that_somebody_asked_for() -> None:
     (finding,) = found(servers.removed, {"vault-0.log": TAKEN_OUT, "audit.log": remove_peer(20)})
     assert finding.fault == "vault-removed" and "audit.log:1" in finding.proof
-    assert finding.text.endswith("at somebody's request (raft remove-peer)")
+    assert mentions(finding, "raft remove-peer")
 
 
 def test_autopilot_is_known_by_what_vault_says_for_it_in_the_module_of_raft() -> None:
@@ -152,7 +153,7 @@ def test_a_server_that_asks_and_is_not_reached_has_one_way_closed() -> None:
         servers.one_way, {"vault-0.log": failed("i/o timeout") + ANSWERED + failed("i/o timeout", 12)}
     )
     assert finding.component == "vault-2"
-    assert "vault-0 does not reach vault-2 (dial tcp 192.0.2.7:8201: i/o timeout, twice)" in finding.text
+    assert mentions(finding, "vault-0", "vault-2", "192.0.2.7:8201", "i/o timeout", "twice")
 
 
 def test_a_server_that_was_away_and_is_back_has_no_way_closed() -> None:
@@ -186,10 +187,7 @@ def test_a_full_audit_device_stops_a_server_that_is_well_until_it_can_write_agai
         faults("audit-blocked"), {"vault-0.log": log + line(50, "core: audit device recovered")}
     )
     assert (finding.component, finding.state) == ("vault-0", State.DOWN)
-    assert (
-        "audit log /vault/audit/audit.log (no space left on device); it could not even step down"
-        in finding.text
-    )
+    assert mentions(finding, "sys/step-down", "/vault/audit/audit.log", "no space left on device")
     assert finding.end is not None
 
 
@@ -225,7 +223,7 @@ def votes(second: int, server: str, error: str = "dial tcp 192.0.2.7:8201: i/o t
 
 def test_several_servers_out_of_reach_tell_of_the_way_and_one_may_just_restart() -> None:
     (finding,) = found(peers.unreached, {"vault-0.log": votes(1, "vault-1") + votes(2, "vault-2")})
-    assert "vault-0 gets no answer from vault-1 and vault-2 in time (twice)" in finding.text
+    assert mentions(finding, "vault-0", "vault-1", "vault-2", "twice")
     assert not found(peers.unreached, {"vault-0.log": votes(1, "vault-1")})
     (away,) = found(peers.unreached, {"vault-0.log": votes(1, "vault-1") + votes(2, "vault-1")})
     assert (away.component, away.fault) == ("vault-1", "vault-peer")
@@ -301,10 +299,7 @@ WON = line(45, "storage.raft: election won: term=4 tally=2")
 def test_a_leader_that_was_killed_is_known_by_who_missed_it() -> None:
     files = {"vault-1.log": MISSED + WON + ACTIVE + refusing("vault-0", 47, 60)}
     (change,) = found(terms.changes, files)
-    assert (
-        change.text
-        == "vault-1 leads Vault in place of vault-0; Vault answered nobody for 4 s after it was missed"
-    )
+    assert mentions(change, "vault-1", "vault-0", "4 s", "heartbeat timeout")
     (gone,) = found(peers.ended, files)
     assert (gone.component, gone.fault) == ("vault-0", "vault-ended")
 

@@ -50,9 +50,6 @@ class Advice:
     destructive: str = ""
     destructive_commands: tuple[str, ...] = ()
 
-    def of(self, component: str) -> dict[str, str]:  # TRANSITION
-        return {key: fill(getattr(self, key), {"component": component}) for key in ("do", "why", "never")}
-
 
 @dataclass(frozen=True)
 class InjectedLog:
@@ -113,15 +110,3 @@ class Fault:
     def describe(self, component: str) -> str:
         """Return the title for a component, or for a pair written as ``a--b``."""
         return fill(self.title, {"component": " and ".join(component.split("--"))})
-
-    @property
-    def told(self) -> float:  # TRANSITION
-        return self.prior
-
-    @property
-    def name(self) -> str:  # TRANSITION
-        return self.describe("{0}")
-
-    @property
-    def look(self) -> str:  # TRANSITION
-        return VARIABLE.sub("{0}", self.check[0])

@@ -41,7 +41,14 @@ CONFIRMS_S = 3_600.0
 TOGETHER_S = 120.0
 """Pods that start to fail in the same way within this time share a finding."""
 _PODS = "pods"
+_NODE_PROGRAMS = ("kernel", "kubelet", "kubectl", "talos", "talosctl", "systemd")
+"""Programs whose lines are about a node, even if they do not name it."""
 _ENDPOINT = re.compile(r"(?:https://|dial tcp )(?!127\.|localhost)(?P<host>[\w.-]{1,253}):(?P<port>\d{1,5})")
+_POD_NOTATIONS = (
+    re.compile(r'"pod":\{"name":"(?P<pod>[\w.-]+)","namespace":"(?P<namespace>[\w-]+)"'),
+    re.compile(r'\bpod="(?P<namespace>[\w-]+)/(?P<pod>[\w.-]+)"'),
+    re.compile(r"\bpod=(?P<pod>[a-z\d.-]+)_(?P<namespace>[a-z\d-]+)\("),
+)
 
 Burst = list[Match]
 
@@ -63,7 +70,7 @@ def scan(
             lines.append(entry.line)
             kept.append((one, lines))
     return tuple(
-        Match(one.row(), matcher, one.searchable if matcher.role == "fault" else b"", lines)
+        Match(one.row(), matcher, b"" if matcher.role == "harmless" else one.searchable, lines)
         for (matcher, _, _), kept in series.items()
         for one, lines in kept
     )
@@ -88,10 +95,11 @@ def detect(evidence: Evidence, excused: Collection[str] = ()) -> Iterator[Findin
             if not _significant(burst):
                 continue
             recovery = _recovery(burst, following, recoveries)
-            if burst[0].fault.subject == "pod" and not recovery and not _is_node(component, burst, evidence):
+            confirmation = _confirmation(burst, groups.get(("confirmation", fault, component), ()))
+            alone = recovery or confirmation or _is_node(component, burst, evidence)
+            if burst[0].fault.subject == "pod" and not alone:
                 pods[fault, workload_of(component, evidence.topology)].append((component, burst))
             else:
-                confirmation = _confirmation(burst, groups.get(("confirmation", fault, component), ()))
                 yield _finding(component, component, burst, recovery, confirmation)
     for (_, workload), failing in pods.items():
         for names, burst in _together(failing):
@@ -103,14 +111,10 @@ def _component(match: Match, evidence: Evidence) -> str:
     if match.matcher.signature.component:
         return match.matcher.signature.component
     if subject == "pod":
-        return pod_of(row) or _PODS
+        return _pod(match).get("pod") or pod_of(row) or _PODS
     if subject == "chain" and (chain := chains.chain(chains.program(row))):
         return chains.component(evidence, chains.Node(chain, chains.machine(evidence, row)))
-    return (
-        machine_of(row)
-        if row.actor in ("kernel", "kubelet", "talos", "systemd")
-        else row.component or UNNAMED
-    )
+    return machine_of(row) if row.actor in _NODE_PROGRAMS else row.component or UNNAMED
 
 
 def _is_node(component: str, burst: Burst, evidence: Evidence) -> bool:
@@ -172,7 +176,7 @@ def _finding(
     return Finding(
         fault.kind,
         component,
-        f"{fault.describe(name)} ({times(count)}): {_quote(decisive)}",
+        f"{fault.describe(name)} ({times(count)}): {_quote(decisive)}{_variants(burst)}",
         start,
         moment(recovery) if recovery else None if fault.persistent else last,
         None if fault.state == "none" else State(fault.state),
@@ -187,9 +191,31 @@ def _finding(
     )
 
 
+def _variants(burst: Burst) -> str:
+    """List the values of named groups that differ within a burst, since only one line is quoted."""
+    values: dict[str, set[str]] = defaultdict(set)
+    for match in burst:
+        for name, value in patterns.captures(match.matcher.signature, match.text).items():
+            values[name].add(short(value, 80))
+    return "".join(
+        f"; {name}: {first(sorted(seen))}" for name, seen in sorted(values.items()) if len(seen) > 1
+    )
+
+
+def _pod(match: Match) -> dict[str, str]:
+    """Return the ``pod`` and ``namespace`` that a record names, from its fields or the kubelet's notations."""
+    keys = match.row.keys
+    if keys.get("namespace") and keys.get("name"):
+        return {"namespace": str(keys["namespace"]), "pod": str(keys["name"])}
+    text = match.text.decode("utf-8", "replace")
+    return next((found.groupdict() for notation in _POD_NOTATIONS if (found := notation.search(text))), {})
+
+
 def _quote(match: Match) -> str:
     """Return the parsed message if it contains the error, and otherwise the original line that does."""
     text = match.row.text
+    if match.matcher.signature.event:
+        return short(text)
     for pattern in patterns.required(match.matcher.signature)[-1:]:
         lines = (patterns.encoded(text), *match.text.split(b"\n")[:-1])
         text = next(filter(patterns.compiled(pattern).search, lines), lines[0]).decode("utf-8", "replace")
@@ -197,9 +223,8 @@ def _quote(match: Match) -> str:
 
 
 def _details(match: Match) -> dict[str, str]:
-    keys = match.row.keys
     endpoint = _ENDPOINT.search(match.text.decode("utf-8", "replace"))
     details = endpoint.groupdict() if endpoint else {}
-    if match.fault.subject == "pod" and keys.get("namespace") and keys.get("name"):
-        details |= {"namespace": str(keys["namespace"]), "pod": str(keys["name"])}
+    if match.fault.subject == "pod":
+        details |= _pod(match)
     return details | patterns.captures(match.matcher.signature, match.text)

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from meshlab.incident.catalogue.interface import CAUSE, SIGN
+from meshlab.incident.catalogue.interface import CAUSE, SIGN, Fault
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
 from meshlab.incident.detect.table import findings
@@ -137,6 +137,10 @@ def _key(one: Finding) -> str:
     return one.fault or one.kind
 
 
+def _fault(one: Finding) -> Fault:
+    return one.definition or FAULTS[_key(one)]
+
+
 def _between(rows: Sequence[Row], since: float, until: float) -> Iterator[Row]:
     """Gives the rows that may be of a time. A line without one, a panic say, is older than those below it."""
     over: dict[str, int] = {}
@@ -170,6 +174,13 @@ class _Facts:
         rows = tuple(replace(row, component=given.get(row.component, row.component)) for row in own)
         self.evidence = Evidence(rows, incident.topology, names)
         self.found = [one for one in findings(self.evidence) if _key(one) not in EARLY]
+        # Stored rows hold only what the parsers classified; signatures also matched the other lines.
+        again = {_key(one) for one in self.found}
+        self.found += [
+            one
+            for one in incident.findings
+            if one.count and _key(one) not in (*again, *EARLY) and since <= one.start[0] <= until
+        ]
         self.found += [
             one
             for one in incident.findings
@@ -205,11 +216,11 @@ class _Facts:
 
     def weight(self, one: Finding) -> float:
         """Gives how many times likelier a line makes the fault that it names."""
-        return 1 + FAULTS[_key(one)].prior / ranking.BY_ITSELF
+        return 1 + _fault(one).prior / ranking.BY_ITSELF
 
     def favour(self, fault: Simulated, word: str) -> float:
         """Gives how many times likelier the lines make a fault."""
-        telling = (one for one in self.naming(fault, word) if FAULTS[_key(one)].prior > SIGN)
+        telling = (one for one in self.naming(fault, word) if _fault(one).prior > SIGN)
         return max(map(self.weight, telling), default=1.0)
 
     def naming(self, fault: Simulated, word: str, when: tuple[float, float] | None = None) -> list[Finding]:
@@ -258,6 +269,6 @@ class _Facts:
         seen = (sign for sign in explains if self._is_watched(sign) and sign.start[1] <= one.start[1])
         at = self._at(min(seen, key=lambda sign: sign.start, default=one))
         ends: Sequence[str] = one.component.split("--")
-        name = FAULTS[_key(one)].describe(one.component)
+        name = _fault(one).describe(one.component)
         follows = tuple(dict.fromkeys((sign.kind, sign.component) for sign in explains))
         return Named(_key(one), name, tuple(ends), one.text, one.proof, at, probability, follows)

@@ -102,6 +102,9 @@ def _search_file(
             if entry.reader or entry.form != "object":
                 file.seek(entry.offset)
                 original = file.read(entry.length if entry.reader else min(entry.length, _MAX_RECORD))
+                # A Kubernetes object on one line also holds its spec and past states.
+                if not entry.reader and original[:1] == b"{" and b'"metadata":' in original and entry.kind:
+                    original = b""
             yield Candidate(entry, when, entry.program or program, original)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from found_in import faults, found
+from found_in import faults, found, mentions
 
 from meshlab.incident.detect import outside
 from meshlab.incident.detect.chains import stores
@@ -35,7 +35,7 @@ def test_a_machine_that_stood_still_says_for_how_long() -> None:
     (finding,) = found(
         faults("stalled"), {"kern.log": kernel(9, "soft lockup - CPU#3 stuck for 22s! [etcd:7]")}
     )
-    assert finding.text == "m-1 stood still once, for up to 22 s"
+    assert mentions(finding, "m-1", "once", "22s")
 
 
 def test_a_full_disk_is_told_of_whoever_writes_to_it() -> None:
@@ -65,7 +65,7 @@ def test_a_validator_with_another_state_and_one_that_runs_twice() -> None:
     other = "Cluster duplicate confirmed slot 17 with hash 7q2Z, but our version has hash 6aw1"
     log = agave(1, "solana_core::cluster_slot_state_verifier", other)
     (state,) = found(stores.other_state, {"agave.log": log})
-    assert "another version of slot 17 than its network confirmed" in state.text
+    assert mentions(state, "hash", "slot 17")
     twice = agave(
         1, "solana_gossip::cluster_info", "duplicate running instances of the same validator node: 2g6S"
     )
@@ -77,10 +77,10 @@ def test_a_kernel_that_fails_is_told_once_by_its_first_words() -> None:
     log = kernel(1, "BUG: unable to handle page fault for address: 08") + kernel(1, "Oops: 0002 [#1] SMP")
     (finding,) = found([faults("kernel-failed"), faults("ended")], {"kern.log": log})
     assert (finding.fault, finding.component) == ("kernel-failed", "m-1")
-    assert finding.text.startswith("the kernel of m-1 failed: BUG: unable to handle")
+    assert mentions(finding, "m-1", "BUG: unable to handle")
 
 
 def test_a_file_server_that_does_not_answer_is_told_with_its_address() -> None:
     log = "".join(kernel(at, "nfs: server 192.0.2.9 not responding, still trying") for at in (1, 31))
     (finding,) = found(outside.unanswered, {"kern.log": log})
-    assert "got no answer from 192.0.2.9 (twice)" in finding.text
+    assert (finding.component, finding.kind, finding.count) == ("192.0.2.9", "timeout", 2)

@@ -29,7 +29,7 @@ def pod(**ended: str) -> dict[str, str]:
 
 
 def test_a_service_that_got_sigkill_was_killed() -> None:
-    text = "etcd on m-1 was killed with SIGKILL once; no line says that the kernel did it"
+    text = "etcd on m-1 was killed with SIGKILL once; the logs show no OOM kill"
     assert killed({"journal.log": KILLED}) == [("m-1", text)]
 
 

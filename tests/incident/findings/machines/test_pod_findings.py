@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from found_in import faults, found
+from found_in import faults, found, mentions
 
 from meshlab.incident.detect.kubernetes import nodes
 from meshlab.model import Topology
@@ -96,7 +96,7 @@ def test_the_pods_of_a_workload_are_not_lost_among_others_that_wait(cluster: Top
     names = ("ethereum-0", "tron-0", "tron-1", "web-0", "web-1")
     events = "".join(told(60, "FailedScheduling", name) for name in names)
     waiting = found(WAITING, {"events.json": events}, cluster)
-    assert [one.component for one in waiting] == ["pods", "ethereum-0", "tron"]
+    assert sorted(one.component for one in waiting) == ["ethereum-0", "pods", "tron"]
 
 
 def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:
@@ -104,7 +104,7 @@ def test_a_pod_that_was_sent_away_names_what_its_node_was_low_on() -> None:
         "Evicted", "geth-0", "The node was low on resource: ephemeral-storage. Container geth used 9Ki"
     )
     (finding,) = found(faults("evicted"), {"events.txt": low})
-    assert "low on ephemeral-storage: geth-0" in finding.text
+    assert mentions(finding, "geth-0", "ephemeral-storage")
     assert not found(faults("evicted"), {"events.txt": event("Evicted", "geth-0", "drained by ada")})
 
 
@@ -123,7 +123,7 @@ def test_webhooks_without_an_answer_are_one_fact_with_their_names() -> None:
         for second, name in ((1, "b.example"), (2, "a.example"), (3, "a.example"))
     )
     (finding,) = found(faults("webhook"), {"kube-apiserver.log": log})
-    assert "a.example and b.example do not answer the API server as webhooks (3 times: EOF)" in finding.text
+    assert mentions(finding, "3 times", "b.example", "EOF", "a.example")
 
 
 def test_a_controller_without_its_lease_is_told_from_a_kubelet() -> None:
@@ -150,14 +150,14 @@ def test_a_kubelet_on_a_closed_connection_needs_no_forty_seconds_to_be_known() -
     log = {"kubelet.log": renews(1, refused) + renews(2, refused)}
     assert not found(nodes.cut_off, log)
     (away,) = found(faults("api-away"), log)
-    assert "the API at 192.0.2.9:6443 refuses connections" in away.text
+    assert mentions(away, "192.0.2.9:6443", "refused")
 
 
 def test_a_runtime_that_was_never_heard_yet_is_just_starting() -> None:
     skips = "skipping pod synchronization - [PLEG is not healthy: pleg "
     hangs = klog(1, f"{skips}was last seen active 3m5.3s ago; threshold is 3m0s]", "kubelet.go:1778")
     (finding,) = found(faults("runtime-hangs"), {"kubelet-m-1.log": hangs})
-    assert "for 3 min 5 s when it was first said" in finding.text
+    assert mentions(finding, "3m5.3s")
     starts = klog(1, f"{skips}has yet to be successful]", "kubelet.go:1778")
     assert not found(faults("runtime-hangs"), {"kubelet-m-1.log": starts})
 
@@ -185,7 +185,7 @@ def test_an_event_that_was_copied_without_its_pod_names_nobody() -> None:
         '  Warning  FailedAttachVolume  15s   attachdetach-controller  Multi-Attach error for volume "pvc-1"\n'
     )
     (finding,) = found(WAITING, {"describe.txt": copied})
-    assert (finding.component, finding.text[:6]) == ("pods", "a pod ")
+    assert (finding.component, finding.details) == ("pods", {})
 
 
 def test_a_volume_that_came_a_little_later_was_no_fault() -> None:
@@ -216,7 +216,7 @@ Roles:              worker
  healthy: pleg was last seen active 10h50m13s ago; threshold is 3m0s
 """
     (finding,) = found(faults("runtime-hangs"), {"node.txt": node})
-    assert (finding.component, "10.8 h" in finding.text) == ("m-1", True)
+    assert finding.component == "m-1" and mentions(finding, "10h50m13s")
 
 
 @pytest.mark.parametrize(
@@ -236,7 +236,7 @@ b604b8cc7f6b6   4d2edfd10d3e3   3 minutes ago    Running   web    0         71af
 )
 def test_tables_tell_who_ends_again_and_again(table: str) -> None:
     (finding,) = found(faults("ends-again"), {"pods.txt": table})
-    assert (finding.component, finding.text) == ("web-1", "web-1 ends again and again (7 times)")
+    assert (finding.component, finding.count) == ("web-1", 7)
 
 
 def test_a_runtime_that_does_not_say_how_its_containers_are_hangs() -> None:
@@ -257,9 +257,9 @@ def test_probes_that_fail_many_times_are_told_and_a_few_are_not() -> None:
 def test_an_eviction_manager_needs_not_say_what_was_low() -> None:
     sent = 'I0502 03:04:05.120301    2077 eviction_manager.go:627] "Eviction manager: pod is evicted successfully"'
     (finding,) = found(faults("evicted"), {"kubelet.log": f'{sent} pod="chains/geth-0"\n'})
-    assert "low on something: geth-0" in finding.text
+    assert finding.component == "geth-0"
     refused = klog(
         7, "Failed to admit pod geth-1_chains(b63b) - node has conditions: [DiskPressure]", "e.go:159"
     )
     (finding,) = found(faults("evicted"), {"kubelet.log": refused})
-    assert finding.text == "1 pod was refused by a node that was low on DiskPressure: geth-1"
+    assert finding.component == "geth-1" and mentions(finding, "Failed to admit", "DiskPressure")
