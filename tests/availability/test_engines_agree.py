@@ -7,14 +7,21 @@ from dataclasses import replace
 from functools import cache
 from itertools import combinations
 
+import numpy as np
 import pytest
 
 from meshlab.availability import availability, structure, tolerance
-from meshlab.availability.trees.formula import events, holds, single_points
+from meshlab.availability.exact.evaluate import probabilities
+from meshlab.availability.exact.exact import service_diagrams
+from meshlab.availability.sampling import Program, sample
+from meshlab.availability.trees.formula import events, failure, holds, single_points
+from meshlab.availability.trees.rates import rates, steady
 from meshlab.model import Distribution, State, Topology, UnknownComponent
-from meshlab.model.components import Link, Machine, Overlay, RaftGroup, Service, Site, Workload
+from meshlab.model.components import Link, LoadBalancer, Machine, Overlay, RaftGroup, Service, Site, Workload
+from meshlab.model.constraints import PodAffinity
 from meshlab.model.spec import reference
 from meshlab.simulate import Fault, Scenario, simulate, standing
+from workload_clusters import REPAIR, VOTERS, YEAR, YEARLY, app, rack
 
 WAN = "us-east-1--dc-1"
 HORIZON = 900.0
@@ -65,6 +72,33 @@ SHAPES = {
         .with_component(Service(name="registry", members=("w0",), needs=("etcd",)))
         .with_component(Service(name="console", role="management", members=("w1",)))
     ),
+    "workloads": lambda: rack(
+        app("web", "w0"),
+        app("blog", "w1"),
+        app("db", "w1", controller="statefulset", volume="network"),
+        app("shop", "w0 w2", needs=("db", "agent")),
+        app("quorum", "w0 w1 w2", min_ready=2, anti_affinity=(PodAffinity("kubernetes.io/hostname"),)),
+        app("agent", "", controller="daemonset"),
+    ),
+    "full": lambda: rack(app("large", "w0", 10), app("larger", "w1", 11), app("small", "w2", 3)),
+    "hypervisors": lambda: rack(
+        app("pair", "w0 w1"),
+        app("single", "w2"),
+        LoadBalancer(name="vip", technology="vip", targets=VOTERS),
+        hosts={"h0": "cp0 w0 w1", "h1": "cp1 cp2 w2"},
+    ),
+    "endpoints": lambda: rack(
+        LoadBalancer(name="proxy", technology="haproxy", targets=VOTERS[:1]),
+        LoadBalancer(name="name", technology="dns", targets=VOTERS),
+        LoadBalancer(name="edge", technology="vip", ports=(443,), targets=("w0", "w1")),
+        workers=2,
+    ),
+    "remote-dependency": lambda: (
+        cluster("a", "ab")
+        .with_component(app("db", "w0", storage=1e9))
+        .with_component(app("client", "w1", storage=1e9, needs=("db",)))
+    ),
+    "external-control-plane": lambda: rack(app("web", "w0"), workers=2).without(*VOTERS),
 }
 
 
@@ -132,6 +166,60 @@ def test_exact_matches_simulation_for_all_single_and_double_failures(name: str, 
 )
 def test_mesh_is_down_when_a_site_is_cut_off(name: str, down: tuple[str, ...], state: str) -> None:
     assert standing(shape(name), down)["mesh"] == simulated(shape(name), down, 10.0)["mesh"] == state
+
+
+@pytest.mark.parametrize("name", ["workloads", "full", "hypervisors"])
+def test_workload_downtime_agrees_in_exact_sampled_and_simulated(name: str) -> None:
+    topology = shape(name)
+    exact, formulas, down = availability(topology), structure(topology), steady(rates(topology))
+    runs = [
+        simulate(topology, Scenario("one", 2 * REPAIR, (Fault.fail(part.name, 10, REPAIR),)), replicates=4)
+        for part in topology
+        if part.reliability
+    ]
+    for service in (workload.name for workload in topology.applications):
+        expected, samples = exact[service].unavailability, 2**25
+        sampled = sample(Program.of(failure(formulas[service]), down), samples=samples)
+        # Five standard deviations: a false alarm is rarer than 1 in 10,000.
+        assert abs(sampled.failed - expected * samples) <= 5 * math.sqrt(expected * samples) + 1
+        # Each component fails once a year. The runs add the boot time, and omit overlapping failures.
+        downtimes = [run.services[service].mean for run in runs]
+        assert sum(downtimes) == pytest.approx(expected * YEAR, rel=0.05, abs=10)
+        assert sum(map(bool, downtimes)) == pytest.approx(exact[service].outages_per_year, abs=0.01)
+
+
+def test_workloads_of_the_same_shape_keep_their_own_names_and_rates() -> None:
+    topology = rack(*(app(f"web{i}", f"w{i}") for i in range(12)), workers=12)
+    flaky = replace(topology.machine("w7"), reliability=replace(YEARLY, rate=5 / YEAR))
+    topology = topology.with_component(flaky)
+    exact, formulas, down = availability(topology), structure(topology), steady(rates(topology))
+    for i in range(12):
+        answer, diagrams = exact[f"web{i}"], service_diagrams(formulas[f"web{i}"])
+        separately = probabilities(diagrams, np.array([[down.get(event, 0.0)] for event in diagrams.events]))
+        assert answer.unavailability == pytest.approx(separately[0], rel=1e-9)
+        assert answer.importance[0].component == answer.cut_sets[0].events[0] == f"w{i}"
+
+
+def rated(topology: Topology) -> Topology:
+    physical = Site | Link | Machine
+    return replace(
+        topology,
+        components=tuple(replace(c, reliability=YEARLY) if isinstance(c, physical) else c for c in topology),
+    )
+
+
+def test_a_stretched_mesh_matches_the_general_solver() -> None:
+    topology = rated(cluster("abcde", "abfg"))
+    diagrams = service_diagrams(structure(topology)["mesh"])
+    expected = probabilities(diagrams, np.full((len(diagrams.events), 1), YEARLY.unavailability))[0]
+    assert availability(topology, "mesh")["mesh"].unavailability == pytest.approx(expected, rel=1e-9, abs=0)
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_a_mesh_with_seven_control_plane_sites_is_solved() -> None:
+    mesh = availability(rated(cluster("abcdefg", "abcdefghijklmnopqrst")), "mesh")["mesh"]
+    assert 0 < mesh.cut_sets[0].probability < mesh.unavailability < YEARLY.unavailability**4
 
 
 def test_wan_link_dominates_mesh_downtime() -> None:

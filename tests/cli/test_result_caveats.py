@@ -24,9 +24,9 @@ def row(text: str, service: str) -> list[str]:
     return next(line.split() for line in text.splitlines() if line.startswith(service))
 
 
-def test_a_spec_without_services_is_explained(meshlab, tmp_path: Path) -> None:
+def test_a_spec_without_services_is_refused(meshlab, tmp_path: Path) -> None:
     done = meshlab("availability", spec(tmp_path, ""), "--samples", "10", "--mission", "1d")
-    assert done.returncode == 0 and "raft-groups" in done.stdout and "─" not in done.stdout
+    assert done.returncode == 2 and "raft-groups" in done.stderr and not done.stdout
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from meshlab.model.components import Workload
+from meshlab.model.components import Component, Workload
 from meshlab.model.meeting import stranded
 from meshlab.model.plain_text import listed
 from meshlab.model.serving import kubernetes_api
@@ -34,6 +34,7 @@ REASONS = {
 """Why a pod is not replaced, by cause id."""
 
 _SIZES = ("cores", "memory")
+_GAPS = {"application": (*_SIZES, "replicas", "volume", "affinity"), "machine": ("host",)}
 # Defaults of kube-controller-manager.
 _UNHEALTHY_ZONE_THRESHOLD = 0.55
 _LARGE_CLUSTER_SIZE = 50
@@ -110,6 +111,10 @@ class Failover:
         return Placement(state, state.run(evicted), {}, self.initial.pending)
 
 
+def _gap(component: Component, key: str) -> bool:
+    return any(gap.partition(":")[0] == key for gap in component.gaps)
+
+
 def failover_assumptions(topology: Topology) -> tuple[str, ...]:
     """Return what the results for ordinary workloads assume because the spec does not state it."""
     if not topology.applications:
@@ -132,8 +137,17 @@ def failover_assumptions(topology: Topology) -> tuple[str, ...]:
         notes.append(
             f"No requests are stated for {listed(unstated)}: the pods are assumed to fit on any node."
         )
+    if mounted := [w.name for w in movable if w.claims]:
+        notes.append(
+            f"The network volumes of {listed(mounted)} are assumed to need no detach, like NFS. A ReadWriteOnce block "
+            "volume stays attached to a failed node; set `volume: zonal` to model that."
+        )
     if unplaced := [w.name for w in topology.applications if w.bound and not w.machines]:
         notes.append(f"The placement of {listed(unplaced)} is predicted; set `machines` to state it.")
+    if assumed := [f"{key} of {c.name}" for c in topology for key in _GAPS.get(c.kind, ()) if _gap(c, key)]:
+        notes.append(f"Assumed by the import (see `gaps` in the spec): {listed(assumed, 5)}.")
+    if any(_gap(component, "workloads") for component in topology):
+        notes.append("The import could not read all workloads, so nodes may have less room than assumed.")
     if placement.pending:
         notes.append(f"Pending even with no failures: {listed(map(str, placement.pending), 3)}.")
     return tuple(notes)

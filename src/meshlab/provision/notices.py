@@ -33,9 +33,10 @@ def left_out(made: Plan, names: Sequence[str]) -> list[str]:
 
 
 def passed_over(plan: Plan, topology: Topology) -> list[str]:
-    """Says what the spec has and a bring-up goes past: who approves it may think otherwise."""
+    """Return what to know before approving: what a bring-up omits, or what maintenance does to pods."""
     from meshlab.model.components import LoadBalancer
     from meshlab.provision.compare import only_checks
+    from meshlab.provision.drain_preview import drain_notices
     from meshlab.provision.systems.aws.variants import scaling_groups
     from meshlab.provision.systems.chains.anew import begun_anew
 
@@ -46,7 +47,7 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
             *(f"Check {step.id} does not pass: {plan.reasons.get(step.id, '')}" for step in failed),
         ]
     if plan.purpose != "bring-up" or not plan.changes:
-        return []
+        return drain_notices(plan, topology)
     lines = [
         f"this plan does not create load balancer {balancer.name}: create it before using it to reach the API"
         for balancer in topology.of(LoadBalancer)

@@ -7,9 +7,16 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.api.result import Result, frame_of, listed, plotted
-from meshlab.availability.exact.exact import MINUTES_PER_YEAR, availability, availability_notes
+from meshlab.availability.exact.exact import (
+    MINUTES_PER_YEAR,
+    availability,
+    availability_notes,
+    require_services,
+)
 from meshlab.model import Topology
+from meshlab.model.failover import failover_assumptions
 from meshlab.planning.assumed import assumed
+from meshlab.views.shortlist import most_affected
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -26,6 +33,7 @@ class Availability(Result):
     """The exact availability of each service. Returned by `Cluster.availability`."""
 
     def __init__(self, topology: Topology, service: str | None, seed: int) -> None:
+        require_services(topology)
         self._topology = topology
         self.services = availability(topology, service, seed=seed)
 
@@ -44,6 +52,7 @@ class Availability(Result):
     def notes(self) -> Sequence[str]:
         return (
             *availability_notes(self.services),
+            *failover_assumptions(self._topology),
             *assumed(self._topology, "Failure rates", "fails"),
             "Recovery time (elections, reboots, unsealing, resync) is not included; simulate() shows it.",
         )
@@ -62,7 +71,11 @@ class Availability(Result):
         )
 
     def _display_frame(self) -> pd.DataFrame:
-        return self.to_frame()[["availability", "downtime_min_per_year", "single_points_of_failure"]]
+        columns = ["availability", "downtime_min_per_year", "single_points_of_failure"]
+        return self.to_frame().loc[most_affected(self._topology, self._harm(), None), columns]
+
+    def _harm(self) -> dict[str, float]:
+        return {name: one.unavailability for name, one in self.services.items()}
 
     def cut_sets(self) -> pd.DataFrame:
         """Return the ten most likely minimal sets of failures that take each service down."""
@@ -76,7 +89,8 @@ class Availability(Result):
         )
 
     def plot(self, ax: Axes | None = None) -> Figure | Axes:
-        """Draw yearly downtime with its 90 % interval, on `ax` or on a new figure."""
+        """Draw yearly downtime with its 90 % interval, on `ax` or on a new figure. Shows the 15 worst workloads."""
         from meshlab.views.plots.plan_figures import plot_availability
 
-        return plotted(plot_availability(self.services, ax), ax)
+        shown = {name: self.services[name] for name in most_affected(self._topology, self._harm())}
+        return plotted(plot_availability(shown, ax), ax)

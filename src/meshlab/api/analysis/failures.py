@@ -14,11 +14,16 @@ from meshlab.api.arguments import Duration, Names
 from meshlab.api.result import Result, frame_of, listed, plotted
 from meshlab.availability import tolerance
 from meshlab.model import InputError, State, Topology, units
+from meshlab.model.failover import failover_assumptions
 from meshlab.model.serving import NO_SERVICES
+from meshlab.parameters import Parameters
+from meshlab.parameters.measured import with_file
 from meshlab.simulate import Fault, Scenario, simulate, standing
+from meshlab.simulate.run.standing import workload_states
 from meshlab.simulate.scenario.bundled import bundled_scenarios, load_scenario
 from meshlab.simulate.scenario.kinds.table import KINDS
 from meshlab.views.bar import Bar
+from meshlab.views.shortlist import most_affected, simulated_harm
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -26,7 +31,6 @@ if TYPE_CHECKING:
     from matplotlib.figure import Figure
 
     from meshlab.api.live.binding import Observed
-    from meshlab.parameters import Parameters
     from meshlab.views.panels.failures import FailurePanel
     from meshlab.views.panels.scenarios import ScenarioPanel
 
@@ -72,19 +76,54 @@ class SteadyState(Result):
         states = standing(topology, self.down)
         states |= {name: standing(topology, (*self.down, *more))[name] for name, more in self.stopped.items()}
         self.states = {name: states[name] for name in topology.service_names}
+        self._workloads = workload_states(topology, self.down)
 
     @property
     def title(self) -> str:
         lost = [name for name, state in self.states.items() if not state.serving]
         degraded = [name for name, state in self.states.items() if state is State.DEGRADED]
-        outcome = f"{listed(lost)} unavailable" if lost else "no outage" if self.states else "no services"
+        interrupted = [one.name for one in self._workloads if one.interrupted]
+        outages = {"unavailable": lost, "down until pods are rescheduled": interrupted}
+        outcome = "; ".join(f"{listed(names)} {what}" for what, names in outages.items() if names)
+        outcome = outcome or ("no outage" if self.states else "no services")
         return f"With {listed(self.down) or 'nothing'} down: {outcome}" + (
             f"; {listed(degraded)} degraded" if degraded else ""
         )
 
     @property
     def notes(self) -> Sequence[str]:
-        return (*(self._observed.notes if self._observed else ()), *(() if self.states else (NO_SERVICES,)))
+        return (
+            *(self._observed.notes if self._observed else ()),
+            *(failover_assumptions(self._topology) if self.states else (NO_SERVICES,)),
+        )
+
+    def workloads(self) -> pd.DataFrame:
+        """Return each workload's ready and rescheduled pods, and why the others are not replaced.
+
+        ``interrupted`` means that it serves again only after the eviction delay.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().fail("worker-1").workloads().loc["solana", "cause"]
+        'local-volume'
+        """
+        rows = (
+            (w.name, str(w.state), w.replicas, len(w.nodes), w.moved, w.interrupted, w.cause, w.detail)
+            for w in self._workloads
+        )
+        counts = dict.fromkeys(("replicas", "ready", "rescheduled"), int)
+        return frame_of(
+            rows, {"workload": str, "state": str, **counts, "interrupted": bool, "cause": str, "detail": str}
+        )
+
+    def _display_frame(self) -> pd.DataFrame:
+        if not self._topology.applications:
+            return self.to_frame()
+        pods = {one.name: one for one in self._workloads}
+        harm = {name: pods[name].harm if name in pods else () for name in self.states}
+        names = most_affected(self._topology, harm, None)
+        return self.to_frame().loc[names].assign(pods=[str(pods.get(name, "")) for name in names])
 
     def to_frame(self) -> pd.DataFrame:
         """Return ``state``, ``serving`` and ``tolerates`` (further machine failures survived; 0 if down)."""
@@ -167,9 +206,15 @@ class Simulation(Result):
         observed: Observed | None,
         replicates: int,
         seed: int,
-        parameters: Parameters | None,
+        parameters: Parameters | str | Path | None,
         workers: int,
     ) -> None:
+        if isinstance(parameters, str | Path):
+            parameters = with_file(Parameters.defaults(), Path(parameters).expanduser(), topology)
+        elif not isinstance(parameters, Parameters | None):
+            raise InputError.single(
+                "parameters", "expected Parameters or the path of a CSV or calibration file"
+            )
         self._topology, self._observed, self._parameters = topology, observed, parameters
         self.scenario = self._from_now(scenario)
         with Bar("Simulating") as bar:
@@ -219,7 +264,8 @@ class Simulation(Result):
         return frame_of(rows, {"service": str, **times, "degraded_p50_s": float, "recovered": bool})
 
     def _display_frame(self) -> pd.DataFrame:
-        return self.to_frame().drop(columns=["downtime_p05_s", "downtime_mean_s"])
+        names = most_affected(self._topology, simulated_harm(self.prediction), None)
+        return self.to_frame().loc[names].drop(columns=["downtime_p05_s", "downtime_mean_s"])
 
     def intervals(self) -> pd.DataFrame:
         """Return every state interval: ``replicate``, ``component``, ``state``, ``start_s``, ``end_s``, ``cause``."""

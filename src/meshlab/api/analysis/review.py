@@ -50,6 +50,7 @@ def advice(
 ) -> Table:
     """List the recovery options of each Raft group."""
     from meshlab.planning.advise import advise
+    from meshlab.planning.advise.workloads import advise_workloads
 
     groups = [
         one
@@ -77,4 +78,6 @@ def advice(
         f"{group.group}: do not {rule.what}: {rule.why}." for group in groups for rule in group.prohibitions
     )
     title = ". ".join(group.verdict for group in groups) or "The spec has no Raft group"
-    return Table(title, frame_of(rows, columns), (*notes, *warnings))
+    return Table(
+        title, frame_of(rows, columns), (*notes, *warnings, *map(str, advise_workloads(topology, down)))
+    )

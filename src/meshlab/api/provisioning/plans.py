@@ -24,6 +24,7 @@ from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.stuck import protect_this_process
 from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.observed import verdicts
 from meshlab.provision.guard.rule import Verdict
@@ -308,7 +309,41 @@ class ClusterPlan(Result):
         True
         """
         found = find_step(self.plan, step)
-        return StepPreview(preview(self.plan, found, irreversible=is_irreversible(self.plan, found)))
+        text = preview(self.plan, found, irreversible=is_irreversible(self.plan, found))
+        pods = (f"Pods: {one}" for one in preview_drains(self.plan, self.topology) if found.id in one.steps)
+        return StepPreview("\n".join([text, *pods]))
+
+    def drains(self) -> pd.DataFrame:
+        """Predict from the spec what each drain and reboot of this plan does to pods.
+
+        Returns
+        -------
+        pandas.DataFrame
+            One row per pod, indexed by machine. ``outcome`` is ``moves`` (to ``target``), ``waits`` (for its node),
+            ``pending`` or ``blocked`` (the drain cannot evict it). ``interrupted`` means that the workload has too
+            few ready pods meanwhile.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().plan().drains().empty
+        True
+        """
+        rows = (
+            (
+                pod.machine,
+                one.action,
+                pod.workload,
+                pod.outcome,
+                pod.target,
+                pod.reason,
+                pod.workload in one.interrupted,
+            )
+            for one in preview_drains(self.plan, self.topology)
+            for pod in one.pods
+        )
+        text = dict.fromkeys(("machine", "action", "workload", "outcome", "target", "reason"), str)
+        return frame_of(rows, {**text, "interrupted": bool})
 
     def to_frame(self) -> pd.DataFrame:
         """Return one row per step, in plan order, indexed by step id.

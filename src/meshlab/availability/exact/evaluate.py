@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from meshlab.availability.diagrams.bdd import Diagram
 
 _CELLS = 20_000_000  # nodes x columns held at once, at most
-_WIDE = 200_000  # and where more columns at a time no longer gain anything
+_WIDE = 50_000  # and where more columns at a time no longer gain anything
 
 
 def probabilities(compiled: Compiled, q: NDArray[np.float64]) -> NDArray[np.float64]:

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from itertools import islice
 from typing import TYPE_CHECKING, Any
 
@@ -19,6 +20,7 @@ from meshlab.availability.exact.importance import Importance, importances
 from meshlab.availability.exact.mission import Mission, mission, outages_per_second
 from meshlab.availability.exact.shapes import Shapes
 from meshlab.availability.exact.structure import control_plane, structure
+from meshlab.availability.trees.delays import delay_event, replacement_seconds
 from meshlab.availability.trees.formula import Formula, events, failure, single_points
 from meshlab.availability.trees.rates import SAMPLES, SEED, rates, sampled, steady
 from meshlab.model import InputError, Link, Topology, UnknownComponent
@@ -105,7 +107,8 @@ def availability(
     Parameters
     ----------
     top
-        How many minimal cut sets to list, the most probable first; they are all counted.
+        How many minimal cut sets to list, the most probable first; they are all counted. Unless `service` is given,
+        this also limits the `importance` of each ordinary workload.
     mission_seconds
         Also analyse a period of this many seconds that starts with every component healthy.
 
@@ -118,7 +121,7 @@ def availability(
         raise UnknownComponent(service, topology.service_names, "service")
     solver = _Solver(topology, top, mission_seconds, samples, seed)
     formulas = structure(topology, only=[service] if service else topology.service_names)
-    return {name: solver.solve(name, formula) for name, formula in formulas.items()}
+    return {name: solver.solve(name, formula, bool(service)) for name, formula in formulas.items()}
 
 
 def require_services(topology: Topology) -> None:
@@ -189,7 +192,6 @@ class _Solver:
         self._down = steady(self._rates)
         self._applications = {workload.name for workload in topology.applications}
         self._unrated = {component.name for component in topology if component.reliability is None}
-        self._shapes = Shapes(events(control_plane(topology)) if self._applications else ())
         classes: dict[object, int] = {}
         data: dict[str, object] = {
             **self._rates,
@@ -201,7 +203,16 @@ class _Solver:
             tuple[Formula, tuple[int | None, ...]], tuple[ServiceAvailability, tuple[str, ...]]
         ] = {}
 
-    def solve(self, service: str, formula: Formula) -> ServiceAvailability:
+    @cached_property
+    def _shapes(self) -> Shapes:
+        topology = self._topology
+        shared = _by_location(topology, events(control_plane(topology)))
+        first = [name for kind in ("site", "zone") for name in shared if topology[name].kind == kind]
+        last = [name for name in shared if name not in first]
+        delays = sorted({replacement_seconds(workload) for workload in topology.applications})
+        return Shapes(first, last, len(topology.components), [delay_event("", d).strip() for d in delays])
+
+    def solve(self, service: str, formula: Formula, detailed: bool) -> ServiceAvailability:
         shape, names = self._shapes.of(formula) if service in self._applications else (formula, {})
         key = shape, tuple(map(self._rate_class.get, names.values()))
         if (solved := self._solved.get(key)) is None:
@@ -215,6 +226,7 @@ class _Solver:
             Importance(**vars(one) | {"component": names[one.component]}) if one.component in names else one
             for one in answer.importance
         )
+        most = self._top if service in self._applications and not detailed else None
         fatal = named(answer.single_points_of_failure)
         return replace(
             answer,
@@ -222,7 +234,7 @@ class _Solver:
             cut_sets=tuple(
                 RankedCutSet(c.probability, tuple(sorted(named(c.events)))) for c in answer.cut_sets
             ),
-            importance=tuple(one for one in importance if one.component in self._topology),
+            importance=tuple(islice((one for one in importance if one.component in self._topology), most)),
             unrated=tuple(name for name in named(used) if name in self._unrated),
             single_points_of_failure=tuple(sorted(fatal, key=lambda e: (-self._down.get(e, 0.0), e))),
         )
@@ -252,6 +264,9 @@ class _Solver:
 
     def _compile(self, service: str, formula: Formula) -> Compiled:
         topology = self._topology
+        if service in self._applications:
+            with suppress(TooManyNodes):
+                return self._shapes.compile(formula)
         stretched = len({machine.place for machine in topology.control_plane}) > _SEARCHED_UP_TO
         if not stretched or getattr(topology[service], "role", "") != "mesh":
             return service_diagrams(formula)
@@ -267,7 +282,7 @@ class _Solver:
 
 
 def _by_location(topology: Topology, names: Iterable[str]) -> list[str]:
-    """Order the mesh's events: each control-plane location with its links, then the links of each other location.
+    """Order components: each control-plane location with its links, then the links of each other location.
 
     The diagram then grows linearly with the number of worker sites. The general heuristics miss this order.
     """

@@ -16,7 +16,7 @@ from typing import NamedTuple
 import numpy as np
 
 from meshlab.availability.trees.delays import delay_event, replacement_seconds
-from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least
+from meshlab.availability.trees.formula import Formula, Works, all_of, any_of, at_least, events, holds
 from meshlab.model import Workload
 from meshlab.model.failover import Failover, obstacle, required_pods
 from meshlab.model.serving import Conditions, control_plane_available, node_ready
@@ -41,6 +41,8 @@ class Rescheduling:
         self._failover = Failover(given.topology)
         self._state = self._failover.initial.scheduler()
         self._control_plane = control_plane_available(given)
+        self._critical = set(events(self._control_plane))
+        self._competition: dict[Failure, float | None] = {}
         self._members: dict[Failure, frozenset[str]] = {}
         self._outcomes: dict[frozenset[str], _Outcome] = {}
         self._ready: dict[str, Formula] = {}
@@ -71,7 +73,7 @@ class Rescheduling:
         return self._elapsed[machine, seconds]
 
     def _room(self, workload: Workload, homes: Sequence[str], needed: int) -> list[Formula]:
-        slots = self._slots(workload, homes, needed)
+        slots, choices = self._slots(workload, homes, needed)
         singles = dict.fromkeys((name,) for home in homes for name in self._domains[home])
         own = tuple(dict.fromkeys(homes))
         blocked: list[Failure] = []
@@ -80,15 +82,32 @@ class Rescheduling:
             left = [home for home in homes if home not in lost]
             if len(left) >= needed or any(self._machines(known) <= lost for known in blocked):
                 continue
+            covered = sum(count for name, count in slots.items() if name not in lost) >= needed
+            competing = self._competing(failure)
+            if competing is None or (covered and choices > competing):
+                continue
             outcome = self._outcome(lost)
             if workload.name in outcome.unavailable:
                 blocked.append(failure)
-            elif sum(count for name, count in slots.items() if name not in lost) < needed:
+            elif not covered:
                 slots |= Counter([*left, *outcome.targets[workload.name]][:needed])
         for name in slots.keys() - self._ready.keys():
             self._ready[name] = node_ready(self._given, name)
         spare = at_least(needed, (self._ready[name] for name in self._sorted(slots.elements())))
         return [spare, *map(self._avoided, blocked)]
+
+    def _competing(self, failure: Failure) -> float | None:
+        """Return at most how many nodes a failure removes or fills; None if it stops the control plane anyway."""
+        if failure not in self._competition:
+            lost, state = self._machines(failure), self._state
+            nodes = sum(1 + len(state.pods[state.cluster.node_index[name]]) for name in lost)
+            works = self._critical.isdisjoint(failure) or holds(
+                self._control_plane, dict.fromkeys(failure, False)
+            )
+            self._competition[failure] = (
+                None if not works else np.inf if self._failover.suspended(lost) else nodes
+            )
+        return self._competition[failure]
 
     def _avoided(self, failure: Failure) -> Formula:
         """Return the condition that one of these domains works, along with everything that contains it."""
@@ -100,8 +119,11 @@ class Rescheduling:
             options.append(all_of(map(Works, containing)))
         return any_of(options)
 
-    def _slots(self, workload: Workload, homes: Sequence[str], needed: int) -> Counter[str]:
-        """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its own."""
+    def _slots(self, workload: Workload, homes: Sequence[str], needed: int) -> tuple[Counter[str], int]:
+        """Return how many of a workload's pods fit on a few spare nodes and, if it needs several, on its own.
+
+        The second value counts all nodes with room. It is 0 if a pod on one node can rule out another node.
+        """
         state, cluster = self._state, self._state.cluster
         w = cluster.workload_index[workload.name]
         bound = {(w, replica): node for replica, node in enumerate(state.where[w]) if node >= 0}
@@ -122,7 +144,11 @@ class Rescheduling:
             slots[cluster.names[node]] = max(count, homes.count(cluster.names[node]))
         for pod, node in bound.items():
             state.bind(pod, node)
-        return slots
+        template = cluster.templates[w]
+        coupled = (
+            template.affinity or template.spread or not all(d.per_node for d in template.exclusions.values())
+        )
+        return slots, 0 if coupled else int(np.count_nonzero(feasible))
 
     @cached_property
     def _scattered(self) -> np.typing.NDArray[np.intp]:

@@ -2,29 +2,52 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Sequence
+from dataclasses import replace
 
-from meshlab.availability.trees.formula import AtLeast, Formula, Works
+import numpy as np
+
+from meshlab.availability.diagrams.bdd import FALSE_EDGE, TRUE_EDGE, Store
+from meshlab.availability.diagrams.compiled import Compiled, Part, gate_edge
+from meshlab.availability.trees.formula import AtLeast, Formula, Works, events, required
+
+_REUSE_BELOW = 20_000
+"""Nodes. Extracting a diagram copies the whole store, so a large store is replaced."""
+_MAX_NODES = 400_000
 
 
 class Shapes:
-    """Numbers the events of formulas in order of appearance, except for the `shared` ones."""
+    """Numbers the components in formulas in order of appearance, and compiles the result.
 
-    def __init__(self, shared: Iterable[str]) -> None:
-        self._shared = frozenset(shared)
+    The components in `first` and `last` are common to all formulas. They keep their names, and come before and after
+    the at most `count` numbered ones in the diagrams. An event named ``COMPONENT SUFFIX`` stays next to its component.
+    """
+
+    def __init__(
+        self, first: Sequence[str], last: Sequence[str], count: int, suffixes: Sequence[str]
+    ) -> None:
+        self._shared = frozenset((*first, *last))
         self._unchanged: set[Formula] = set()
+        self._rank = {name: i for i, name in enumerate((*first, *(f"#{n}" for n in range(count)), *last))}
+        self._suffixes = ["", *suffixes]
+        self._store: Store | None = None
+        self._edges: dict[Formula, int] = {}
 
     def of(self, formula: Formula) -> tuple[Formula, dict[str, str]]:
         """Return the formula with numbered events, and the original name of each."""
+        numbers: dict[str, int] = {}
         numbered: dict[str, Works] = {}
         gates: dict[Formula, Formula] = {}
 
         def renamed(node: Formula) -> Formula:
             if isinstance(node, Works):
-                if node.name in self._shared:
-                    return node
                 if node.name not in numbered:
-                    numbered[node.name] = Works(f"#{len(numbered)}")
+                    component, space, suffix = node.name.partition(" ")
+                    if component in self._shared:
+                        return node
+                    numbered[node.name] = Works(
+                        f"#{numbers.setdefault(component, len(numbers))}{space}{suffix}"
+                    )
                 return numbered[node.name]
             if node in self._unchanged:
                 return node
@@ -39,3 +62,38 @@ class Shapes:
             return gate
 
         return renamed(formula), {number.name: name for name, number in numbered.items()}
+
+    def compile(self, shape: Formula) -> Compiled:
+        """Return the diagram of "the shape is false", reusing the gates of earlier shapes.
+
+        Raises
+        ------
+        TooManyNodes
+            The order of appearance does not suit this shape.
+        """
+        if self._store is None or self._store.nodes > _REUSE_BELOW:
+            self._store, self._edges = Store(len(self._rank) * len(self._suffixes), _MAX_NODES), {}
+        diagram = self._store.diagram(self._edge(self._store, shape) ^ 1)
+        names = tuple(sorted(events(shape), key=self._level))
+        levels = np.searchsorted([*map(self._level, names)], diagram.levels).astype(np.int32)
+        part = Part(replace(diagram, levels=levels, variables=len(names)), tuple(range(len(names))), True)
+        return Compiled(names, (part,), False, True)
+
+    def _level(self, event: str) -> int:
+        component, _, suffix = event.partition(" ")
+        return self._rank[component] * len(self._suffixes) + self._suffixes.index(suffix)
+
+    def _edge(self, store: Store, node: Formula) -> int:
+        if (edge := self._edges.get(node)) is None:
+            if isinstance(node, Works):
+                edge = store.variable(self._level(node.name)) ^ 1
+            else:
+                k, parts = required(node), [self._edge(store, part) for part in reversed(node.parts)]
+                if not parts:
+                    edge = FALSE_EDGE if k else TRUE_EDGE
+                elif k == 1:
+                    edge = gate_edge(store, "and", 0, [part ^ 1 for part in parts]) ^ 1
+                else:
+                    edge = gate_edge(store, "and" if k == len(parts) else "atleast", k, parts)
+            self._edges[node] = edge
+        return edge

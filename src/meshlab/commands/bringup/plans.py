@@ -79,6 +79,7 @@ def plan(
 
     Example: `meshlab plan cluster.yaml`, `meshlab plan reference --reboot master-2`
     """
+    from meshlab.provision.drain_preview import preview_drains
     from meshlab.provision.guard.observed import verdicts
     from meshlab.provision.plan.preview import rows, summary
     from meshlab.provision.run.brief import cautions
@@ -127,7 +128,8 @@ def plan(
             _how_to_approve(made, asked.command(str(spec), target), begun is not None),
         ]
     )
-    answer(_document(made, listed), as_json, text)
+    drains = [drain.to_dict() for drain in preview_drains(made, topology)] if as_json else []
+    answer(_document(made, listed) | ({"drains": drains} if drains else {}), as_json, text)
 
 
 def apply(

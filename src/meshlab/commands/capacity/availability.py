@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable
+from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -13,6 +14,7 @@ from meshlab.commands.capacity import sampling
 from meshlab.commands.capacity.crews import AskedCrews, told_crews, with_crews
 from meshlab.commands.output import Json, Seed, answer, ready, say, span, table, topology_of, working, write
 from meshlab.model.errors import InputError
+from meshlab.model.plain_text import listed
 
 if TYPE_CHECKING:
     from meshlab.availability import ServiceAvailability
@@ -109,11 +111,15 @@ def _services(
 ) -> None:
     from meshlab.availability import availability as exact
     from meshlab.availability import availability_notes
+    from meshlab.availability.exact.exact import require_services
+    from meshlab.model.failover import failover_assumptions
     from meshlab.model.meeting import stranded
     from meshlab.model.review.interface import names
     from meshlab.planning.assumed import assumed
+    from meshlab.views.shortlist import most_affected, omitted
 
     topology = topology_of(spec)
+    require_services(topology)
     for note in assumed(topology, "the failure rates", "fails"):
         say(note)
     if apart := [machine.name for machine in topology.machines if stranded(topology, machine)]:
@@ -124,13 +130,21 @@ def _services(
     with working("solving the fault trees"):
         answers = exact(topology, service, mission_seconds=seconds)
     services = {name: a.to_dict() for name, a in answers.items()}
-    text = "" if as_json else _told(topology.name, answers)
-    if answers and of_topology.count:
+    ordinary = answers.keys() & {workload.name for workload in topology.applications}
+    notes = [*availability_notes(answers), *(failover_assumptions(topology) if ordinary else ())]
+    if ordinary and (of_topology.count or (asked and seconds is not None)):
+        notes.append("Figures for repair crews and sampled missions exclude the eviction delay.")
+    if not as_json:
+        shown = most_affected(topology, {name: a.unavailability for name, a in answers.items()})
+        notes[:0] = omitted(len(answers) - len(shown), "--json or --service NAME")
+        answers = {name: answers[name] for name in shown}
+    text = "" if as_json else _told(topology.name, answers, notes)
+    if of_topology.count:
         waiting = with_crews(topology, list(answers), of_topology, seconds, asked.how(), now_and_then)
         for name, repaired in waiting.items():
             services[name]["crews"] = repaired.to_dict()
         text += "" if as_json else "\n" + told_crews(answers, waiting)
-    if answers and asked:
+    if asked:
         found = sampling.sampled(topology, list(answers), asked)
         for name, one in found.items():
             services[name]["sampled"] = one.to_dict()
@@ -141,15 +155,13 @@ def _services(
                 services[name]["mission"]["sampled"] = one_mission.to_dict()
             text += "" if as_json else "\n" + sampling.in_time(told)
     document = {"services": services, "elapsed_s": time.perf_counter() - start}
-    if notes := availability_notes(answers):
-        document["notes"] = list(notes)
+    if notes:
+        document["notes"] = notes
     answer(document if as_json else None, as_json, text)
 
 
-def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
-    from meshlab.availability import availability_notes
-
-    rows = [[name, *_figures(a), str(a.cut_set_count), _limit(a)] for name, a in answers.items()]
+def _told(title: str, answers: dict[str, ServiceAvailability], notes: list[str]) -> str:
+    rows = [[name, *_figures(a), _count(a.cut_set_count), _limit(a)] for name, a in answers.items()]
     columns = [
         "service",
         "available",
@@ -162,8 +174,7 @@ def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
     if known := [a for a in answers.values() if a.unavailability and not a.unknown]:
         worst = max(known, key=lambda a: a.unavailability)
         title += f": {worst.service} has the most downtime, {_figures(worst)[2]} minutes per year"
-    lines = [table(title, columns, rows)] if rows else []
-    lines += availability_notes(answers)
+    lines = [table(title, columns, rows), *notes]
     single = [
         [name, ", ".join(a.single_points_of_failure) or "none"]
         for name, a in answers.items()
@@ -185,6 +196,10 @@ def _told(title: str, answers: dict[str, ServiceAvailability]) -> str:
         if len(answers) == 1 and a.unavailability:
             lines.append(_details(a))
     return "\n".join(lines)
+
+
+def _count(number: int) -> str:
+    return str(number) if number < 10**9 else f"{Decimal(number):.1e}"
 
 
 def _figures(a: ServiceAvailability) -> list[str]:
@@ -236,7 +251,7 @@ def _details(a: ServiceAvailability) -> str:
         [i.component, *(f"{value:.3g}" for value in (i.criticality, i.birnbaum, i.raw, i.rrw, i.shapley))]
         for i in a.importance[:10]
     ]
-    shown = f"the {len(cuts)} most probable of {a.cut_set_count} minimal cut sets"
+    shown = f"the {len(cuts)} most probable of {_count(a.cut_set_count)} minimal cut sets"
     return "\n".join(
         [
             table(shown, ["down together", "probability"], cuts),
@@ -262,7 +277,7 @@ def _export(spec: Path, service: str | None, file: Path, as_json: bool) -> None:
         raise InputError.single(
             "--export-open-psa",
             "exports one service at a time",
-            f"add --service with one of: {', '.join(formulas)}",
+            f"add --service with one of: {listed(formulas, 20)}",
         )
     if service not in formulas:
         raise UnknownComponent(service, formulas, "service")

@@ -62,7 +62,7 @@ def sampled(topology: Topology, services: list[str], asked: Asked) -> dict[str, 
     from meshlab.availability.trees.formula import failure
     from meshlab.availability.trees.rates import rates, steady
 
-    formulas, down = structure(topology), steady(rates(topology))
+    formulas, down = structure(topology, only=services), steady(rates(topology))
     found = {}
     for name in services:
         with _progress(name, " samples") as told:
@@ -78,7 +78,7 @@ def missions(
     from meshlab.availability.sampling import sample_mission
     from meshlab.availability.trees.formula import failure
 
-    formulas = structure(topology)
+    formulas = structure(topology, only=services)
     parts = {c.name: c.reliability for c in topology if c.reliability}
     found = {}
     for name in services:

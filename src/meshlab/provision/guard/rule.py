@@ -106,12 +106,13 @@ def _said(case: Case, lost: Collection[str]) -> str:
 
 
 def _consequences(membership: Membership, down: set[str]) -> str:
+    from meshlab.model.plain_text import listed
     from meshlab.simulate import standing
 
     topology = membership.topology
     states = standing(topology, {name for name in down if name in topology})
     out = sorted(name for name, state in states.items() if not state.serving and name not in down)
-    return f"; would be unavailable: {', '.join(out)}" if out else ""
+    return f"; would be unavailable: {listed(out)}" if out else ""
 
 
 def _is(names: Collection[str]) -> str:

@@ -372,7 +372,7 @@ class HashicorpGroup:
                 self._become_leader(asker, now)
 
     def _won(self, member: Member, now: float) -> bool:
-        return len(member.granted & set(self.world.voters(now))) >= self.world.quorum(now)
+        return sum(voter in member.granted for voter in self.world.voters(now)) >= self.world.quorum(now)
 
     def _follow(self, member: Member, term: int, now: float, lead: str = "") -> None:
         if member.role == "leader":
@@ -406,7 +406,7 @@ class HashicorpGroup:
         def acknowledged(voter: str, time: float) -> None:
             if member.role == "leader" and member.term == term and member.alive:
                 acks.add(voter)
-                if len(acks & set(self.world.voters(time))) >= self.world.quorum(time):
+                if sum(name in acks for name in self.world.voters(time)) >= self.world.quorum(time):
                     self._committed(member, time)
 
         self.agenda.add(now + self.world.fsync(member.name), lambda time: acknowledged(member.name, time))

@@ -52,6 +52,11 @@ class WorkloadState:
     cause: str
     detail: str
 
+    @property
+    def harm(self) -> tuple[bool, bool, int, int]:
+        """A sort key that is larger for a workload that is worse off."""
+        return not self.state.serving, self.interrupted, self.state.severity, self.moved
+
     def __str__(self) -> str:
         parts = (
             f"{len(self.nodes)} of {self.replicas} pods ready",

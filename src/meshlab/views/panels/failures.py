@@ -10,12 +10,16 @@ from html import escape
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import Link, Machine, RaftGroup, Site, State, Topology, Zone
+from meshlab.model.components import LoadBalancer
+from meshlab.model.failover import failover_assumptions
 from meshlab.reporting.html import html_table
 from meshlab.simulate import standing
+from meshlab.simulate.run.standing import workload_states
 from meshlab.views.marks import MARKS, cell, png, sharp_html
 from meshlab.views.panels.parts.heap import set_aside
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn
+from meshlab.views.shortlist import most_affected, omitted
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -74,23 +78,30 @@ class FailurePanel(Panel):
             self._refresh()
 
     def _evaluate(self) -> dict[str, State]:
+        pods = workload_states(self.topology, self._down) if self.topology.applications else ()
+        self._pods = {one.name: one for one in pods}
         own = {
             name: standing(self.topology, {*self._down, *more})[name] for name, more in self._stopped.items()
         }
         return standing(self.topology, self._down) | own
 
     def verdicts(self) -> list[tuple[str, State, str]]:
-        """Return (service, state, quorum margin) for each service."""
+        """Return (service, state, quorum margin or pod counts) for each service."""
         return [
             (name, self.states[name], self._margin(name))
             for name in self.topology.service_names
             if name in self.states
         ]
 
+    def _shortlist(self) -> list[tuple[str, State, str]]:
+        rows = {row[0]: row for row in self.verdicts()}
+        harm = {name: self._pods[name].harm if name in self._pods else () for name in rows}
+        return [rows[name] for name in most_affected(self.topology, harm)]
+
     def _margin(self, name: str) -> str:
         group = next((g for g in self.topology.raft_groups if g.name == name), None)
         if group is None:
-            return ""
+            return str(self._pods.get(name, ""))
         up = self.voters_up(group)
         spare = len(up) - group.quorum
         if spare < 0:
@@ -106,7 +117,7 @@ class FailurePanel(Panel):
             for voter in group.voters
             if voter not in self._stopped.get(group.name, ())
         )
-        return tuple(m.name for m in machines if not {m.name, m.zone, m.site} & self._down)
+        return tuple(m.name for m in machines if not {m.name, m.host, m.zone, m.site} & self._down)
 
     def picture(self) -> bytes:
         """Return the topology diagram with current states as a PNG."""
@@ -131,24 +142,26 @@ class FailurePanel(Panel):
     def words(self) -> str:
         """Summarise the service states in one sentence."""
         failed = ", ".join(self.down) or "nothing"
-        stands = ", ".join(f"{name} {MARKS[state]} {state.value}" for name, state, _ in self.verdicts())
+        stands = ", ".join(f"{name} {MARKS[state]} {state.value}" for name, state, _ in self._shortlist())
         return f"With {failed} down: {stands}"
 
     def _shown(self) -> dict[str, State]:
         shown = dict(self.states)
         for name in self._down:
             shown[name] = State.DOWN
-            component = self.topology[name]
-            if isinstance(component, (Site, Zone)):
-                shown.update({machine.name: State.DOWN for machine in self.topology.machines_in(name)})
+            shown.update({machine.name: State.DOWN for machine in self.topology.machines_in(name)})
         return shown
 
     def table(self) -> str:
         """Return the service states as an HTML table."""
         failed = ", ".join(self.down) or "nothing"
-        rows = [(name, cell(state), margin) for name, state, margin in self.verdicts()]
+        rows = [(name, cell(state), margin) for name, state, margin in self._shortlist()]
         caption = f"With {failed} down: steady state after failover"
-        return html_table("meshlab-verdicts", caption, ["service", "state", "quorum"], rows)
+        columns = ["service", "state", "quorum or pods" if self._pods else "quorum"]
+        notes = [*omitted(len(self.states) - len(rows), ".verdicts()"), *failover_assumptions(self.topology)]
+        return html_table("meshlab-verdicts", caption, columns, rows) + "".join(
+            f"<p>{escape(note)}</p>" for note in notes
+        )
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""
@@ -157,10 +170,11 @@ class FailurePanel(Panel):
     def toggles(self) -> dict[str, list[str]]:
         """Return the components that can fail, by heading."""
         t = self.topology
-        providers = [c.name for c in (t.orchestrator, t.discovery) if c]
+        providers = [c.name for c in (t.orchestrator, t.discovery, *t.of(LoadBalancer)) if c]
         between = [link.name for link in t.of(Link)]
         return {
             "sites and zones": [c.name for c in (*t.of(Site), *t.of(Zone))],
+            **({"hosts": [host.name for host in t.hosts]} if t.hosts else {}),
             "machines": [c.name for c in t.of(Machine)],
             "links and providers": [*between, *providers],
         }
@@ -195,12 +209,13 @@ class FailurePanel(Panel):
                 description=name,
                 indent=False,
                 tooltip=f"simulate a failure of {name}",
-                layout={"width": "auto"},
+                layout={"width": "auto", "flex": "0 0 auto"},
             )
             box.observe(lambda change, name=name: self._toggled(name, change["new"]), names="value")
             self._boxes[name] = box
             boxes.append(box)
-        return widgets.VBox(boxes, layout=widgets.Layout(margin="0 24px 0 0"))
+        scrolling = {"max_height": "420px", "overflow": "hidden auto"} if len(names) > 15 else {}
+        return widgets.VBox(boxes, layout=widgets.Layout(margin="0 24px 0 0", **scrolling))
 
     @in_turn
     def _toggled(self, name: str, failed: bool) -> None:

@@ -15,6 +15,7 @@ from meshlab.simulate import Prediction, Scenario, load_scenario, simulate
 from meshlab.views.marks import png, sharp_html, status_html
 from meshlab.views.panels.parts.later import Later
 from meshlab.views.panels.parts.panel import STALE, Panel, in_turn, put
+from meshlab.views.shortlist import most_affected, omitted, simulated_harm
 
 if TYPE_CHECKING:
     import ipywidgets as widgets
@@ -139,17 +140,22 @@ class ScenarioPanel(Panel):
     def table(self) -> str:
         """Return the predicted downtime of each service as an HTML table."""
         rows = []
-        for name, one in self.prediction.services.items():
+        for name in most_affected(self.topology, simulated_harm(self.prediction)):
+            one = self.prediction.services[name]
             spread = f"{_seconds(one.p05)} to {_seconds(one.p95)}"
             end = "no: downtime is a lower bound" if one.truncated else "yes"
             rows.append((name, _seconds(one.p50), spread, _seconds(one.degraded_p50), end))
         caption = f"{self.chosen}: {self.replicates} replicates of {duration(self.prediction.horizon)} each"
+        notes = [
+            *omitted(len(self.prediction.services) - len(rows), ".prediction"),
+            *self.prediction.assumptions,
+        ]
         return html_table(
             "meshlab-outlook",
             caption,
             ["service", "downtime (median)", "90 % interval", "degraded (median)", "recovered"],
             rows,
-        )
+        ) + "".join(f"<p>{escape(note)}</p>" for note in notes)
 
     def html(self) -> str:
         """Return the static HTML shown in a saved notebook."""

@@ -9,6 +9,7 @@ from meshlab.model import SERVICES, Interval, State, Timeline, Topology
 from meshlab.model.timeline import NOT_THERE_YET
 from meshlab.model.units import duration
 from meshlab.views.plots.time_axis import busy_span, canvas, time_axis
+from meshlab.views.shortlist import most_affected
 from meshlab.views.style import FAINT, INK, MUTED, STATES, look
 
 if TYPE_CHECKING:
@@ -116,6 +117,10 @@ def default_lanes(timelines: Sequence[Timeline], topology: Topology | None = Non
     every = {c for t in timelines for c in t.components}
     troubled = {i.component for t in timelines for i in t.intervals if i.state is not State.UP}
     services = [s for s in (topology.service_names if topology else SERVICES) if s in every]
+    if topology:
+        harm = {name: (sum(t.downtime(name) for t in timelines), name in troubled) for name in services}
+        services = most_affected(topology, harm)
+        troubled -= harm.keys()
     machines = (
         [
             m.name

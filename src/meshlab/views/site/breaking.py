@@ -31,7 +31,7 @@ def breaking(topology: Topology) -> dict[str, Any]:
             for site in topology.sites
         ],
         "machines": [_machine(topology, machine) for machine in topology.machines],
-        "others": [name for name in used if name not in places | machines],
+        "others": [name for name in used if name in topology and name not in places | machines],
     }
 
 

@@ -4,14 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from typing import TYPE_CHECKING
 
 from meshlab.model import Machine, State, Topology
+from meshlab.model.components import LoadBalancer
+from meshlab.model.profiles import PROFILES
 from meshlab.model.units import size
 from meshlab.views import style
 from meshlab.views.topology.layout import BADGE_HEIGHT, Box
 from meshlab.views.topology.sheet import Sheet, short, text_width, tint
 
-_CHAINS = {"solana": "Solana", "ethereum": "Ethereum", "tron": "Tron"}
+if TYPE_CHECKING:
+    from meshlab.model.scheduling import Placement
+
+_NAMED_WORKLOADS = 3
+_PLAIN = "#e3e8ee"
 
 
 @dataclass(frozen=True)
@@ -29,10 +36,20 @@ class Badge:
 
 
 def badge_rows(
-    topology: Topology, machine: Machine, states: Mapping[str, State], card_width: float
+    topology: Topology,
+    machine: Machine,
+    states: Mapping[str, State],
+    card_width: float,
+    placement: Placement | None = None,
 ) -> list[list[Badge]]:
     """Gives a machine's badges, in rows that fit its card."""
-    return _in_rows(_badges(topology, machine, states), card_width - 0.22)
+    labels = [f"via {one.name}" for one in topology.of(LoadBalancer) if machine.name in one.targets]
+    labels += [f"on {machine.host}"] if machine.host else []
+    pods = placement.pods_on(machine.name) if placement else {}
+    names = [name for name in pods if not topology.workload(name).role]
+    labels += names if len(names) <= _NAMED_WORKLOADS else [f"{sum(pods[name] for name in names)} pods"]
+    plain = [Badge(short(label, card_width - 0.4, 7), _PLAIN, style.INK) for label in labels]
+    return _in_rows([*_badges(topology, machine, states), *plain], card_width - 0.22)
 
 
 def _badges(topology: Topology, machine: Machine, states: Mapping[str, State]) -> list[Badge]:
@@ -48,7 +65,7 @@ def _badges(topology: Topology, machine: Machine, states: Mapping[str, State]) -
             found.append(Badge("Vault", *style.BADGES["vault"]))
             continue
         state = states.get(workload.name)
-        name = _CHAINS[workload.role]
+        name = PROFILES[workload.role].title
         if state is None or state is State.UP:
             found.append(Badge(name, *style.BADGES[workload.role]))
         else:

@@ -6,12 +6,13 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
+from meshlab.model.failover import initial_placement
 from meshlab.views import style
 from meshlab.views.topology.layout import COMPACT, FULL, lay_out
 from meshlab.views.topology.links import draw_between_sites, draw_mesh_inside
 from meshlab.views.topology.machines import badge_rows, draw_card, draw_more
 from meshlab.views.topology.places import draw_above, draw_site, draw_title
-from meshlab.views.topology.services import draw_rails, draw_services
+from meshlab.views.topology.services import draw_rails, draw_services, shown_services
 from meshlab.views.topology.sheet import Sheet
 
 if TYPE_CHECKING:
@@ -45,9 +46,11 @@ def plot_topology(
 
     states = dict(timeline_state or {})
     sizes = COMPACT if compact else FULL
-    badges = {m.name: badge_rows(topology, m, states, sizes.card_width) for m in topology.machines}
+    placement = initial_placement(topology) if topology.applications else None
+    badges = {m.name: badge_rows(topology, m, states, sizes.card_width, placement) for m in topology.machines}
     fullest = max((len(rows) for rows in badges.values()), default=1)
-    layout = lay_out(topology, max(1, fullest), sum(name in topology.service_names for name in states), sizes)
+    cells = min(len(states.keys() & topology.service_names), len(shown_services(topology, states)) + 1)
+    layout = lay_out(topology, max(1, fullest), cells, sizes)
     if ax is None:
         scale = min(1.0, _WIDEST / layout.width)
         figure = Figure(figsize=(layout.width * scale, layout.height * scale), dpi=100, facecolor=style.PAPER)

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
-from meshlab.model import RaftGroup
+from collections.abc import Mapping
+
+from meshlab.model import RaftGroup, State, Topology
 from meshlab.views import style
+from meshlab.views.shortlist import most_affected
 from meshlab.views.topology.layout import SiteLayout
-from meshlab.views.topology.sheet import Sheet, text_width
+from meshlab.views.topology.sheet import Sheet, short, text_width
 
 
 def draw_rails(sheet: Sheet) -> None:
@@ -69,16 +72,33 @@ def _home(sheet: Sheet, group: str) -> SiteLayout | None:
     return next((site for site in sheet.layout.sites if group in site.rails), None)
 
 
+def shown_services(topology: Topology, states: Mapping[str, State]) -> list[str]:
+    """Return the services of known state to list, with only the worst of many workloads."""
+    severity = {name: states[name].severity for name in topology.service_names if name in states}
+    return most_affected(topology, severity, 9)
+
+
 def draw_services(sheet: Sheet) -> None:
-    """A row with the state of each service that one is known of."""
-    known = [name for name in sheet.topology.service_names if name in sheet.states]
+    """Draw the state of each of `shown_services`, and count the others."""
+    known = shown_services(sheet.topology, sheet.states)
+    rest = [
+        sheet.states[name]
+        for name in sheet.topology.service_names
+        if name in sheet.states and name not in known
+    ]
     y = sheet.layout.services + 0.16
     sizes = sheet.layout.sizes
     if known and not sheet.layout.compact:
         sheet.text(0.24, y, "Services", 8, bold=True)
-    for i, name in enumerate(known):
+    for i in range(len(known) + bool(rest)):
         row, column = divmod(i, sheet.layout.services_per_row)
         x, line = sizes.service_indent + column * sizes.service_width, y + row * 0.27
+        if i == len(known):
+            text = f"{len(rest)} more ({sum(not state.serving for state in rest)} down)"
+            sheet.text(x, line, text, 7.5, colour=style.MUTED)
+            break
+        state = sheet.states[known[i]]
+        chip = 0.22 + text_width(str(state), 6.5)
+        name = short(known[i], max(sizes.service_width - chip - 0.1, text_width("kubernetes-api ", 7.5)), 7.5)
         sheet.text(x, line, name, 7.5)
-        state = sheet.states[name]
-        sheet.chip(x + text_width(name, 7.5) * 1.05 + 0.22 + text_width(str(state), 6.5), line, state)
+        sheet.chip(x + text_width(name, 7.5) * 1.05 + chip, line, state)

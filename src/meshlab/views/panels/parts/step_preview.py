@@ -8,6 +8,7 @@ from html import escape
 from typing import TYPE_CHECKING
 
 from meshlab.model import State, Topology
+from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.membership import after, disturbed
 from meshlab.provision.plan.preview import IRREVERSIBLE, cost, diff, duration, effects
@@ -39,6 +40,7 @@ class Consequences:
 
     def __init__(self, plan: Plan, topology: Topology) -> None:
         self._topology = topology
+        self.drains = preview_drains(plan, topology)
         self._before: dict[str, frozenset[str]] = {}
         down: set[str] = set()
         if plan.purpose == "bring-up":
@@ -68,7 +70,9 @@ class Consequences:
 
     def _changes(self, before: frozenset[str], then: frozenset[str]) -> tuple[Change, ...]:
         old, new = standing(self._topology, before), standing(self._topology, then)
-        return tuple((name, old[name], new[name]) for name in sorted(new) if old[name] != new[name])
+        # Planned work does not wait for evictions, so `drains` covers ordinary workloads instead.
+        services = new.keys() - {workload.name for workload in self._topology.applications}
+        return tuple((name, old[name], new[name]) for name in sorted(services) if old[name] != new[name])
 
 
 INHERITED = ("instance_type", "talos", "volume_gib")
@@ -99,6 +103,7 @@ def preview_html(plan: Plan, step: Step, consequences: Consequences, topology: T
         ("Cost", [cost(step)]),
         ("Duration", [duration(step)]),
         ("Simulated impact", _said(consequences, step, topology)),
+        ("Pods", [str(drain) for drain in consequences.drains if step.id in drain.steps]),
         ("Quorum", consequences.margins(step)),
         ("Components affected", effects(_resolved(step, topology)) or ["none"]),
         ("Identified by", [step.natural_key] if step.natural_key else []),

@@ -1,0 +1,62 @@
+"""Advice for workloads that Kubernetes does not recover by itself."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from meshlab.model import Topology
+from meshlab.model.plain_text import listed
+from meshlab.simulate.run.standing import WorkloadState, workload_states
+
+_OUT_OF_SERVICE = (
+    "bring the node back, or confirm that it is powered off and run `kubectl taint node NODE "
+    "node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`. On a node that is still running, this can corrupt data"
+)
+_REMEDIES = {
+    "control-plane": "restore the control plane first",
+    "evictions-suspended": _OUT_OF_SERVICE,
+    "statefulset": _OUT_OF_SERVICE,
+    "attached-volume": _OUT_OF_SERVICE,
+    "local-volume": "bring the node back with its disk; otherwise restore the data to a new volume",
+    "pending": "add a suitable node, scale down other workloads or relax the scheduling constraints",
+    "not-evicted": "bring the node back, or delete the pod",
+    "no-controller": "recreate the pod",
+    "dependency": "restore the dependency",
+}
+
+
+@dataclass(frozen=True)
+class WorkloadAdvice:
+    """What to do for the workloads that share one `cause` (see `WorkloadState`). `example` describes the first."""
+
+    cause: str
+    unavailable: tuple[str, ...]
+    degraded: tuple[str, ...]
+    example: str
+    remedy: str
+
+    def __str__(self) -> str:
+        states = {"unavailable": self.unavailable, "degraded": self.degraded}
+        affected = "; ".join(f"{listed(names, 5)} {state}" for state, names in states.items() if names)
+        return f"{affected} ({self.example}): {self.remedy}."
+
+
+def advise_workloads(topology: Topology, down: Iterable[str]) -> tuple[WorkloadAdvice, ...]:
+    """Return one piece of advice per cause for the ordinary workloads that stay down or degraded."""
+    ordinary = {workload.name for workload in topology.applications}
+    groups: dict[str, list[WorkloadState]] = {cause: [] for cause in _REMEDIES}
+    for one in sorted(workload_states(topology, down) if ordinary else (), key=lambda w: w.state.serving):
+        if one.name in ordinary and one.cause in groups:
+            groups[one.cause].append(one)
+    return tuple(
+        WorkloadAdvice(
+            cause,
+            tuple(one.name for one in group if not one.state.serving),
+            tuple(one.name for one in group if one.state.serving),
+            f"{group[0].name}: {group[0].detail}" if len(group) > 1 else group[0].detail,
+            _REMEDIES[cause],
+        )
+        for cause, group in groups.items()
+        if group
+    )

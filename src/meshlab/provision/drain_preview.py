@@ -1,0 +1,199 @@
+"""What a reboot, upgrade or removal does to pods, predicted from the spec node by node in plan order.
+
+The preview is not part of the plan and does not affect its hash. After a blocked drain, it continues as if the blocked
+pods had stayed on their node.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING, Any, Literal
+
+from meshlab.model.failover import failover_assumptions, initial_placement
+from meshlab.model.plain_text import listed
+from meshlab.model.serving import dependencies
+
+if TYPE_CHECKING:
+    from meshlab.model import Topology
+    from meshlab.model.scheduling.scheduler import Pod, Scheduler
+    from meshlab.provision.plan.plan import Plan
+
+Action = Literal["reboot", "drain", "remove"]
+Outcome = Literal["blocked", "pending", "waits", "moves"]
+_HEADINGS = {
+    "blocked": "blocked by",
+    "pending": "Pending:",
+    "waits": "waiting for the node:",
+    "moves": "moving:",
+}
+_MAX_LINES = 8
+
+
+@dataclass(frozen=True)
+class PodOutcome:
+    """What happens to one pod. `target` is its new machine if it moves; `reason` explains why it does not."""
+
+    workload: str
+    machine: str
+    outcome: Outcome
+    target: str = ""
+    reason: str = ""
+
+
+@dataclass(frozen=True)
+class NodeDrain:
+    """The pods of machines that are taken down together, and the workloads that are `interrupted` meanwhile."""
+
+    steps: tuple[str, ...]
+    machines: tuple[str, ...]
+    action: Action
+    pods: tuple[PodOutcome, ...]
+    interrupted: tuple[str, ...]
+
+    def count(self, outcome: Outcome) -> int:
+        """Return the number of pods with an outcome."""
+        return sum(pod.outcome == outcome for pod in self.pods)
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the entry under ``drains`` in ``meshlab plan --json``."""
+        return asdict(self)
+
+    def __str__(self) -> str:
+        parts = []
+        for outcome, heading in _HEADINGS.items():
+            groups = Counter((pod.workload, pod.reason) for pod in self.pods if pod.outcome == outcome)
+            texts = [
+                (f"{count} pods of {name}" if count > 1 else name) + (f" ({reason})" if reason else "")
+                for (name, reason), count in groups.items()
+            ]
+            parts += [f"{heading} {listed(texts, 3)}"] if texts else []
+        parts += [f"interrupts {listed(self.interrupted, 5)}"] if self.interrupted else []
+        return f"{self.action} {listed(self.machines)}: {'; '.join(parts) or 'no pods to move'}"
+
+
+def preview_drains(plan: Plan, topology: Topology) -> tuple[NodeDrain, ...]:
+    """Return the predicted effect of each drain and reboot. DaemonSet and static pods stay and are not listed."""
+    turns = list(_turns(plan, topology))
+    if not turns or not topology.all_workloads:
+        return ()
+    state, found = initial_placement(topology).scheduler(), []
+    clients: dict[str, list[str]] = {}
+    for workload in topology.all_workloads:
+        for _, need in dependencies(topology, workload):
+            clients.setdefault(need, []).append(workload.name)
+    for steps, machines, action in turns:
+        pods, stopped = _take_down(state, topology, machines, action)
+        indirect = (c for name in stopped for c in clients.get(topology.workload(name).group or name, ()))
+        found.append(NodeDrain(steps, machines, action, pods, tuple(dict.fromkeys((*stopped, *indirect)))))
+    return tuple(found)
+
+
+def drain_notices(plan: Plan, topology: Topology) -> list[str]:
+    """Summarise the preview in a few lines, worst nodes first, with its assumptions."""
+    drains = [drain for drain in preview_drains(plan, topology) if drain.pods]
+    if not drains:
+        return []
+    drains.sort(key=lambda d: (not d.count("blocked"), not d.count("pending"), not d.interrupted))
+    total = Counter(pod.outcome for drain in drains for pod in drain.pods)
+    lines = [
+        f"pods, predicted from the spec: {total['moves']} moving, {total['waits']} waiting for their node, "
+        f"{total['pending']} Pending, {total['blocked']} blocking a drain",
+        *map(str, drains[:_MAX_LINES]),
+    ]
+    if len(drains) > _MAX_LINES:
+        lines.append(f"{len(drains) - _MAX_LINES} more nodes are in the JSON output and in plan.drains()")
+    if any(
+        d.action == "reboot" and topology.workload(p.workload).disruption_budget
+        for d in drains
+        for p in d.pods
+    ):
+        lines.append("a reboot does not drain the node, so PodDisruptionBudgets do not delay it")
+    return [*lines, *failover_assumptions(topology)]
+
+
+def _turns(plan: Plan, topology: Topology) -> Iterator[tuple[tuple[str, ...], tuple[str, ...], Action]]:
+    returning = {step.settings["node"] for step in plan if step.operation == "kubernetes.uncordon"}
+    known = {machine.name for machine in topology.machines}
+    reboots: dict[tuple[str, ...], dict[str, str]] = {}
+    for step in plan.changes:
+        for machine in (effect.component for effect in step.effects if effect.component in known):
+            if step.operation == "kubernetes.drain":
+                yield (step.id,), (machine,), "drain" if machine in returning else "remove"
+            elif step.operation == "omni.version" and step.settings["software"] == "talos":
+                yield (step.id,), (machine,), "drain"
+            elif step.operation == "talos.reboot":
+                reboots.setdefault(tuple(step.needs), {})[step.id] = machine
+    for together in reboots.values():
+        yield tuple(together), tuple(together.values()), "reboot"
+
+
+def _take_down(
+    state: Scheduler, topology: Topology, machines: Sequence[str], action: Action
+) -> tuple[tuple[PodOutcome, ...], list[str]]:
+    """Advance `state` past one turn. Return its pods, and the workloads that drop below their ready minimum."""
+    cluster = state.cluster
+    nodes = [cluster.node_index[name] for name in machines]
+    was_open = state.open[nodes]
+    state.open[nodes] = False
+    leaving = {
+        pod: node
+        for node in nodes
+        for pod in state.pods[node]
+        if cluster.workloads[pod[0]].controller not in ("daemonset", "static")
+    }
+    waiting, stopped = dict(leaving), set[int]()
+    displaced: dict[Pod, int] = {}
+    # Each round evicts what the budgets allow, then waits for the replacements.
+    while evicted := [pod for pod in waiting if _evict(state, pod, action)]:
+        stopped |= _below_minimum(state, topology, evicted)
+        displaced = state.run(evicted) | displaced
+        waiting = {pod: node for pod, node in waiting.items() if pod not in displaced}
+    stopped |= _below_minimum(state, topology, list(displaced))
+    pods = tuple(
+        _outcome(state, pod, node, pod in waiting, action) for pod, node in (leaving | displaced).items()
+    )
+    if action != "remove":
+        state.open[nodes] = was_open
+        for pod in leaving:
+            if pod in state.homes and cluster.templates[pod[0]].mobility == "none":
+                state.bind(pod, leaving[pod])
+        state.run([pod for pod in displaced if pod in state.homes])
+    return pods, [cluster.workloads[w].name for w in sorted(stopped)]
+
+
+def _running(state: Scheduler, w: int) -> int:
+    return sum(node >= 0 for node in state.where[w])
+
+
+def _below_minimum(state: Scheduler, topology: Topology, pods: Sequence[Pod]) -> set[int]:
+    return {w for w, _ in pods if _running(state, w) < topology.pods_needed(state.cluster.workloads[w])}
+
+
+def _evict(state: Scheduler, pod: Pod, action: Action) -> bool:
+    workload = state.cluster.workloads[pod[0]]
+    budget = workload.disruption_budget
+    exhausted = budget is not None and not budget.allowed(len(state.where[pod[0]]), _running(state, pod[0]))
+    if action != "reboot" and (exhausted or workload.controller == "none"):
+        return False
+    state.remove(pod)
+    return True
+
+
+def _outcome(state: Scheduler, pod: Pod, source: int, blocked: bool, action: Action) -> PodOutcome:
+    from meshlab.model.scheduling import Placement
+
+    workload, names = state.cluster.workloads[pod[0]], state.cluster.names
+    subject = workload.name, names[source]
+    if workload.controller == "none":
+        return PodOutcome(
+            *subject, "blocked" if blocked else "pending", reason="no controller would recreate it"
+        )
+    if blocked:
+        return PodOutcome(*subject, "blocked", reason="its PodDisruptionBudget allows no further eviction")
+    if pod not in state.homes:
+        return PodOutcome(*subject, "moves", names[state.where[pod[0]][pod[1]]])
+    if workload.mobility == "none":
+        return PodOutcome(*subject, "pending" if action == "remove" else "waits", reason="local volume")
+    return PodOutcome(*subject, "pending", reason=Placement(state, {pod: source}, {}).pending[0].reason)
