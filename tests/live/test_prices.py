@@ -5,11 +5,14 @@ from __future__ import annotations
 import json
 import threading
 from collections.abc import Iterator
+from functools import partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+import boto3
 import pytest
 
+import meshlab
 from meshlab.live.aws.prices import live_prices
 from meshlab.live.aws.session import AwsSession
 from meshlab.model.errors import LiveError
@@ -81,3 +84,25 @@ def test_each_kind_of_volume_is_asked_for_by_itself(session: AwsSession) -> None
     prices = live_prices(session, "us-east-1", [], ["io2", "gp3"])
     assert {kind: row.mid for kind, row in prices.items()} == {"gp3": 0.085, "io2": 0.13}
     assert all("AWS Pricing API, us-east-1" in row.source for row in prices.values())
+
+
+def test_a_bound_session_supplies_prices_below_the_users_own(
+    session: AwsSession, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    own = boto3.Session("key", "secret", region_name="eu-west-1")
+    monkeypatch.setattr(own, "client", partial(own.client, endpoint_url=session.endpoint_url))
+    cluster = (
+        meshlab.reference()
+        .update("master-1", instance_type="m99.mega", cores=4, memory="16GiB")
+        .bind(aws=own)
+    )
+    cluster.cost(live_prices=False, samples=100)
+    assert not Pricing.asked
+    bill = cluster.cost(prices=[{"item": "gp3", "price": "0.01 USD/GiB-month"}], samples=100)
+    monthly = bill.to_frame()["usd_per_month"]
+    assert (monthly["EC2 m6i.xlarge"], monthly["EBS gp3"]) == pytest.approx((2 * 0.2 * 730.5, 3))
+    assert monthly.isna()["EC2 m99.mega"]
+    monkeypatch.setattr(Pricing, "do_POST", lambda self: self.send_error(403))
+    denied = cluster.cost(samples=100)
+    assert denied.to_frame()["usd_per_month"]["EC2 m6i.xlarge"] == pytest.approx(2 * 0.192 * 730.5)
+    assert any("Pricing API" in note for note in denied.notes)

@@ -33,7 +33,7 @@ def test_an_instance_type_without_a_price_says_what_is_missing() -> None:
     cluster = reference()
     odd = cluster.with_component(replace(cluster.machine("master-1"), instance_type="m99.mega"))
     line = item(monthly_cost(odd), "EC2 m99.mega")
-    assert line.source == "add m99.mega to data/prices.csv"
+    assert "m99.mega" in line.source and line.to_dict()["monthly"] is None
     assert line.missing
 
 

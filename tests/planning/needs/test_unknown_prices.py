@@ -22,8 +22,12 @@ from meshlab.provision.plan.preview import summary
 from meshlab.provision.run.brief import brief
 from meshlab.views.whatif_tables import words
 
-MISSING = "EC2 m7a.xlarge: add m7a.xlarge to data/prices.csv"
+MISSING = "EC2 m7a.xlarge"
 MONTH = 31_557_600.0 / 12
+
+
+def names(missing: tuple[str, ...]) -> list[str]:
+    return [text.partition(":")[0] for text in missing]
 
 
 def priced(cluster: Topology) -> Topology:
@@ -51,7 +55,7 @@ def item(bill: tuple[CostItem, ...], name: str) -> CostItem:
 def test_an_instance_without_a_price_makes_the_total_a_least_one(odd: Topology) -> None:
     *items, total = monthly_cost(odd, samples=500)
     assert item(tuple(items), "EC2 m7a.xlarge").to_dict()["monthly"] is None
-    assert total.missing == (MISSING,)
+    assert names(total.missing) == [MISSING]
     assert monthly_cost(priced(reference()), samples=500)[-1].missing == ()
 
 
@@ -59,9 +63,9 @@ def test_cost_says_at_least_and_names_what_has_no_price(odd: Topology, tmp_path:
     spec = tmp_path / "odd.yaml"
     spec.write_text(dump(odd), encoding="utf-8")
     told = CliRunner().invoke(app, ["cost", str(spec), "--samples", "200"]).stdout
-    assert "at least" in told and "add m7a.xlarge to data/prices.csv" in told
+    assert "at least" in told and told.count("m7a.xlarge") == 2
     data = json.loads(CliRunner().invoke(app, ["cost", str(spec), "--samples", "200", "--json"]).stdout)
-    assert data["total_is_at_least"] is True and data["not_in_it"] == [MISSING]
+    assert data["total_is_at_least"] is True and names(data["not_in_it"]) == [MISSING]
 
 
 def test_more_of_what_has_no_price_is_no_design_to_recommend(odd: Topology) -> None:
@@ -70,7 +74,7 @@ def test_more_of_what_has_no_price_is_no_design_to_recommend(odd: Topology) -> N
     assert more.rejected is not None and more.rejected.constraint == "price"
     assert more.rejected.value - more.rejected.limit == 2 and MISSING in more.rejected.reason
     assert row(found.today, found)[-2].startswith("at least ")
-    assert f"costs exclude {MISSING}" in not_priced(found)
+    assert any(MISSING in text for text in not_priced(found))
 
 
 def test_the_panel_says_what_is_not_in_its_price(odd: Topology) -> None:
@@ -112,10 +116,7 @@ def test_another_cloud_has_no_prices_of_aws() -> None:
     for machine in moved.control_plane:
         moved = moved.with_component(replace(machine, instance_type="cpx41"))
     bill = monthly_cost(moved, samples=200)
-    assert bill[-1].missing == (
-        "Hetzner cpx41: add cpx41 to data/prices.csv, in USD/h",
-        "Hetzner, volumes, addresses and traffic: add hetzner-other to data/prices.csv, in USD/month",
-    )
+    assert names(bill[-1].missing) == ["Hetzner cpx41", "Hetzner, volumes, addresses and traffic"]
     assert not [line for line in bill if line.item.startswith(("EC2", "EBS"))]
     [note] = borrowed(moved)
     assert "Hetzner" in note and "no prices or failure rates" in note

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 
 class Capacity(Result):
-    """Until when N+1 holds, whether the workloads fit, and when each resource runs out. Returned by `Cluster.capacity`."""
+    """Until when N+1 holds, whether workloads fit and when each resource runs out. Returned by `Cluster.capacity`."""
 
     def __init__(
         self, topology: Topology, horizon: float, growth: float, day: date, *, samples: int, seed: int

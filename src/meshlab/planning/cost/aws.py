@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from meshlab.model import Disk, Machine, Topology
 from meshlab.model.components import LoadBalancer
+from meshlab.model.review.interface import stated
 from meshlab.planning.cost.line import (
     EBS,
     GB,
@@ -32,7 +33,7 @@ def aws_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
     machines = [m for m in topology.machines if paid_at(m, topology) == "aws"]
     listed = list_priced(topology, "aws", draws)
     yield from _instances(listed, topology, draws)
-    yield from _volumes(listed, topology, draws)
+    yield from _volumes([m for m in listed if stated(m, "disks")], topology, draws)
     yield from _unknown_volumes(listed, draws)
     public = sum(m.public_address for m in machines)
     if public:
@@ -54,7 +55,9 @@ def aws_lines(topology: Topology, draws: Draws) -> Iterator[Line]:
 
 
 def _instances(machines: Sequence[Machine], topology: Topology, draws: Draws) -> Iterator[Line]:
-    counts = Counter((m.instance_type, region_of(m, topology)) for m in machines)
+    counts = Counter(
+        (m.instance_type if stated(m, "instance-type") else "", region_of(m, topology)) for m in machines
+    )
     several = len({region for _, region in counts}) > 1
     for (kind, region), count in sorted(counts.items()):
         where = f", {region}" if several else ""
@@ -95,7 +98,7 @@ def _unknown_volumes(machines: Sequence[Machine], draws: Draws) -> Iterator[Line
         yield unpriced(
             "EBS volumes of unknown type", amount, "GiB", "set the disks' `medium` in the spec", draws
         )
-    if count := sum(not (m.disks and all(d.size for d in m.disks)) for m in machines):
+    if count := sum(not (stated(m, "disks") and m.disks and all(d.size for d in m.disks)) for m in machines):
         yield unpriced(
             "EBS volumes of unknown size", count, "piece", "set the machines' `disks` in the spec", draws
         )

@@ -17,9 +17,11 @@ MAX_PEAKS = 120
 _DAY = 86_400.0
 _OUTLIER = 6.0
 """Robust standard deviations beyond which a change is an event rather than noise."""
-_MODELS = np.array(list(product((0.0, 1.0, 10.0, 300.0), (0.0, 30.0, 3e3, 3e5), (0.1, 1e2, 1e5, 1e9))))
+_MODELS = np.array(list(product((0.0, 30.0, 1e3), (0.0, 1e4), (0.1, 1e2, 1e4, 1e6, 1e9))))
 """Variances over the whole history, relative to the noise: of level drift, of slope drift and of the slope."""
 _MODELS = _MODELS[_MODELS[:, 1] <= _MODELS[:, 2]]
+_LOG_PRIOR = (_MODELS.min(axis=0) < _MODELS) @ np.array([-2.0, -4.0, -1.0])
+"""Each term needs evidence; the weights are tuned with benchmarks/backtest.py."""
 
 
 def fit_trend(times: Values, values: Values) -> Trend:
@@ -53,9 +55,16 @@ def fit_trend(times: Values, values: Values) -> Trend:
         pattern, window = "weekly", 7.0
         at, peaks = _peaks(at, peaks, window, least=1.0)
     at, peaks = at[-MAX_PEAKS:], peaks[-MAX_PEAKS:]
+    spikes = np.zeros(len(peaks))
     if len(peaks) >= MIN_DAYS:
-        peaks, steps = _without_steps(at, peaks)
+        spikes = _spikes(at, peaks, float(values[-1]))
+        peaks, steps = _without_steps(at, peaks - spikes)
     level, slope, level_margin, slope_margin = _local_trend(at, peaks, noise)
+    unseen = max(1.0, 28 / span) ** 0.5  # less than four weeks understates how much usage varies
+    level_margin, slope_margin = (
+        unseen * level_margin + float(np.quantile(spikes, 0.95)),
+        unseen * slope_margin,
+    )
     return Trend(end, span, max(level, 0.0), slope, level_margin, slope_margin, pattern, window, steps)
 
 
@@ -97,6 +106,7 @@ def _prunings(days: Values, values: Values) -> NDArray[np.intp]:
     ramps = [
         b - a >= 2
         and values[b] - values[a] > 0.4 * np.median(fall)
+        and change[a:b].max() < 0.7 * np.median(fall)
         and np.corrcoef(days[a : b + 1], values[a : b + 1])[0, 1] > 0.8
         for a, b in zip(last, first[1:], strict=False)
     ]
@@ -111,7 +121,7 @@ def _cycle_peaks(days: Values, values: Values, drops: NDArray[np.intp]) -> tuple
     if observed.sum() >= 2:
         highest = highest[observed]
     height = float(np.median([np.ptp(values[a:b]) for a, b in bounds[1:]]))
-    return days[highest], values[highest], 0.03 * height
+    return days[highest], values[highest], 0.01 * height
 
 
 def _weekly_noise(at: Values, peaks: Values) -> float:
@@ -130,6 +140,17 @@ def _weekly_noise(at: Values, peaks: Values) -> float:
     variance = weekly / (len(at) - 9) + (1e-6 * np.abs(peaks).max()) ** 2
     found = plain > 2 * weekly and fdtrc(6, len(at) - 9, (plain - weekly) / 6 / variance) < 0.002
     return float(np.sqrt(variance)) if found else 0.0
+
+
+def _spikes(at: Values, peaks: Values, last: float) -> Values:
+    """Return the heights of transient spikes (Hampel filter), which must not tilt the trend."""
+    from scipy.ndimage import median_filter
+
+    level = peaks - np.median(np.diff(peaks) / np.diff(at)) * at
+    excess = level - median_filter(level, 5, mode="mirror")
+    spike = excess > max(2 * _deviation(np.diff(level)), 0.1 * float(np.median(peaks)))
+    spike[-2:] &= last < (peaks - excess / 2)[-2:]  # a recent rise that has not receded may last
+    return np.where(spike, excess, 0.0)
 
 
 def _without_steps(at: Values, peaks: Values) -> tuple[Values, int]:
@@ -172,7 +193,7 @@ def _local_trend(at: Values, peaks: Values, noise: float) -> tuple[float, float,
     solved = np.linalg.solve(past, np.dstack([np.tile(y, (len(past), 1)), cross]))
     freedom = n + (2 if noise else 0)
     squares = solved[:, :, 0] @ y + 2 * (noise / scale) ** 2
-    weights = softmax(-0.5 * np.linalg.slogdet(past)[1] - 0.5 * freedom * np.log(squares))
+    weights = softmax(_LOG_PRIOR - 0.5 * np.linalg.slogdet(past)[1] - 0.5 * freedom * np.log(squares))
     means = np.einsum("mij,mi->jm", cross, solved[:, :, 0])
     left = np.einsum("mjj->jm", covariance[:, n:, n:]) - np.einsum("mij,mij->jm", cross, solved[:, :, 1:])
     spreads = np.sqrt(np.maximum(left, 1.0) * squares / freedom)

@@ -1,0 +1,131 @@
+"""Backtest the usage forecast against PromQL's predict_linear (least squares), on synthetic and real series.
+
+    python benchmarks/backtest.py [--seed N] [FOLDER ...]
+
+Each folder holds CSV files with a time column followed by a value column. Every method sees the same history and
+predicts the peak of the last day (or week, or pruning cycle) before a horizon of half and of one history length.
+predict_linear runs on the raw series and, its better mode, on daily maxima; "last peak" assumes no growth.
+Errors are mean absolute errors in percent of the highest value. Windows of one series overlap, so the standard
+error of the coverage is computed over series.
+"""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import numpy as np
+from common import Document, Row, best, options, said
+
+from meshlab.planning.usage.series import read_series
+from meshlab.planning.usage.trend import Values, fit_trend
+
+DAY = 86_400.0
+KINDS = ("linear", "daily", "weekly", "gaps", "drifting", "step", "sawtooth", "threshold-sawtooth")
+METHODS = ("ours", "predict_linear", "predict_linear_daily_max", "last_peak")
+Case = tuple[Values, Values, float]
+"""Days, values, and the true cycle length in days (0: use the one that the fit reports)."""
+
+
+def synthetic(kind: str, rng: np.random.Generator) -> Case:
+    """Return 60 days of hourly samples."""
+    days = np.arange(60 * 24 + 1) / 24
+    slope, window = rng.uniform(0, 1.5) * (kind != "threshold-sawtooth"), 1.0
+    values = 100 + slope * days + rng.normal(0, rng.uniform(0.1, 1), len(days))
+    if kind in ("daily", "weekly", "gaps"):
+        values += rng.uniform(5, 25) * np.sin(2 * np.pi * (days + rng.random()))
+    if kind == "weekly":
+        values, window = values - rng.uniform(10, 30) * ((days + rng.uniform(0, 7)) % 7 < 2), 7.0
+    if kind == "drifting":
+        values += np.cumsum(rng.normal(0, 0.3, len(days)))
+    if kind == "step":
+        values += rng.choice([-1, 1]) * rng.uniform(20, 50) * (days > rng.uniform(3, 28))
+    if kind.endswith("sawtooth"):
+        window = rng.uniform(1, 10)
+        pace = (
+            rng.uniform(0.7, 1.3, 61)[days.astype(int)]
+            if kind.startswith("threshold")
+            else np.ones(len(days))
+        )
+        values += rng.uniform(20, 80) * ((np.cumsum(pace) / 24 / window + rng.random()) % 1)
+        window /= pace.min()
+    keep = np.ones(len(days), dtype=bool)
+    for start in rng.uniform(1, 25, 4 if kind == "gaps" else 0):
+        keep &= (days < start) | (days > start + rng.uniform(0.2, 4))
+    return days[keep], values[keep], window
+
+
+def real(folder: Path) -> Iterator[Case]:
+    """Yield the first series of each file that covers about two weeks or more."""
+    for file in sorted(folder.rglob("*.csv")):
+        series = read_series(file)[0]
+        if series.times[-1] - series.times[0] > 13.9 * DAY:
+            yield (series.times - series.times[0]) / DAY, series.values, 0.0
+
+
+def forecasts(days: Values, values: Values, cycle: float) -> Iterator[list[float]]:
+    """Yield, for each origin and horizon, whether the interval covers the peak and each method's error."""
+    history = min(30.0, round(days[-1]) // 2)
+    for origin in np.arange(history, days[-1] - history + 0.51, history):
+        past = (days >= origin - history) & (days <= origin)
+        t, y = days[past], values[past]
+        if not len(t) or not (trend := fit_trend(t * DAY, y)).fitted:
+            continue
+        window, ago = cycle or trend.window_days, np.floor(t[-1] - t)
+        whole = np.unique(ago[ago < history])
+        lines = np.polyfit(t, y, 1), np.polyfit(t[-1] - whole, [y[ago == k].max() for k in whole], 1)
+        for end in (origin + history // 2, origin + history):
+            ahead = np.flatnonzero((days > max(end - window, origin)) & (days <= end))
+            if len(ahead) and y.max() > 0:
+                peak = ahead[values[ahead].argmax()]
+                low, mid, high = trend.interval(days[peak] - t[-1])
+                theirs = [max(np.polyval(line, days[peak]), 0) for line in lines]
+                errors = np.abs(np.array([mid, *theirs, y[t > t[-1] - window].max()]) - values[peak])
+                yield [low <= values[peak] <= high, *(errors / max(y.max(), values[peak]))]
+
+
+def scored(name: str, cases: Iterable[Case]) -> Document:
+    """Return coverage and errors, with each series weighted equally."""
+    each = [found for case in cases if (found := list(forecasts(*case)))]
+    if not each:
+        raise SystemExit(f"{name}: no series covers two weeks")
+    means = 100 * np.array([np.mean(found, axis=0) for found in each])
+    coverage, *errors = means.mean(axis=0).round(2).tolist()
+    return {
+        "benchmark": "backtest",
+        "set": name,
+        "series": len(each),
+        "forecasts": sum(map(len, each)),
+        "coverage_percent": coverage,
+        "coverage_standard_error": round(float(means[:, 0].std() / np.sqrt(len(each))), 1),
+        "error_percent": dict(zip(METHODS, errors, strict=True)),
+        "rows": [Row(f"backtest, {name}", errors[0], errors[1], "% error", note="predict_linear")],
+    }
+
+
+def speed(days: int) -> Row:
+    """Time one fit of hourly samples, beside least squares."""
+    times = np.arange(days * 24) * 3_600.0
+    values = times / DAY + np.random.default_rng(0).normal(100, 1, len(times))
+    ours, theirs = (
+        best(lambda: fit_trend(times, values), 5)[0],
+        best(lambda: np.polyfit(times, values, 1), 5)[0],
+    )
+    return Row(f"trend fit, {days} days", ours, theirs, "s", note="numpy.polyfit")
+
+
+def measure(small: bool, seed: int = 1, folders: Iterable[Path] = ()) -> list[Document]:
+    """Return one document per kind of synthetic series and per folder. Seed 0 was used in development."""
+    rng = np.random.default_rng(seed)
+    found = [scored(kind, (synthetic(kind, rng) for _ in range(3 if small else 200))) for kind in KINDS]
+    found += [scored(folder.name, real(folder)) for folder in folders]
+    return [*found, {"benchmark": "backtest", "rows": [speed(30), speed(300)]}]
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser()
+    parser.add_argument("folders", nargs="*", type=Path)
+    parser.add_argument("--seed", type=int, default=1)
+    asked = options(parser)
+    said(measure(asked.small, asked.seed, asked.folders), "numpy", "scipy")

@@ -1,0 +1,117 @@
+"""Forecasts from measured series, checked against dates that follow from arithmetic."""
+
+import json
+
+import numpy as np
+import pytest
+from shop_cluster import DAY, DAYS, EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported, frame, shop
+from typer.testing import CliRunner
+
+from meshlab.cli import app
+from meshlab.model import InputError
+from meshlab.planning.usage.trend import fit_trend
+
+MONTH = np.arange(30 * 24 + 1) / 24
+
+
+@pytest.mark.parametrize(
+    ("extra", "pattern", "level"),
+    [
+        (0, "steady", 160),
+        (20 * np.sin(2 * np.pi * MONTH), "steady", 180),
+        (-30 * (MONTH % 7 < 2), "weekly", 160),
+        (50 * ((MONTH + 1) / 7 % 1), "sawtooth", 210),
+        (-60 * (MONTH > 20.3), "steady", 100),
+        (60 * (MONTH > 29.5), "steady", 220),
+        (300 * (MONTH == 29.5), "steady", 160),
+    ],
+    ids=["line", "daily", "weekly", "pruned", "clean-up", "recent-jump", "spike"],
+)
+def test_cycles_and_events_do_not_distort_growth(extra, pattern, level):
+    values = 100 + 2 * MONTH + extra + np.random.default_rng(0).normal(0, 0.2, len(MONTH))
+    scraped = (MONTH < 9.4) | (MONTH > 11.1)
+    trend = fit_trend(MONTH[scraped] * 86_400, values[scraped])
+    assert (trend.pattern, trend.level, trend.slope) == (
+        pattern,
+        pytest.approx(level, abs=3),
+        pytest.approx(2, rel=0.05),
+    )
+
+
+def test_growth_resumes_when_pruning_stops():
+    values = 100 + 10 * np.where(MONTH < 18, MONTH % 3, MONTH - 18)
+    assert fit_trend(MONTH * 86_400, values).slope == pytest.approx(10, rel=0.01)
+
+
+def test_the_command_reads_range_results_and_uses_the_measured_limits(tmp_path):
+    result = [{"metric": m, "values": list(zip(TIMES, map(str, v), strict=True))} for m, v in exported()]
+    (tmp_path / "a.json").write_text(json.dumps({"status": "success", "data": {"result": result[::2]}}))
+    (tmp_path / "b.json").write_text(json.dumps(result[1::2]))
+    words = ["capacity", shop().save(tmp_path / "shop.yaml"), "--usage", *sorted(tmp_path.glob("*.json"))]
+    words = [*map(str, words), "--on", str(DAY), "--samples", "200"]
+    found = json.loads(CliRunner().invoke(app, [*words, "--json"]).stdout)
+    days = {(r["subject"], r["resource"]): r["days_left"]["mid"] for r in found["resources"]}
+    assert {key: days[key] for key in EXPECTED_DAYS} == pytest.approx(EXPECTED_DAYS, rel=0.01)
+    use = {(r["component"], r["resource"]): (r["requested"], r["peak"]) for r in found["usage"]}
+    assert use["web", "memory"] == (3 * GIB, 2 * GIB)
+    assert use["web", "cores"] == pytest.approx((0.5, 0.25))
+    assert found["headroom"]["days"] == pytest.approx(150, abs=1)  # three pods of 5 GiB fill a node
+    assert found["headroom"]["date"] in CliRunner().invoke(app, words).stdout.splitlines()[0]
+
+
+@pytest.mark.parametrize(
+    ("header", "row"),
+    [
+        ("time,db disk (GB)", "2026-03-{day},{gb}"),
+        ("date,db_volume_used_gb", "2026-03-{day},{gb}"),
+        ('sep=,\n"Time","db storage"', "2026-03-{day} 00:00:00,{gb} GB"),
+        ("Date;Workload;Resource;Value;Unit", "{day}.03.2026;DB;disk;{gb},0;gb"),
+        ("timestamp,pvc,used_bytes", "03/{day}/2026,data-db-0,{gb}e9"),
+        ('Time,"{persistentvolumeclaim=""data-db-0""}"', "2026-03-{day}T01:00+01:00,{gb}000000000"),
+        ("time\tdb disk %", "{day} Mar 2026\t{percent}"),
+    ],
+)
+def test_table_layouts_give_the_same_date(tmp_path, header, row):
+    rows = [row.format(day=day, gb=238 + 2 * day, percent=(238 + 2 * day) / 4) for day in range(31, 10, -1)]
+    (tmp_path / "export.csv").write_text("\n".join([header, *rows]))
+    found = days_left(capacity(usage=tmp_path / "export.csv"))
+    assert [days for (name, _), days in found.items() if name == "db"] == [pytest.approx(50, abs=0.1)]
+
+
+def test_bad_samples_are_reported_by_line(tmp_path):
+    (tmp_path / "u.csv").write_text("time,db disk (GB)\n2026-03-01,1\n2026-03-02,full\n2026-03-03,-4\n")
+    with pytest.raises(InputError) as error:
+        capacity(usage=tmp_path / "u.csv")
+    assert [problem.line for problem in error.value.problems] == [3, 4]
+
+
+@pytest.mark.parametrize(
+    "name", ["wk-9 memory (GiB)", "wk-1 memory", "wk-1 cpu", "web (GiB)", "web memory requests (GiB)"]
+)
+def test_an_unclear_series_is_named_and_not_used(name):
+    result = capacity(usage=frame({"db disk (GB)": 300 + DAYS, name: 50 + DAYS}))
+    assert list(result.usage().index) == [("db", "volume")]
+    assert any(name in note for note in result.notes)
+
+
+def test_a_short_history_is_not_extrapolated():
+    result = capacity(usage=frame({"etcd (GB)": 2 + 0.01 * DAYS}).tail(48))
+    assert result.usage()["pattern"].tolist() == ["too-short"]
+    assert not days_left(result)
+    assert any("93%" in note for note in result.notes)
+
+
+def test_an_edit_keeps_measurements_and_replaces_the_measured_limit():
+    cluster = shop().with_inputs(usage=frame({"db disk (GB)": 300 + 2 * DAYS, "db disk capacity (GB)": 380}))
+    assert days_left(capacity(cluster))["db", "volume"] == pytest.approx(40, abs=0.1)
+    assert days_left(capacity(cluster.update("db", storage="1TB")))["db", "volume"] == pytest.approx(
+        350, abs=0.1
+    )
+    assert capacity(cluster.remove("db")).usage().empty
+
+
+def test_the_plot_shows_history_interval_and_limit():
+    [axes] = capacity(usage=frame({"db disk (GB)": 301 + 2 * DAYS})).plot().axes
+    history, forecast, limit = (line.get_ydata() for line in axes.lines)
+    assert (history[-1], forecast[0], limit[0]) == pytest.approx(np.array([301e9, 301e9, 400e9]) / GIB)
+    assert len(axes.collections) == 1 and "2026-05-19" in axes.get_title("left")
