@@ -57,6 +57,7 @@ def advise(
 ) -> None:
     """Recommend recovery steps and actions to avoid. Example: `meshlab advise reference --down master-2`"""
     from meshlab.incident.advise.condition import Condition, advised, to_wake
+    from meshlab.planning.advise.workloads import advise_workloads
 
     if incident and target:
         raise InputError.single("--target", "cannot be combined with --incident", "use only one of them")
@@ -77,6 +78,7 @@ def advise(
         topology[name]
     first, groups = advised(told, topology)
     people = to_wake(told, topology, groups)
+    pods = advise_workloads(topology, told.down)
     document = {
         "down": list(told.down),
         "states": dict(told.states),
@@ -85,10 +87,15 @@ def advise(
         "wake": [asdict(one) for one in people],
         "advice": list(first),
         "groups": [one.to_dict() for one in groups],
+        "workloads": [asdict(one) for one in pods],
     }
     words = [f"{one['do']}\n  {one['why']}" + f"\n  {one['never']}" * bool(one["never"]) for one in first]
     read = "\n".join([_read(told), *doubts]) if incident or target else ""
-    answer(document, as_json, "\n\n".join(filter(None, [read, _people(people), *words, *map(_told, groups)])))
+    answer(
+        document,
+        as_json,
+        "\n\n".join(filter(None, [read, _people(people), *words, *map(_told, groups), *map(str, pods)])),
+    )
 
 
 def _look(topology: Topology, target: str, seconds: float) -> tuple[Condition, tuple[str, ...]]:

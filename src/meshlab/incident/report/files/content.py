@@ -19,7 +19,7 @@ from meshlab.incident.report.files.summary import (
 from meshlab.model.units import duration
 
 MAX_QUOTE = 600
-_FURTHER_QUOTES = 2
+_FURTHER_QUOTES = 4
 _CHECKED = {"etcd": "etcd members", "seal": "Vault servers", "machine": "Talos machines"}
 _REASONS = {"node-specific": "not on its peers: ", "background": ""}
 
