@@ -20,7 +20,7 @@ import meshlab
 import meshlab.api
 from meshlab.cli import app
 from meshlab.model import Distribution
-from meshlab.model.spec.schema import Named, Part, Spec, json_schema
+from meshlab.model.spec.schema import Named, Part, Spec, WorkloadSpec, json_schema
 
 ROOT = Path(__file__).resolve().parent.parent
 DOCS = ROOT / "docs"
@@ -116,6 +116,8 @@ def spec_reference() -> Iterator[str]:
         fields = model.model_fields
         if issubclass(model, Named):
             yield "Also takes the [common keys](#common-keys)."
+            if model is WorkloadSpec:
+                yield "All keys of [applications](#applications) apply too."
             fields = {name: field for name, field in fields.items() if name in inspect.get_annotations(model)}
         yield _keys(fields, schema["$defs"][model.__name__])
 
