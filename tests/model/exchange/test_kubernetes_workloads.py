@@ -309,3 +309,13 @@ def test_a_described_node_has_its_size_taints_and_pods(load: Load) -> None:
         2,
     )
     assert (found["db"].machines, found["db"].cores, found["db"].memory) == (("d",), 0.5, 2 * GIB)
+
+
+def test_a_described_pod_takes_its_effective_requests_from_its_described_node(load: Load) -> None:
+    (db,) = load(
+        "Name: db-0\nNamespace: shop\nNode: a/\nControlled By: StatefulSet/db\nNode-Selectors: disk=ssd\n"
+        "Containers:\n  db:\n    Image: db:1\n    Requests:\n      memory: 1Gi\n",
+        "Name: a\nRoles: <none>\nNon-terminated Pods: (1 in total)\n  shop  db-0  0 (0%)  0 (0%)  2Gi (6%)  0 (0%)\n",
+    ).applications
+
+    assert (db.image, db.node_selector, db.memory) == ("db:1", "disk=ssd", 2 * GIB)

@@ -193,3 +193,24 @@ def test_unused_inventory_rows_and_columns_are_listed(tmp_path: Path) -> None:
         (f"a-{n}", (0, 0, []), 12) for n in (1, 2)
     ]
     assert [note.split(":")[1] for note in found.left_out] == ["1", "3"]
+
+
+def test_a_node_list_gives_the_role_and_address_of_a_dhcp_machine(tmp_path: Path) -> None:
+    entry = '{ pear = { role = "master", ip = "10.7.0.5", gateway_ip = "10.7.0.1" } }'
+    (machine,) = load(
+        tmp_path, "main.tf", f'resource "proxmox_vm_qemu" "vm" {{ for_each = {entry} }}'
+    ).machines
+
+    assert (machine.role, machine.address) == ("control-plane", "10.7.0.5")
+
+
+def test_bare_metal_nodes_come_from_the_talos_provider(tmp_path: Path) -> None:
+    text = """data "talos_machine_configuration" "x" { machine_type = "controlplane" }
+resource "talos_machine_configuration_apply" "x" {
+  for_each                    = { pear = "10.7.0.5" }
+  node                        = each.value
+  machine_configuration_input = data.talos_machine_configuration.x.machine_configuration
+}"""
+    (m,) = load(tmp_path, "main.tf", text).machines
+
+    assert (m.name, m.role, m.address, size(m)) == ("pear", "control-plane", "10.7.0.5", (0, 0, []))

@@ -125,6 +125,7 @@ def merge(documents: Iterable[Stated]) -> Stated:
     """
     whole = Stated()
     for one in documents:
+        whole, one = _with_cni(whole, one), _with_cni(one, whole)
         pairs = same_machines(whole.of(Machine), one.of(Machine))
         known, new = _names(pairs)
         before = _called(_doubted(whole, pairs), known)
@@ -147,6 +148,16 @@ def merge(documents: Iterable[Stated]) -> Stated:
         )
     present = {part.kind for part in whole.parts}
     return replace(whole, absent=whole.absent - present)
+
+
+def _with_cni(document: Stated, other: Stated) -> Stated:
+    """Talos' ``cni: none`` only means that Talos installs none, so another document may name the CNI."""
+    if document.versions.get("cni") in ("none", "other") and other.versions.get("cni") in (
+        "cilium",
+        "calico",
+    ):
+        return replace(document, versions={**document.versions, "cni": other.versions["cni"]})
+    return document
 
 
 def united(parts: Iterable[Part]) -> tuple[Part, ...]:

@@ -166,6 +166,8 @@ class _Placing:
         known += [self.zone_of[name] for name in here if self.zone_of[name]]
         region = site.get("region") or site.name
         if not known and site.get("place") != "aws-region":
+            for name in here if site.get("provider") == "aws" else ():
+                self.gaps[name].append("zone: not specified; the region is unknown too")
             return []
         choice = sorted(set(known)) if site.get("place") != "aws-region" else []
         for i, name in enumerate(here):

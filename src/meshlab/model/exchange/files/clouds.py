@@ -15,13 +15,16 @@ from meshlab.model.components import Disk, Machine, Site
 from meshlab.model.exchange.complete.places import DATACENTRE
 from meshlab.model.exchange.files.aws.resources import Resource, Resources
 from meshlab.model.exchange.files.places import place
-from meshlab.model.exchange.files.roles import beside_the_cluster, role_by_names, role_by_tags
-from meshlab.model.exchange.files.shapes import number, text
+from meshlab.model.exchange.files.roles import EACH, beside_the_cluster, role_by_names, role_by_tags
+from meshlab.model.exchange.files.shapes import mapping, number, text
 from meshlab.model.exchange.files.texts import address_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
 from meshlab.model.instances import GIB, instance_type
 
 _MIB = 2.0**20
+_ADDRESS_KEY = re.compile(
+    r"(?:(?:node|vm|static|private|planned|reserved)_)?(?:ip(?:v4)?(?:_addr(?:ess)?)?|address)"
+)
 _TALOS_IMAGE = re.compile(
     r"(?:(?:talos|(?:metal|nocloud)-a[mr][dm]64)[-_]|talos\.dev/image/\w+/)v?(1\.\d+\.\d+)"
 )
@@ -168,7 +171,10 @@ def _machine(resources: Resources, one: Resource, form: _Form, name: str, where:
         said["memory"] = memory * form.unit
     written = str(_value(one.values, form.address) or "").partition(",")[0].removeprefix("ip=")
     attached = (tie.text("ip") for tie in resources.tied(one, "server_id", "hcloud_server_network"))
-    if address := address_of(written or next(attached, "")):
+    # With DHCP, the address is often only in the node list, for the Talos provider or a reservation.
+    entry = mapping(one.values.get(EACH))
+    listed = [text(value) for key, value in entry.items() if _ADDRESS_KEY.fullmatch(key)]
+    if address := next(filter(None, map(address_of, (written, *attached, *listed))), ""):
         said["address"] = address
     if host := name_of(text(_value(one.values, form.host))):
         said["host"] = host

@@ -8,8 +8,8 @@ from typing import Any
 
 from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
 
-EACH_ROLE = "each.value.role"
-"""The pseudo-attribute for the role given in a Terraform resource's ``for_each`` entry."""
+EACH = "each.value"
+"""The pseudo-attribute for the ``for_each`` entry of a Terraform resource or of its module."""
 ROLE_KEY = re.compile(r"(?:.*[-_/:.])?(?:(?:node|machine)?(?:role|type))", re.IGNORECASE)
 _ROLES = {"control-plane": r"control[-_ ]?planes?|masters?|cp|ctrl", "worker": r"workers?"}
 
@@ -39,13 +39,12 @@ def role_named(word: str) -> str:
 
 def role_by_tags(values: Mapping[str, Any]) -> str:
     """Return the role in the tags or labels of a Terraform resource, or an empty string."""
-    pairs = mapping(values.get("labels")) | mapping(values.get("tags"))
+    pairs = mapping(values.get(EACH)) | mapping(values.get("labels")) | mapping(values.get("tags"))
     pairs |= {text(tag.get("key")): tag.get("value") for tag in mappings(values.get("tag"))}
     words = [text(value) for key, value in pairs.items() if ROLE_KEY.fullmatch(key)]
     words += [
         *texts(values.get("tags")),
         *re.split(r"[;, ]", text(values.get("tags"))),
-        text(values.get(EACH_ROLE)),
     ]
     return min(filter(None, map(role_named, words)), default="")
 

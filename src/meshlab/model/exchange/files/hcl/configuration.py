@@ -30,7 +30,7 @@ from meshlab.model.exchange.files.hcl.values import (
     truth,
     unknown,
 )
-from meshlab.model.exchange.files.roles import EACH_ROLE, ROLE_KEY, role_named
+from meshlab.model.exchange.files.roles import EACH
 from meshlab.model.exchange.files.texts import version_of
 
 Labels = tuple[str, str]
@@ -129,6 +129,7 @@ class _Module:
         self.made: dict[Labels, list[tuple[Any, Lazy]]] = {}
         self.called: dict[str, list[tuple[Any, _Module]]] = {}
         self.had: set[str] = set()
+        self.entry: dict[str, str] = {}
         self.scope: dict[str, Any] = {
             "var": Lazy(self._variable),
             "local": Lazy(lambda name: self._value(self.locals.get(name), f"local.{name}")),
@@ -160,8 +161,8 @@ class _Module:
                     }
                     if "config_patches" in values:
                         known["config_patches"] = _patches(values["config_patches"])
-                    if role := instance[EACH_ROLE]:
-                        known[EACH_ROLE] = role
+                    if entry := instance[EACH] or self.entry:
+                        known[EACH] = entry
                     kind = labels[0].removeprefix("data.")
                     self.worked.found.append(Resource(kind, address, known, data=kind != labels[0]))
         for name, software in _VERSIONS.items():
@@ -283,6 +284,7 @@ class _Module:
             }
             prefix = f"{self.prefix}module.{name}{_index(key)}."
             module = _Module(body, given, prefix, folder, regions, self.worked, self.modules)
+            module.entry = _entry(scope)
             self.called[name].append((key, module))
         self.had.add(name)
         return self.called[name]
@@ -362,11 +364,8 @@ def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
         return body.attributes[name].value(scope)
     if any(block.kind == name for block in _shown(body)):
         return _blocks(body, scope, name)
-    if name == EACH_ROLE:
-        entry = shapes.mapping(shapes.mapping(scope.get("each")).get("value"))
-        return max(
-            (role_named(shapes.text(v)) for k, v in entry.items() if ROLE_KEY.fullmatch(k)), default=""
-        )
+    if name == EACH:
+        return _entry(scope)
     if name == "name" and "aws_launch_configuration." in address:  # its generated name is its ID
         name = "id"
     return (
@@ -374,6 +373,12 @@ def _attribute(body: Body, scope: Scope, address: str, name: str) -> Any:
         if name in (*_IDS, "machine_configuration")
         else Unknown(f"{address}.{name}")
     )
+
+
+def _entry(scope: Scope) -> dict[str, str]:
+    """Return the known strings of the current ``for_each`` entry."""
+    entry = shapes.mapping(shapes.mapping(scope.get("each")).get("value"))
+    return {key: value for key, value in entry.items() if isinstance(value, str)}
 
 
 def _patches(value: Any) -> list[str | None]:

@@ -132,7 +132,11 @@ class Index:
         """What was not imported, and why."""
         self._objects: dict[tuple[str, str, str], KubeObject] = {}
         self._kinds: dict[tuple[str, str | None], list[KubeObject]] = {}
+        self.reported: dict[tuple[str, str, str], dict[str, Any]] = {}
+        """The effective requests of each pod that `kubectl describe nodes` lists."""
         for one in objects:
+            if one.detail == Detail.REQUESTS:
+                self.reported.setdefault(one.key, one.get("spec", "containers")[0]["resources"]["requests"])
             first = self._objects.setdefault(one.key, one)
             if one.detail > first.detail:
                 self._objects[one.key] = one

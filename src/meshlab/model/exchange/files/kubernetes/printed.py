@@ -21,6 +21,7 @@ _TABLES = {
     "Pod": {"READY", "RESTARTS"},
     "DaemonSet": {"DESIRED", "NODE SELECTOR"},
     "Deployment": {"READY", "UP-TO-DATE"},
+    "Job": {"COMPLETIONS"},
     "ReplicaSet": {"DESIRED", "CURRENT"},
     "PersistentVolumeClaim": {"VOLUME", "CAPACITY"},
     "StorageClass": {"PROVISIONER"},
@@ -52,6 +53,11 @@ def printed_objects(content: str, file: str) -> Iterator[KubeObject]:
             yield KubeObject("Pod", _described_pod(fields), file, line, Detail.DESCRIBED)
         elif "Pod Template" in fields and (controller := _described_controller(fields)):
             yield KubeObject(*controller, file, line, Detail.DESCRIBED)
+        elif "Used By" in fields:
+            row = {key.upper(): value for key, value in fields.items()}
+            yield KubeObject(
+                "PersistentVolumeClaim", _row("PersistentVolumeClaim", row), file, line, Detail.TABLE
+            )
         else:
             yield KubeObject("unsupported-description", {"metadata": _metadata(fields)}, file, line)
 
@@ -99,7 +105,7 @@ def _row(kind: str, row: Row) -> dict[str, Any]:
     elif kind == "PersistentVolumeClaim":
         modes = ["ReadWriteMany"] if "RWX" in row.get("ACCESS MODES", "") else []
         data["spec"] = {"storageClassName": row.get("STORAGECLASS"), "accessModes": modes}
-        data["status"] = {"capacity": {"storage": row["CAPACITY"] or None}}
+        data["status"] = {"capacity": {"storage": row.get("CAPACITY") or None}}
     elif kind == "StorageClass":
         metadata["annotations"] = {"storageclass.kubernetes.io/is-default-class": str(bool(marker)).lower()}
         data["provisioner"] = row["PROVISIONER"]
@@ -108,7 +114,11 @@ def _row(kind: str, row: Row) -> dict[str, Any]:
             "containers": [{"image": image} for image in row.get("IMAGES", "").split(",")],
             "nodeSelector": _pairs(row.get("NODE SELECTOR", "")),
         }
-        data["spec"] = {"replicas": row.get("READY", "").rpartition("/")[2], "template": {"spec": pod}}
+        data["spec"] = {
+            "replicas": row.get("READY", "").rpartition("/")[2] or None,
+            "template": {"spec": pod},
+        }
+        data["status"] = {"active": status == "Running"}
     return data
 
 
@@ -221,6 +231,8 @@ def _described_pod(fields: Row) -> dict[str, Any]:
         "nodeName": fields.get("Node", "").partition("/")[0],
         "priority": fields.get("Priority"),
         "priorityClassName": fields.get("Priority Class Name"),
+        "runtimeClassName": fields.get("Runtime Class Name"),
+        "resources": {"requests": _section(_section(fields, "Resources"), "Requests")},
         "containers": each("Containers", _container),
         "initContainers": each("Init Containers", _container),
         "volumes": each("Volumes", _volume),

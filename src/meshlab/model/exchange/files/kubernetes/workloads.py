@@ -122,7 +122,9 @@ class _Converter:
         from_template = self._prefers_template(group)
         if from_template:
             labels = dict(labels_of(dig(group.spec, "template", "metadata", "labels")))
-            drafts = [_Draft(group, group.pods, template, labels)]
+            described = group.pods and group.source.detail == Detail.DESCRIBED
+            spec = self._as_reported(template, group.pods[0]) if described else template
+            drafts = [_Draft(group, group.pods, spec, labels)]
         else:
             drafts = self._by_requests(group)
         for draft in drafts:
@@ -161,11 +163,18 @@ class _Converter:
         earlier = not owner.live and owner.file != pod.file and position[owner.key] < position[pod.key]
         return owner.detail > pod.detail or (earlier and owner.detail == pod.detail == Detail.FULL)
 
+    def _as_reported(self, spec: dict[str, Any], pod: KubeObject) -> dict[str, Any]:
+        """A pod's description omits overhead and restart policies; its node's description includes their effect."""
+        requests = self.index.reported.get(pod.key, {}) | mapping(dig(spec, "resources", "requests"))
+        return spec | {"resources": {"requests": requests}}
+
     def _by_requests(self, group: PodSet) -> list[_Draft]:
         alike: dict[Any, _Draft] = {}
         for pod in sorted(group.pods, key=lambda pod: -pod.detail):
             spec, labels = mapping(pod.get("spec")), dict(labels_of(pod.get("metadata", "labels")))
-            if not pod.live:
+            if pod.detail == Detail.DESCRIBED:
+                spec = self._as_reported(spec, pod)
+            elif not pod.live:
                 spec = pod_spec.admitted(spec, group.namespace, self.index)
             size = next(iter(alike), ()) if pod.detail == Detail.TABLE else _size(spec)
             draft = alike.setdefault(size, _Draft(group, [], spec, labels))
@@ -344,6 +353,9 @@ def _read_spec(draft: _Draft, detail: Detail) -> None:
         draft.gaps.append(f"priority: PriorityClass {name_of(name)} was not imported; assuming 0")
     if not draft.pods and draft.group.source.kind in ("Prometheus", "Alertmanager"):
         draft.gaps.append("sidecars: containers and default requests that the operator adds are not counted")
+    runtime = text(draft.spec.get("runtimeClassName"))
+    if runtime and "overhead" not in draft.spec and not (draft.pods and detail == Detail.FULL):
+        draft.gaps.append(f"overhead: RuntimeClass {name_of(runtime)} may add overhead to the requests")
     if draft.spec.get("resourceClaims"):
         draft.gaps.append("resource-claims: dynamic resource allocation is not modelled")
 
