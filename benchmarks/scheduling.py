@@ -18,6 +18,7 @@ from common import Document, Row, best, options, said
 from kube_scheduler.agreement import compare
 from kube_scheduler.clusters import GIB, HOSTNAME, ZONE, node_object
 from kube_scheduler.servers import PROGRAMS, Object, control_plane, find, wait_for
+from tqdm import tqdm
 
 from meshlab.model.components import Application, Component, Host, Machine, Site, Zone
 from meshlab.model.constraints import PodAffinity, TopologySpread
@@ -142,7 +143,7 @@ def main() -> None:
         parser.error(f"not found: {', '.join(missing)}")
     else:
         version = subprocess.check_output([find("kube-scheduler"), "--version"], text=True).strip()
-        result = compare(range(asked.seed, asked.seed + asked.agreement))
+        result = compare(tqdm(range(asked.seed, asked.seed + asked.agreement), unit="cluster"))
         said([{"benchmark": "scheduling-agreement", "kube-scheduler": version, **vars(result)}])
 
 

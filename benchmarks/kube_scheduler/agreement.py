@@ -112,7 +112,14 @@ class _Trial:
             spec = spec | self.volume(workload.namespace, {key: labels[key]} if key else {})
             self.synchronise()
         path = self.create(workload.namespace, dict(workload.labels), spec)
-        node, message = wait_for(lambda: self.decision(path), f"a decision on {path}")
+        try:
+            node, message = wait_for(lambda: self.decision(path), f"a decision on {path}", 5)
+        except TimeoutError:
+            # kube-scheduler may not retry a preemptor for minutes if its victim's anti-affinity was the obstacle.
+            self.result.exercised["resubmitted"] += 1
+            self.call("DELETE", path)
+            path = self.create(workload.namespace, dict(workload.labels), spec)
+            node, message = wait_for(lambda: self.decision(path), f"a decision on {path}")
         self.record(measure, ours == bool(node), f"{workload.name}: {node or message}")
         if not node:
             self.result.exercised.update([f"not-{measure}", *state.causes(pod)])

@@ -34,7 +34,7 @@ def find(program: str) -> str:
 
 def wait_for(probe: Callable[[], Any], what: str, timeout: float = 120.0) -> Any:
     """Poll until the probe returns a true value, and return it."""
-    deadline, pause = time.monotonic() + timeout, 0.004
+    deadline, pause = time.monotonic() + timeout, 0.01
     while time.monotonic() < deadline:
         time.sleep(pause)
         if result := probe():
@@ -124,6 +124,7 @@ def control_plane() -> Iterator[ControlPlane]:
             "--service-account-issuer=benchmark",
             "--service-cluster-ip-range=10.96.0.0/24",
             "--anonymous-auth=false",
+            "--enable-priority-and-fairness=false",
             f"--token-auth-file={write('tokens.csv', token + ',admin,1,system:masters')}",
             # These plugins wait for controllers, or for class objects that the pods replace with plain values.
             "--disable-admission-plugins=ServiceAccount,TaintNodesByCondition,StorageObjectInUseProtection,"

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from meshlab.model import InputError, MeshlabError, RaftGroup, Topology, Workload
+from meshlab.model import Disk, InputError, MeshlabError, RaftGroup, Topology, Workload
 from meshlab.model.scheduling import Loss, n_plus_one, place, survives
 from meshlab.model.scheduling.requests import pod_requests
 from meshlab.model.spec import dump, parse
@@ -108,7 +108,7 @@ def test_a_cluster_can_survive_a_node_but_not_its_host() -> None:
         ("storage: 1GiB", "a1", "", "local-volume"),
         ("storage: 1GiB, volume: zonal", "a1", "a2", ""),
         ("storage: 1GiB, volume: zonal", "a", "", "zonal-volume"),
-        ("storage: 1GiB, volume: network", "a", "b1", ""),
+        ("storage: 1GiB, volume: network", "a", "c1", ""),
         ("controller: none", "a1", "", "no-controller"),
         ("tolerations: ['*']", "a1", "", "not-evicted"),
     ],
@@ -146,6 +146,23 @@ def test_the_verdict_is_unknown_only_if_it_needs_an_unknown_size(change: dict) -
         None,
         False,
     ]
+
+
+@pytest.mark.parametrize(("name", "gap"), [("web", "replicas"), ("lab", "workloads"), ("b1", "host")])
+def test_an_incomplete_import_makes_the_verdict_unknown(name: str, gap: str) -> None:
+    assert survives(cluster("web")) is True
+    assert survives(edit(cluster("web"), name, gaps=(gap,))) is None
+
+
+def test_a_new_local_volume_avoids_a_disk_that_is_too_small() -> None:
+    topology = edit(cluster("db, storage: 1TB"), "b1", disks=(Disk("sda", 1e11),))
+    assert place(topology).nodes["db"] == ("c1",)
+
+
+def test_a_lost_dependency_is_not_a_capacity_shortfall() -> None:
+    topology = cluster("db, machines: [a1], storage: 1GB", "web, replicas: 4, host-ports: [80], needs: [db]")
+    row = loss(topology, "a1")
+    assert (row.below_minimum, row.unavailable, row.has_capacity) == (("db",), ("db", "web"), True)
 
 
 def test_a_blanket_toleration_makes_the_verdict_unknown() -> None:

@@ -35,6 +35,7 @@ Scale = float | Mapping[tuple[str, str], float]
 """A factor for all CPU and memory requests, or factors by (workload, resource)."""
 
 ARCHITECTURE = "kubernetes.io/arch"
+_PLACEMENT_KEYS = ("cores", "memory", "replicas", "volume", "affinity")
 _DAEMON_TOLERATIONS = tuple(
     f"node.kubernetes.io/{name}"
     for name in (
@@ -96,6 +97,7 @@ class Template:
     def __post_init__(self) -> None:
         self.amounts = [(r, amount) for r, amount in enumerate(self.request.tolist()) if amount]
         self.choices = int(np.count_nonzero(self.selected & self.tolerated))
+        self.local_storage = self.workload.local_storage()
         self.shared = {claim.type for claim in self.workload.extra_volumes if claim.shared} - {"network"}
 
 
@@ -119,11 +121,20 @@ class Compiled:
         self.inverse = 1 / np.maximum(self.allocatable[:2], 1)
         self.priorities = sorted({workload.priority for workload in self.workloads})
         self.assumptions = [
-            f"{key} request of {w.name}"
+            f"{key} of {w.name}"
             for w in self.workloads
-            for key in ("cores", "memory")
+            if w.gaps
+            for key in _PLACEMENT_KEYS
             if not stated(w, key)
         ]
+        if not all(stated(component, "workloads") for component in topology if component.gaps):
+            self.assumptions.append("workloads that the import could not read")
+        self.disk_space = np.array(
+            [
+                sum(d.size for d in m.disks if not d.system) or sum(d.size for d in m.disks) or np.inf
+                for m in machines
+            ]
+        )
         self.lowest_tier: list[int] = []
 
         self._labels = [node_labels(machine, topology) for machine in machines]
@@ -311,7 +322,7 @@ class Compiled:
                     counted,
                     term.max_skew - (w in members),
                     term.min_domains,
-                    term.honor_taints,
+                    term.honor_taints and not workload.tolerates_lost_node,
                 )
             )
         if (

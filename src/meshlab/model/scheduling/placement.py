@@ -141,7 +141,12 @@ class Placement:
                 used = self._state.used > cluster.system
                 nodes = np.flatnonzero(cluster.unsized[r] & used[r]).tolist()
                 found += [f"{resource} of {cluster.names[n]}" for n in nodes]
-        return (*found, *dict.fromkeys(cluster.assumptions))
+        return (*found, *self.assumptions)
+
+    @property
+    def assumptions(self) -> tuple[str, ...]:
+        """The part of `unknown` that is not a machine's size."""
+        return tuple(dict.fromkeys(self._cluster.assumptions))
 
     @cached_property
     def may_rebind(self) -> tuple[str, ...]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
+from meshlab.model.components import stated
 from meshlab.model.errors import MeshlabError
 from meshlab.model.scheduling.compiled import Scale
 from meshlab.model.scheduling.placement import Pending, Placement, place
@@ -29,8 +30,8 @@ class Loss:
     pinned
         Pods tied to the lost nodes, for example by a local volume. They do not affect `survives`, because no spare
         capacity would help them.
-    unavailable
-        Workloads left with too few pods, and those that depend on them.
+    below_minimum, unavailable
+        Workloads left with too few pods to serve; the latter adds those that depend on them.
     quorum
         Whether etcd keeps its quorum. If not, the other fields describe the state after etcd is recovered.
     unknown
@@ -49,6 +50,7 @@ class Loss:
     quorum: bool
     unknown: tuple[str, ...]
     may_rebind: tuple[str, ...] = ()
+    below_minimum: tuple[str, ...] = ()
 
     @property
     def survives(self) -> bool | None:
@@ -58,7 +60,7 @@ class Loss:
     @property
     def has_capacity(self) -> bool | None:
         """Like `survives`, but ignoring quorum and the surplus replicas that placement rules alone keep Pending."""
-        short = any(one.insufficient or one.workload in self.unavailable for one in self.pending)
+        short = any(one.insufficient or one.workload in self.below_minimum for one in self.pending)
         return False if short else None if self.unknown else True
 
     @property
@@ -109,13 +111,15 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
         for need in needs:
             dependents[need].append(name)
     workloads = {workload.name for workload in topology.all_workloads}
+    unknown_hosts = tuple(f"host of {m.name}" for m in topology.machines if not stated(m, "host"))
     already_down = _too_few_pods(topology, before, {one.workload for one in before.pending})
     for (domain, name), machines in members.items():
         after = before.after_loss(machines)
         affected = {w for m in machines for w in before.pods_on(m)} | {move.workload for move in after.moves}
         broken = [g for g in topology.raft_groups if sum(v not in machines for v in g.voters) < g.quorum]
         etcd = {group.name for group in broken if group.engine == "etcd"}
-        down = _with_dependents(already_down | _too_few_pods(topology, after, affected) | etcd, dependents)
+        too_few = already_down | _too_few_pods(topology, after, affected)
+        down = _with_dependents(too_few | etcd, dependents)
         yield Loss(
             domain,
             name,
@@ -124,8 +128,9 @@ def losses(topology: Topology, domains: Sequence[str] = DOMAINS, scale: Scale = 
             pending=tuple(one for one in after.pending if not one.pinned),
             pinned=tuple(one for one in after.pending if one.pinned),
             unavailable=tuple(sorted(down & workloads)),
+            below_minimum=tuple(sorted(too_few & workloads)),
             quorum=not etcd,
-            unknown=after.unknown,
+            unknown=after.unknown + (unknown_hosts if domain == "host" else ()),
             may_rebind=after.may_rebind,
         )
 

@@ -32,6 +32,7 @@ class Scheduler:
         self.open = np.ones(len(cluster.names), bool)
         self.used = cluster.system.copy()
         self.free = cluster.allocatable - self.used
+        self._disk_space = cluster.disk_space.copy()
         self.where: list[list[int]] = [[] for _ in cluster.templates]
         self.pods: list[tuple[Pod, ...]] = [()] * len(cluster.names)
         self.homes: dict[Pod, int] = {}
@@ -42,7 +43,7 @@ class Scheduler:
     def copy(self) -> Scheduler:
         """Return an independent state. Per-workload data is shared until one side changes it."""
         other = copy.copy(self)
-        for name in ("open", "used", "free", "where", "pods", "homes", "_tiers", "_counts"):
+        for name in ("open", "used", "free", "where", "pods", "homes", "_tiers", "_counts", "_disk_space"):
             setattr(other, name, getattr(self, name).copy())
         self._private, other._private = set(), set()
         return other
@@ -84,6 +85,8 @@ class Scheduler:
             self.free[r, node] -= sign * amount
             if template.tier < len(self._tiers):
                 self._tiers[template.tier, r, node] += sign * amount
+        if template.local_storage:
+            self._disk_space[node] -= sign * template.local_storage
         for group in template.groups:
             self._counts[group][node] += sign
 
@@ -179,6 +182,9 @@ class Scheduler:
             cost += 3.0 * template.avoided
         for group, domains, weight in template.preferences:
             cost += weight * domains.totals(self._counts[group])
+        # Only some provisioners report their capacity to the scheduler, so disk space is a preference.
+        if template.local_storage:
+            cost += 1e3 * (self._disk_space < template.local_storage)
         # A pod on a node of unknown size makes the verdict unknown, so use such nodes last.
         for r, _ in template.amounts:
             if cluster.any_unsized[r]:

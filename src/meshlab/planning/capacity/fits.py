@@ -95,8 +95,15 @@ def _pending(topology: Topology, placement: Placement) -> Iterator[Fit]:
             yield Fit(
                 workload.name, resource, each * wanted, each * running, False, f"cannot schedule {pending}"
             )
-    for label in (one for one in placement.unknown if one.startswith("node label")):
-        yield _unknown(topology.name, "labels", label, "machines[].labels")
+    sizes = [
+        f"storage of {w.name}"
+        for w in topology.applications
+        if w.volume == "local" and not stated(w, "storage")
+    ]
+    if assumed := (*placement.assumptions, *sizes):
+        yield Fit(
+            topology.name, "workloads", 0.0, 0.0, True, "", f"{first_few(assumed, 6)}; state them in the spec"
+        )
 
 
 def _as_stated(machine: Machine, fit: Fit) -> Fit:

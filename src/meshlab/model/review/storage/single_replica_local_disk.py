@@ -34,7 +34,7 @@ def look(topology: Topology) -> Iterator[Finding]:
             f"{workload.name} has one replica on a local disk, so it is down whenever {machine} is down",
             "A pod with a local volume cannot be rescheduled, so it waits for its node's repair. After a disk failure "
             f"it must {recovery}.",
-            f"workloads {workload.name}: replicas 1, volume local, machines {machine}",
+            f"workloads {workload.name}: replicas 1, volume local on {machine}",
             "Add a replica on another node with its own disk, behind one Service. Otherwise keep a recent snapshot "
             "and a spare machine on site, and document the recovery time.",
         ).on(*([] if workload.role else [(workload, "volume")]))
