@@ -21,6 +21,7 @@ import shutil
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
+from functools import cache
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -151,13 +152,21 @@ def place(case: Case, bundle: Path, at: float) -> None:
         (target or bundle / name).write_bytes(text.encode("latin-1"))
 
 
+@cache
+def _errors(text: str, day: float) -> list[tuple[float, str]]:
+    return list(timed("\n".join(filter(GREP.search, text.split("\n"))), day))
+
+
 def grep(bundle: Path, case: Case, at: float) -> str:
     """Return the first error lines from five minutes before `at`. Untimed lines of the case's files come first."""
     found = []
     for path in sorted(one for one in bundle.rglob("*") if one.suffix == ".log" or one.name in case.files):
-        errors = "\n".join(filter(GREP.search, _read(path).split("\n")))
         untimed = path.name in case.files
-        found += [one for one in timed(errors, at) if one[0] >= at - 300 or (untimed and math.isinf(one[0]))]
+        found += [
+            one
+            for one in _errors(_read(path), at - at % 86400)
+            if one[0] >= at - 300 or (untimed and math.isinf(one[0]))
+        ]
     return "\n".join(line for _, line in sorted(found)[:SCREEN_LINES])
 
 

@@ -134,6 +134,21 @@ def test_a_failing_condition_outranks_old_faults_and_is_one_hypothesis(triage: T
     assert {"cp-1", "cp-2", "cp-3"} <= set(first(known)["components"])
 
 
+def test_an_unknown_error_that_ends_an_unchecked_log_stays_open(triage: Triage) -> None:
+    error = zap([40 * HOUR], "error", "schema is newer than this binary")
+    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + slow_disk(HOUR), "ledger.log": error})
+    assert (known["ongoing"], first(known)["quote"]["text"]) == (None, error[0][1])
+
+
+def test_an_episode_lists_only_the_changes_just_before_it(triage: Triage) -> None:
+    boots = [(at, f"Linux version 6.12.{n}-talos #1 SMP") for n, at in enumerate((0, 600))]
+    kernel = [line for at, text in boots for line in dmesg(at, text, "kern:  notice")]
+    known = triage(
+        {"dmesg-cp-1.log": kernel, "etcd-cp-1.log": routine() + slow_disk(1500) + slow_disk(9 * HOUR)}
+    )
+    assert [len(one["changes"]) for one in known["episodes"]] == [1, 0]
+
+
 def test_a_terminated_pod_is_not_an_ongoing_fault(triage: Triage) -> None:
     failed = pod("Failed", {"terminated": {"exitCode": 1, "reason": "Error", "finishedAt": stamp(HOUR)}})
     assert triage({"nodes.json": nodes(), "pods.json": failed})["ongoing"] is False
@@ -175,6 +190,16 @@ def test_new_and_surging_errors_form_episodes_without_any_rule(triage: Triage) -
     assert [one["anomalies"][0]["reason"] for one in known["episodes"]] == ["surging", "new"]
     assert (first(known)["role"], first(known)["confidence"]) == ("unclassified", "low")
     assert "ledger checksum differs" in first(known)["quote"]["text"]
+
+
+@pytest.mark.parametrize(("minutes", "ongoing"), [(5, None), (300, False)])
+def test_an_error_that_healthy_nodes_have_logged_for_hours_is_listed_but_no_fault(
+    triage: Triage, minutes: int, ongoing: bool | None
+) -> None:
+    errors = zap(range(END - 60 * minutes, END, 30), "error", "cache refresh skipped")
+    known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + errors})
+    assert known["ongoing"] is ongoing
+    assert [one["count"] for one in known["active_errors"]] == [len(errors)]
 
 
 def test_a_chronic_error_is_listed_if_the_peers_do_not_log_it(triage: Triage) -> None:

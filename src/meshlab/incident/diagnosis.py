@@ -17,13 +17,13 @@ from meshlab.incident.episodes.grouping import NOTABLE, Episode, changes_before,
 from meshlab.incident.episodes.selection import MAX_ERRORS
 from meshlab.incident.episodes.signals import Signal, midpoint, signals
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
-from meshlab.incident.rank.ranking import MOST_PROOF, SURE, nothing_failed
+from meshlab.incident.rank.ranking import SURE, nothing_failed
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import ALWAYS
 
 PER_LOG = 3
 """Unusual errors listed per log before any other log has to give way."""
-MAX_ANOMALIES, MAX_CHANGES = 10, 5
+MAX_ANOMALIES, MAX_CHANGES, MAX_LINES = 10, 5, 6
 Json = dict[str, Any]
 
 
@@ -53,6 +53,12 @@ def diagnose(
     related = {signal for one in split for signal in one.context}
     errors = capture.healthy is not True and any(one.template.level != "warning" for one in bursts)
     nothing = nothing_failed(found, complaints=errors, healthy=capture.healthy is True)
+    active = (
+        one
+        for one in bursts
+        if one.template.level != "warning" and capture.at - one.last <= 3 * GAP_S
+        if one.unusual or one.count * GAP_S > one.last - one.start
+    )
     document = {
         "ongoing": _ongoing(split, classified, capture, within[1]),
         "capture": capture.to_dict(),
@@ -62,6 +68,7 @@ def diagnose(
             for one in classified
             if one.finding and one.background and one not in related
         ],
+        "active_errors": [writer.error(one, one.reason) for one in _varied(active, MAX_ANOMALIES)],
         "other_errors": [writer.error(one, "background") for one in _varied(bursts, MAX_ERRORS)],
         "ranking": {
             **{key: [] for key in ("causes", "decide_by", "advice")},
@@ -113,7 +120,10 @@ class _Writer:
         self.numbers = {id(one): number for number, one in enumerate(found)}
         self._evidence, self._capture, self._baseline = evidence, capture, baseline
         self._bursts = [one for one in bursts if one.reason != "background"]
-        self._changes = [one for one in found if one.component == LANE]
+        self._changes = [(midpoint(one.start), one) for one in found if one.component == LANE]
+        self._events = [
+            (midpoint(one.start), n) for n, one in enumerate(found) if not one.state and not one.fault
+        ]
         self._found = found
         self._texts = {row.evidence: row.text for row in reversed(evidence.rows)}
         self._quotes: list[tuple[Json, str, str]] = []
@@ -130,11 +140,7 @@ class _Writer:
         causes = [self._cause(one, hypotheses) for one in hypotheses]
         members = [one for one in (*episode.signals, *episode.context) if one.finding]
         numbers = {self.numbers[id(one.finding)] for one in members}
-        numbers |= {
-            number
-            for number, one in enumerate(self._found)
-            if not one.state and not one.fault and episode.start - 1 <= midpoint(one.start) <= end + 1
-        }
+        numbers |= {number for time, number in self._events if episode.start - 1 <= time <= end + 1}
         spans = self._baseline.spans
         return {
             "from": rfc3339(episode.start),
@@ -175,7 +181,7 @@ class _Writer:
             for one in self._bursts
             if one.start <= end
             if (
-                since <= one.start
+                (since <= one.start and (one.start <= episode.last + GAP_S or end - one.last < GAP_S))
                 if one.unusual
                 else since <= one.last and one.template.component in components
             )
@@ -240,13 +246,13 @@ class _Writer:
 
     def _lines(self, places: Iterable[str]) -> list[Json]:
         """Return a few lines, preferring different messages to repeats of one."""
-        unique = list(dict.fromkeys(places))[: 10 * MOST_PROOF]
+        unique = list(dict.fromkeys(places))[: 10 * MAX_LINES]
         first: dict[object, str] = {}
         for place in unique:
             template, _ = self._baseline.locate(place)
             first.setdefault(template.id if template else place, place)
         return [
-            self._line(place, "raw") for place in list(dict.fromkeys((*first.values(), *unique)))[:MOST_PROOF]
+            self._line(place, "raw") for place in list(dict.fromkeys((*first.values(), *unique)))[:MAX_LINES]
         ]
 
     def _line(self, place: str, key: str) -> Json:
@@ -264,6 +270,7 @@ class _Writer:
             "severity": template.level,
             "count": burst.count,
             "at": rfc3339(burst.start),
+            "last": rfc3339(burst.last),
             "component": template.component or template.program,
             "text": template.example,
             "proof": [burst.place],

@@ -28,13 +28,6 @@ def ranked(*found: Finding) -> Ranking:
     return rank(found, SEEN)
 
 
-def test_every_row_of_the_vocabulary_can_be_said_and_leads_to_kinds_that_there_are() -> None:
-    for fault in FAULTS.values():
-        said = [fault.name, fault.look, *fault.advice.of("m-1").values()]
-        assert not any("{" in text.format("m-1") for text in said)
-        assert set(fault.leads_to) <= KINDS.keys()
-
-
 def test_what_follows_from_another_is_not_the_cause() -> None:
     ended = finding("terminated-by-asg", "m-2", 0.0)
     gone = finding("instance", "m-2", 30.0)

@@ -206,7 +206,7 @@ def _attach(unknown: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[S
     return left
 
 
-def changes_before(episode: Episode, changes: Sequence[Finding]) -> list[Finding]:
+def changes_before(episode: Episode, changes: Sequence[tuple[float, Finding]]) -> list[Finding]:
     """Return the changes from an hour before an episode until its onset, the latest first."""
-    near = (one for one in changes if -RETRY_S <= episode.start - midpoint(one.start) <= 6 * GAP_S)
+    near = (one for time, one in changes if -RETRY_S <= episode.start - time <= 6 * GAP_S)
     return sorted(near, key=lambda one: -midpoint(one.start))

@@ -51,8 +51,8 @@ def select(
         raise InputError.single("episode", f"there is no episode {index!r}", hint)
     chosen = None if index is None else episodes[index]
     captured = _seconds(known["capture"]["at"])
-    elsewhere = [error for one in reversed(episodes) if one is not chosen for error in one["anomalies"]]
-    recent = [error for error in elsewhere if captured - _seconds(error["at"]) <= 3 * GAP_S]
+    own = {error["template"] for error in chosen["anomalies"]} if chosen else set()
+    recent = [error for error in known.get("active_errors", ()) if error["template"] not in own]
     errors: dict[str, Document] = {}
     for error in (*(chosen["anomalies"] if chosen else ()), *known["other_errors"]):
         errors.setdefault(error.get("template") or error["text"], error)
@@ -62,7 +62,7 @@ def select(
         "headline": _headline(known, chosen, captured),
         "ranking": {key: chosen[key] for key in RANKING_KEYS} if chosen else known["ranking"],
         "unexplained": list(errors.values())[:MAX_ERRORS],
-        "recent_errors": recent[:MAX_ERRORS],
+        "recent_errors": recent,
     }
 
 

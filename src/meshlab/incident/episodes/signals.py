@@ -28,6 +28,8 @@ class Signal:
 
     Parameters
     ----------
+    node, service
+        Where its decisive line was logged, and the Talos service that the line is about.
     resolved, resolution
         Whether it was over at capture (None if the evidence cannot tell), and why.
     background
@@ -48,6 +50,7 @@ class Signal:
     count: int
     finding: Finding | None = None
     burst: Burst | None = None
+    node: str = ""
     service: str = ""
     resolved: bool | None = None
     resolution: str = ""
@@ -140,7 +143,13 @@ class _History:
         self._checks: dict[tuple[str, str], Check] = {}
         self._status_files = {check.proof.rpartition(":")[0] for check in capture.checks}
         self._namespaces = {check.namespace for check in capture.checks if check.namespace}
-        self._nodes = {check.node for check in capture.checks}
+        self._nodes = {check.node for check in capture.checks if check.node}
+        self._nodes |= {
+            alias
+            for node, aliases in evidence.names.machines.items()
+            if node in self._nodes
+            for alias in aliases
+        }
         for check in capture.checks:
             if check.kind == "service":
                 self._checks[check.node, check.name] = check
@@ -181,6 +190,7 @@ class _History:
             finding.component,
             max(finding.count, len(finding.proof), 1),
             finding,
+            node=row.component if row else "",
             service=str(row.keys.get("service", "")) if row else "",
             truncated=start - self._baseline.span(file)[0] < RETRY_S,
         )
@@ -193,7 +203,7 @@ class _History:
         if check and not check.healthy and self._among_last_lines(signal):
             why = f"{check.label} is still failing at capture"
             return replace(signal, resolved=False, resolution=why, failing=True)
-        chronic = repeats or self._routine(signal)
+        chronic = repeats or self._routine(signal) or self._tolerated(signal)
         resolved, why = self._status(signal, chronic)
         signal = replace(signal, resolved=resolved, resolution=why)
         if not signal.dated:
@@ -201,6 +211,23 @@ class _History:
         if resolved and self._during_startup(signal):
             return replace(signal, background="boot")
         return replace(signal, background="chronic" if chronic and resolved else "")
+
+    def _tolerated(self, signal: Signal) -> bool:
+        """Return whether errors that last until capture have coexisted with passing status checks all along."""
+        if not (signal.sustained and self._capture.at - signal.last < GAP_S and self._vouched_for(signal)):
+            return False
+        age = signal.last - signal.start
+        if signal.serious:
+            return signal.role != "cause" and signal.truncated and age > CHRONIC_S
+        if signal.burst is None:
+            return age > 3 * GAP_S
+        no_baseline = signal.start - self._baseline.span(signal.file)[0] < GAP_S
+        return (
+            age > 3 * GAP_S
+            or no_baseline
+            or signal.burst.reason != "new"
+            or signal.burst.template.level == "warning"
+        )
 
     def _routine(self, signal: Signal) -> bool:
         if not signal.finding or not signal.finding.proof or signal.serious:
@@ -247,7 +274,10 @@ class _History:
             signal.file in self._status_files
             or not self._namespaces.isdisjoint(signal.file.split("/"))
             or not self._nodes.isdisjoint(signal.file.split("/"))
-            or (signal.program in _NODE_PROGRAMS and signal.component in self._nodes)
+            or (
+                signal.program in _NODE_PROGRAMS
+                and not self._nodes.isdisjoint((signal.component, signal.node))
+            )
         )
 
     def _status(self, signal: Signal, chronic: bool) -> tuple[bool | None, str]:
@@ -273,7 +303,12 @@ class _History:
                 return True, f"{quiet}, and {passing}"
             if persistent:
                 return None, f"{quiet}, but this fault lasts until it is fixed and no recovery is logged"
-            if logged > timeout or (self._capture.checks and not signal.serious):
+            # Ready nodes say nothing about an application whose log ends with an error.
+            error = signal.fault is not None or (
+                signal.burst is not None and signal.burst.template.level != "warning"
+            )
+            unchecked = error and self._capture.healthy and logged < RETRY_S / 2
+            if logged > timeout or (self._capture.checks and not signal.serious and not unchecked):
                 return True, quiet
             return None, "its log ends without showing a recovery"
         if chronic and not persistent and (vouched or (self._capture.healthy and not signal.serious)):
@@ -283,6 +318,8 @@ class _History:
                 return True, f"transient, and {passing}"
             if signal.role != "cause" or not (persistent or signal.sustained):
                 return None, f"logged shortly before capture, although {passing}"
+        if self._capture.healthy and not signal.serious:
+            return None, "logged shortly before capture by a program that no status check covers"
         if persistent or (signal.count > 1 and silence <= max(4 * interval, RETRY_S / 2)):
             return False, "no recovery is logged before the evidence ends"
         return None, "the evidence ends too soon to show a recovery"
