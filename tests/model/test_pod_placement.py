@@ -165,6 +165,15 @@ def test_a_lost_dependency_is_not_a_capacity_shortfall() -> None:
     assert (row.below_minimum, row.unavailable, row.has_capacity) == (("db",), ("db", "web"), True)
 
 
+@pytest.mark.parametrize("fields", ["extended-resources: {example.com/fpga: 1}", "node-selector: fpga"])
+def test_run_time_devices_are_unknown_on_machines_imported_without_their_nodes(fields: str) -> None:
+    topology = cluster(f"web, {fields}")
+    assert survives(topology) is False
+    for name in ("b1", "c1"):
+        topology = edit(topology, name, gaps=("fails",), reserved_cores=None)
+    assert survives(topology) is None
+
+
 def test_a_blanket_toleration_makes_the_verdict_unknown() -> None:
     row = loss(cluster("web, machines: [a1], tolerations: ['*:NoSchedule']"), "a1")
     assert (row.survives, row.has_capacity) == (None, True)

@@ -114,6 +114,12 @@ class Compiled:
         self.resources = ("cores", "memory", "ephemeral-storage", "pods", *extended)
         self.units = np.array([1000.0 if name == "cores" else 1.0 for name in self.resources])
         self.allocatable = self._matrix([allocatable(machine) for machine in machines])
+        # An import that never saw the Node object cannot know the labels and devices that are added at run time.
+        self._unobserved = np.array(
+            [bool(m.gaps) and m.reserved_cores is None and not m.ephemeral_storage for m in machines], bool
+        )
+        for name in set(extended) - {name for m in machines for name, _ in m.extended_resources}:
+            self.allocatable[self.resources.index(name), self._unobserved] = np.inf
         self._control_plane = {machine.name for machine in topology.control_plane}
         self.system = self._matrix(list(system_pods(topology).values()))
         self.unsized = np.isinf(self.allocatable)
@@ -199,6 +205,9 @@ class Compiled:
                     matches |= missing
                     if not all(requirement.matches({ARCHITECTURE: name}) for name in ("amd64", "arm64")):
                         self.assumptions.append(f"node label {ARCHITECTURE}")
+                elif self._unobserved.any() and not matches.any() and not self.domains(requirement.key).size:
+                    matches |= self._unobserved
+                    self.assumptions.append(f"node label {requirement.key}")
                 mask &= matches
             self._selections[selector] = mask
         return self._selections[selector]

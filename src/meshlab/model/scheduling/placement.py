@@ -168,6 +168,13 @@ class Placement:
         amounts = self._state.used[:, _index(self._cluster.node_index, machine)] / self._cluster.units
         return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
 
+    def allocatable(self, machine: str) -> dict[str, float]:
+        """Return a machine's limit for each resource in `requested`; infinite if it is unknown."""
+        amounts = (
+            self._cluster.allocatable[:, _index(self._cluster.node_index, machine)] / self._cluster.units
+        )
+        return dict(zip(self._cluster.resources, amounts.tolist(), strict=True))
+
     def pods_on(self, machine: str) -> dict[str, int]:
         """Return the number of pods on a machine, by workload."""
         pods = self._state.pods[_index(self._cluster.node_index, machine)]

@@ -12,7 +12,7 @@ from meshlab.model import Disk, Machine, Topology, Workload
 from meshlab.model.profiles import CHAINS, PROFILES
 from meshlab.model.review.interface import stated
 from meshlab.model.review.storage.disks import data_disks
-from meshlab.model.scheduling import Placement, allocatable, place
+from meshlab.model.scheduling import Placement, place
 from meshlab.model.scheduling.redundancy import first_few
 from meshlab.model.units import rate, size
 from meshlab.planning.capacity.needs import Need, Needs
@@ -73,13 +73,18 @@ def fits(topology: Topology, day: date | None = None) -> tuple[Fit, ...]:
 
 def _other_requests(machine: Machine, placement: Placement) -> Iterator[Fit]:
     """Check the pod limit, ephemeral storage and extended resources."""
-    limits = allocatable(machine)
+    limits = placement.allocatable(machine.name)
     for resource, used in placement.requested(machine.name).items():
-        limit = limits.get(resource, 0.0)
+        limit = limits[resource]
         if resource in ("cores", "memory") or not (used or resource == "pods"):
             continue
         if math.isinf(limit):
-            yield _unknown(machine.name, resource, f"allocatable {resource}", resource)
+            yield _unknown(
+                machine.name,
+                resource,
+                f"allocatable {resource}",
+                resource if resource == "ephemeral-storage" else "extended-resources",
+            )
         else:
             reason = f"{machine.name} needs {amount(resource, used)}, its limit is {shown(resource, limit)}"
             yield Fit(machine.name, resource, used, limit, used <= limit, reason if used > limit else "")
@@ -110,7 +115,7 @@ def _as_stated(machine: Machine, fit: Fit) -> Fit:
     """The same of a machine whose size an import had to assume: then nobody knows, and nothing is advised."""
     sizes = {"cores": "cores", "memory": "memory"}
     assumed = sizes.get(fit.resource, "disks")
-    if stated(machine, assumed):
+    if stated(machine, assumed) or not getattr(machine, assumed):
         return fit
     if fit.reason:
         return replace(fit, reason=f"{fit.reason} (size assumed during import)")

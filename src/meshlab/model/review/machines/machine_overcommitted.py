@@ -18,9 +18,10 @@ def look(topology: Topology) -> Iterator[Finding]:
 
     placement = place(topology)
     for machine in topology.machines:
-        here, limits = list(placement.pods_on(machine.name)), allocatable(replace(machine, gaps=()))
+        here = list(placement.pods_on(machine.name))
+        limits = placement.allocatable(machine.name) | allocatable(replace(machine, gaps=()))
         for resource, requested in placement.requested(machine.name).items():
-            limit = limits.get(resource, 0.0)
+            limit = limits[resource]
             if not here or requested <= limit + 1e-6:
                 continue
             text = [
