@@ -45,6 +45,8 @@ def test_targets_and_leaders_on_the_reference_cluster() -> None:
         "lose-master": ("master-1", first),
         "lose-two-masters": ("master-1 master-2", first),
         "lose-worker-disk": ("worker-2", {}),
+        "lose-host": ("master-1", {}),
+        "lose-worker": ("worker-1", {}),
         "lose-zone": ("us-east-1a", {"etcd": "master-2", "vault": "master-3"}),
         "omni-down": ("omni", {}),
         "rolling-reboot-masters": ("master-1 master-2 master-3", first),

@@ -241,16 +241,24 @@ def mesh_lane(
     times = sorted(
         {*underlay.times, *moments(flows, [broken, overlay.closed]), *moments(faults.power.values())}
     )
+    changing: dict[float, list[tuple[str, str]]] = {}
+    for a, b in pairs:
+        tracks = (overlay.flow(a, b), overlay.flow(b, a), faults.power_of(a), faults.power_of(b))
+        for time in {time for track in tracks for time in track.times}:
+            changing.setdefault(time, []).append((a, b))
+    disconnected: dict[tuple[str, str], Track[bool]] = {}
     lane: Lane | None = None
     for now in [t for t in times if t < horizon]:
-        apart, why = [], ""
-        for a, b in pairs:
-            if not (_on(faults, a, now) and _on(faults, b, now)):
-                continue
-            there, back = overlay.flow(a, b), overlay.flow(b, a)
-            if not (there.at(now) and back.at(now)):
-                apart.append((a, b))
-                why = why or _why_apart(overlay, underlay, a, b, there if not there.at(now) else back, now)
+        for a, b in changing.get(now, ()):
+            lost = [flow for flow in (overlay.flow(a, b), overlay.flow(b, a)) if not flow.at(now)]
+            if lost and _on(faults, a, now) and _on(faults, b, now):
+                disconnected[a, b] = lost[0]
+            else:
+                disconnected.pop((a, b), None)
+        apart = sorted(disconnected)
+        why = next(
+            filter(None, (_why_apart(overlay, underlay, a, b, disconnected[a, b], now) for a, b in apart)), ""
+        )
         if mesh_available(_MeshInstant(topology, faults, now, overlay), service, sites):
             state = State.DEGRADED if apart else State.UP
         else:
