@@ -133,7 +133,7 @@ def capture_state(evidence: Evidence, at: float) -> Capture:
         check = Check(kind, name, node, bool(healthy), status, _time(row, "since"), row.evidence, namespace)
         key = kind, name, node if kind in ("service", "tunnel") else namespace
         latest[key] = None if healthy is None else check
-    checks = tuple(check for key in sorted(latest) if (check := latest[key]))
+    checks = tuple(filter(None, (latest[key] for key in sorted(latest))))
     return Capture(checks, at, max(heartbeats, default=at))
 
 

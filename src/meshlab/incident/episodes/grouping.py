@@ -181,7 +181,7 @@ def _attach(unknown: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[S
     onsets = sorted((one.start, number) for number, group in enumerate(groups) for one in group if one.dated)
     current = [(group, core) for group, core in cores if not core.status.resolved]
     current.sort(key=lambda pair: pair[1].status.resolved is None)
-    left = []
+    left: list[Signal] = []
     for one in unknown:
         home = None
         if not one.resolved:

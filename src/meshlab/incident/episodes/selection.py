@@ -152,6 +152,6 @@ def with_episodes(known: Document) -> dict[str, Any]:
         "findings": list(range(len(known["findings"]))),
         **{key: [] for key in ("truncated", "changes", "anomalies")},
     }
-    capture = {"at": known.get("to"), "summary": "", "healthy": None, "checks": []}
+    capture: Document = {"at": known.get("to"), "summary": "", "healthy": None, "checks": []}
     added = {"ongoing": None, "capture": capture, "background": [], "other_errors": errors}
     return select({**known, **added, "episodes": [episode] if causes else []})
