@@ -72,6 +72,8 @@ MOVED = {
     "meshlab.views.incident_panel": "meshlab.views.panels.incident",
     "meshlab.views.plan_figures": "meshlab.views.plots.plan_figures",
     "meshlab.views.plan_files": "meshlab.views.plots.plan_files",
+    "meshlab.views.plots.facts_page": "meshlab.views.plots.log_report",
+    "meshlab.views.plots.log_report:facts_written": "meshlab.views.plots.log_report:render_log_report",
     "meshlab.views.report_figures": "meshlab.views.plots.report_figures",
     "meshlab.views.scenario_panel": "meshlab.views.panels.scenarios",
     "meshlab.views.timeline_plot": "meshlab.views.plots.timeline",

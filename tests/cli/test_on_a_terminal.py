@@ -79,7 +79,7 @@ def test_sources_are_told_to_those_who_ask(meshlab: Callable[..., Done]) -> None
 def test_services_are_listed_where_one_is_not_known(meshlab: Callable[..., Done]) -> None:
     done = meshlab("availability", REFERENCE, "--service", "foo")
     assert done.returncode == 2
-    assert "unknown service 'foo'; available: etcd, vault, solana" in done.stderr
+    assert "unknown service 'foo'; available: etcd, kubernetes-api, vault, solana" in done.stderr
 
 
 def test_a_document_of_its_own_is_not_asked_for_as_json(meshlab: Callable[..., Done]) -> None:
@@ -233,7 +233,7 @@ def test_an_incident_is_answered_in_its_first_lines(
     first, *rest = done.stdout.splitlines()
     assert re.match(r"most likely cause: master-1 lost \((more than )?9\d %; indistinguishable from: ", first)
     text = "\n".join(rest)
-    assert "vault: away 8 s" in text and "; expected " in text
+    assert "vault: unavailable for 8 s" in text and "; expected " in text
     assert "now: bring back or replace master-1" in text
     assert "100.0%" not in text and "ruled out: --all" in text
     assert len(rest) < 30

@@ -173,7 +173,7 @@ def test_beside_a_voter_that_never_runs_no_member_may_be_restarted(cluster):
 
 
 def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of_them(cluster, memory):
-    three = by_name(cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 away")
+    three = by_name(cluster, "tron's process crashed", "solana's process crashed", "kubelet on master-1 down")
     found = explain(cluster, incident_of(cluster, three, seed=3), memory=memory)
     assert not found.known
     assert len({one.name for one in found.best.parts} & {one.name for one in three}) == 2
@@ -182,7 +182,7 @@ def test_three_faults_at_once_are_none_of_the_entries_and_the_nearest_has_two_of
 def test_what_was_thrown_away_is_named_with_the_reason(explanation):
     why = dict(explanation.discarded)
     assert "tron" in why["tron's network halts"]
-    assert why["discovery down"] == "it would have left no trace in what was watched"
+    assert why["discovery down"] == "it would not affect any probed component"
     assert "worker-2" in why["worker-2 lost"]
 
 

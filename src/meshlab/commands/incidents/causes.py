@@ -51,8 +51,8 @@ def explain(
             say("--spec is ignored here; pass it when importing: meshlab incident ingest PATH… --spec SPEC")
         known = gathered_in(folder)
         assert known is not None
-        known = episode_at(known, selection_time(at, episode), episode)
-        _explain_logs(incident, known, report, seed, as_json)
+        summary = episode_at(known, selection_time(at, episode), episode)
+        _explain_logs(incident, summary, report, seed, as_json)
         return
     if at or episode:
         raise InputError.single(

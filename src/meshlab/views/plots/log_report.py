@@ -17,11 +17,11 @@ from meshlab.views.plots.lanes import lanes_drawn
 
 
 def render_log_report(
-    folder: Path, summary: Summary, at: Path, simulation: Simulated | NotSimulated | None = None
+    folder: Path, known: Summary, at: Path, played: Simulated | NotSimulated | None = None
 ) -> tuple[str, str]:
     """Return the report as self-contained HTML, and as Markdown with links relative to the folder `at`."""
     incident, records = Incident.load(folder), lines(folder)
-    page = log_report(incident, summary, simulation)
+    page = log_report(incident, known, played)
     figures: dict[str, bytes | str] = {
         "lanes": lanes_drawn(page.lanes),
         "lines": closer(records) if records else "",
@@ -30,6 +30,6 @@ def render_log_report(
         from meshlab.views.marks import png
         from meshlab.views.topology.plot import plot_topology
 
-        states = worst_states(episode_of(incident, summary))
+        states = worst_states(episode_of(incident, known))
         figures["topology"] = png(plot_topology(incident.topology, timeline_state=states))
     return html(page, figures, script() if records else ""), markdown(page, at=at)
