@@ -83,7 +83,7 @@ metacharacters counts as unknown.
 
 Patterns match the original line, including JSON escapes, in linear time. Each line counts for one fault, and your
 rules take precedence. Errors name the file and line. The limits are 500 signatures and 1,000 RE2 instructions per
-pattern. A saved incident opens without its rule files.
+pattern; very slow patterns are refused. A saved incident opens without its rule files.
 
 Below, NAME is the affected component. *Scenario* is an example [simulator fault](reference/scenario.md) on the
 reference cluster; faults without one have no predicted outage. *Inject* gives arguments of `meshlab emulate`.

@@ -384,3 +384,41 @@ etcd-version:
     why: etcd refuses to start on data from a newer minor version
     never: do not delete its data directory
   scenario: 'fail: etcd, machine: master-2'
+
+etcd-stale-member:
+  title: '{component} cannot join etcd because its peer URL is already registered'
+  kind: membership
+  role: cause
+  severity: major
+  leads-to: [pending, crash, unhealthy, peer-lost, refused]
+  source: etcd, api/v3rpc/rpctypes/error.go
+  signatures:
+    - error: 'etcdserver: Peer URLs already exists'
+      matches: 'error adding member: etcdserver: Peer URLs already exists'
+      ignores: added member with peer URLs [https://192.0.2.7:2380]
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
+  check: talosctl etcd members
+  advice:
+    do: check that the listed member with this URL is no longer running, then remove it
+    why: a reinstalled node keeps its address, and etcd rejects duplicate peer URLs
+    never: do not bootstrap it
+
+etcd-data-directory:
+  title: etcd on {component} cannot open its data directory
+  kind: config
+  role: cause
+  severity: critical
+  leads-to: [crash, unhealthy, peer-lost, refused, lease, no-leader]
+  source: etcd, server/etcdserver/bootstrap.go
+  signatures:
+    - error: cannot access (?:data|member) directory|db file is flocked by another process
+      unless: no space left|input/output error
+      matches: 'cannot access data directory: open /var/lib/etcd/.touch: permission denied'
+      ignores: 'cannot access data directory: open /var/lib/etcd/.touch: no space left on device'
+  check: talosctl -n {address} logs etcd
+  advice:
+    do: check the directory's owner and mount, and that no second etcd process uses it
+    why: etcd needs exclusive write access to its data
+    never: do not delete the directory

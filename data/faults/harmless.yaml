@@ -45,7 +45,7 @@ api-retry:
   role: harmless
   source: 'Kubernetes API concepts: resource versions'
   signatures:
-    - error: 'the object has been modified; please apply|required revision has been compacted|too old resource version|due to client-side throttling|failed to revoke .*lease not found|Precondition failed: UID in precondition'
+    - error: 'the object has been modified; please apply|required revision has been compacted|too old resource version|client-side throttling, not priority|failed to revoke .*lease not found|Precondition failed: UID in precondition'
       matches: 'Failed to update lock: the object has been modified; please apply your changes to the latest version'
       ignores: 'Timeout: Too large resource version: 900, current: 12'
 

@@ -728,3 +728,37 @@ quota-exceeded:
   advice:
     do: raise the quota or lower the requests
     why: a controller cannot create pods beyond its namespace's quota
+
+node-name:
+  title: the kubelet on {component} has a certificate for another node name
+  kind: config
+  role: cause
+  severity: major
+  leads-to: [lease, unhealthy, pending]
+  source: Kubernetes, NodeRestriction admission and the node authorizer
+  signatures:
+    - error: is not allowed to modify node|can only access node lease with the same name
+      matches: 'nodes "node-2" is forbidden: node "node-1" is not allowed to modify node "node-2"'
+      ignores: nodes "node-2" not found
+  check: talosctl -n {address} get nodename
+  advice:
+    do: restore the previous hostname, and set it statically if DHCP assigns it
+    why: a kubelet may change only the Node and Lease named in its certificate
+
+proxy-rules:
+  title: kube-proxy on {component} cannot program Service rules
+  kind: config
+  role: cause
+  severity: major
+  during-boot: true
+  leads-to: [timeout, refused, dns, webhook, unhealthy]
+  source: Kubernetes, pkg/proxy
+  signatures:
+    - error: Failed to execute iptables-restore|nftables sync failed|can't use the IPVS proxier
+      min-count: 2
+      matches: E0502 03:04:05.000000 7 proxier.go:1] "Failed to execute iptables-restore" err="exit status 2"
+      ignores: Syncing iptables rules
+  check: kubectl -n kube-system logs -l k8s-app=kube-proxy
+  advice:
+    do: check that the kernel has the netfilter modules for kube-proxy's mode
+    why: Service addresses are stale or unreachable on this node until the rules load

@@ -313,6 +313,11 @@ certificate:
   severity: major
   leads-to: [peer-lost, election, no-leader, lease, unhealthy]
   signatures:
+    - operation: rejected connection
+      error: certificate specifies an incompatible key usage
+      min-count: 3
+      fallback: true
+      matches: 'rejected connection from "192.0.2.7:4100" (error "x509: certificate specifies an incompatible key usage")'
     - error: 'x509: \w|bootstrap client certificate .*expired'
       unless: 'current time \S+ is before'
       fallback: true
@@ -788,3 +793,19 @@ overheating:
     do: check its fans and airflow
     why: the kernel shuts the machine down at the critical temperature
   scenario: 'fail: master-2'
+
+heap-exhausted:
+  title: a process on {component} cannot allocate memory
+  kind: crash
+  role: cause
+  severity: major
+  leads-to: [crash, unhealthy, chain-stands]
+  source: Go runtime, the JVM and V8
+  signatures:
+    - error: 'fatal error: (?:runtime: )?out of memory|java\.lang\.OutOfMemoryError: |JavaScript heap out of memory'
+      matches: 'fatal error: runtime: out of memory'
+      ignores: JAVA_OPTS=-XX:+HeapDumpOnOutOfMemoryError
+  check: kubectl top pods -A --containers
+  advice:
+    do: raise its heap size or memory limit, or find what grew
+    why: the language runtime failed an allocation, so the kernel logs no OOM kill

@@ -132,7 +132,7 @@ install-failed:
   leads-to: [unhealthy, pending, refused]
   source: Talos, v1alpha1_controller.go and v1alpha1_validation.go
   signatures:
-    - error: 'error running phase \d+ in (?:install|upgrade) sequence|specified install disk does not exist|no disks? matched the expression'
+    - error: 'error running phase \d+ in (?:install|upgrade) sequence|specified install disk does not exist|no disks? matched the (?:expression|selector)'
       unless: failed to leave cluster
       fallback: true
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error running phase 2 in install sequence: task 1/1: failed, task "upgrade" failed: exit code 1'

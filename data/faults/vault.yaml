@@ -356,3 +356,25 @@ vault-leases:
     do: find the client that keeps logging in, and shorten its TTL or make it reuse tokens
     why: every lease is held in memory and reloaded after a leader change
     never: do not revoke all leases at once
+
+vault-config:
+  title: '{component} rejects its configuration'
+  kind: crash
+  role: cause
+  severity: critical
+  subject: vault
+  state: down
+  persistent: true
+  leads-to: [crash, sealed, unhealthy, peer-lost]
+  source: Vault, command/server.go and vault/core.go
+  signatures:
+    - error: Error initializing listener of type|Cluster address must be set when using raft storage|A storage backend must be specified|cannot seal migrate from
+      unless: address already in use
+      matches: 'Error initializing listener of type tcp: error loading TLS cert: open /vault/tls/tls.crt: no such file or directory'
+      ignores: 'Listener 1: tcp (addr: "[::]:8200", tls: "enabled")'
+  check:
+    - kubectl -n {namespace} logs {pod} --previous
+    - kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
+  advice:
+    do: correct the listener, seal or storage setting in the quoted error
+    why: Vault validates its configuration at startup and exits

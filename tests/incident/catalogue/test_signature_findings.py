@@ -96,7 +96,9 @@ def test_the_operation_decides_what_an_error_means(error: str, expected: list[st
 
 def test_a_certificate_finding_gives_only_the_logged_reason() -> None:
     error = "x509: certificate specifies an incompatible key usage"
-    (finding,) = found(findings, {"etcd.log": etcd(0, "rejected connection", error=error)})
+    lines = [etcd(second, "rejected connection", error=error) for second in (0, 5, 10)]
+    assert not found(findings, {"etcd.log": lines[0]}), "a single rejection is common when etcd starts"
+    (finding,) = found(findings, {"etcd.log": "".join(lines)})
     assert error in finding.text and "expired" not in finding.text
 
 
@@ -121,3 +123,11 @@ spec:
     lastHandshakeTime: {stamp(0)}
 """
     assert [one.component for one in found(faults("mesh-pair-down"), {"peers.yaml": status})] == pairs
+
+
+def test_a_kubelet_line_yields_a_command_for_its_pod() -> None:
+    error = "CrashLoopBackOff: back-off 10s restarting failed container=web pod=web-0_shop(ab12)"
+    (finding,) = found(
+        findings, {"kubelet-worker-1.log": f"E0502 03:04:05.000000 7 pod_workers.go:1] {error}\n"}
+    )
+    assert check_command(finding) == "kubectl -n shop logs web-0 --all-containers --previous"

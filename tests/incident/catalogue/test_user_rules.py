@@ -78,6 +78,7 @@ def test_a_pattern_that_would_backtrack_finishes(tmp_path: Path) -> None:
         ("error: boom", r"error: '\Qboom'", 4, "'error'"),
         ("error: boom", "error: 'boom|'", 4, "empty"),
         ("error: boom", "error: 'b.{0,900}m'", 4, "1000"),
+        ("error: boom", "error: '[a-z].{400}boom'", 4, "slow"),
         ("error: boom", "eror: boom", 4, "'error'"),
         ("error: boom", "error: 404", 4, "'error'"),
         ("error: boom", "program: web", 4, "'error'"),

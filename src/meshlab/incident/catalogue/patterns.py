@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import random
+import time
 from collections.abc import Iterable
 from functools import lru_cache
 from typing import Any
@@ -12,6 +14,8 @@ from meshlab.incident.catalogue.interface import Signature
 
 MAX_INSTRUCTIONS = 1_000
 """The largest compiled pattern; it bounds the cost per byte of log."""
+_PROBE_BYTES, _PROBE_CPU_S = 100_000, 0.05
+"""An ordinary pattern scans the probe in under a millisecond."""
 
 
 def _options(*, capture: bool) -> Any:
@@ -44,6 +48,22 @@ def compiled(pattern: str) -> Any:
     if result.search(b""):
         raise ValueError("it matches an empty line")
     return result
+
+
+def check_cost(pattern: str) -> None:
+    """Raise ValueError for a pattern like ``[a-m].{300}x``: linear, but at seconds per megabyte."""
+    probe = _probe()
+    for _ in range(2):  # one slow measurement may be noise
+        expression, start = pattern_set([pattern]), time.thread_time()
+        expression.Match(probe)
+        if time.thread_time() - start < _PROBE_CPU_S:
+            return
+    raise ValueError("it is too slow for large logs; start it with literal text and use .* instead of .{n}")
+
+
+@lru_cache(1)
+def _probe() -> bytes:
+    return bytes(random.Random(0).choices(b'abcdefghijklmnopqrstuvwxyz0123456789  ":./=-', k=_PROBE_BYTES))
 
 
 def any_of(patterns: Iterable[str]) -> Any:

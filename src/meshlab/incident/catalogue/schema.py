@@ -142,6 +142,7 @@ class RuleReader:
         for key in (key for key in ("operation", "error", "unless") if node.get(key)):
             try:
                 patterns.compiled(node[key])
+                patterns.check_cost(node[key])
             except ValueError as error:
                 hint = "use RE2 syntax, without lookaround, backreferences or long counted repeats"
                 self.report(node, key, f"invalid {key!r} pattern: {error}", hint)

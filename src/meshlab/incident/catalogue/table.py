@@ -39,7 +39,9 @@ class Matcher:
         if not wanted.program or program in wanted.program:
             return True
         # A user's program is unknown to the parsers, so the path of its log identifies it.
-        if not self.fault.group and any(name in file for name in wanted.program):
+        if not self.fault.group and any(
+            name.lower() in f"{program} {file}".lower() for name in wanted.program
+        ):
             return True
         return not program and bool(wanted.operation and wanted.error)
 

@@ -202,6 +202,15 @@ class Evidence:
         return {**dict.fromkeys(filter(self.names.named, sorted(names)), ()), **self.names.machines}
 
     @cached_property
+    def namespaces(self) -> Mapping[str, str]:
+        """The namespace of each object whose name occurs in only one."""
+        seen: dict[str, set[str]] = defaultdict(set)
+        for row in self.rows:
+            if row.keys.get("namespace") and row.keys.get("name"):
+                seen[str(row.keys["name"])].add(str(row.keys["namespace"]))
+        return {name: found.pop() for name, found in seen.items() if len(found) == 1}
+
+    @cached_property
     def matched(self) -> tuple[Match, ...]:
         """The rows that match a signature."""
         if self.matches is not None:

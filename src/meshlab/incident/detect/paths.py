@@ -52,7 +52,7 @@ def largest(evidence: Evidence) -> Iterator[Finding]:
         text += _interfaces(evidence, packet)
         late = _late(evidence, target, rows)
         start, _ = span(late or rows)
-        proof = places([most, least, *late, *rows])
+        proof = places([least, most, *late, *rows])
         yield Finding("mtu", _link(evidence, target, passed), text, start, None, State.DEGRADED, proof)
 
 

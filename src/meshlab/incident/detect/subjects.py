@@ -13,7 +13,7 @@ _ROUTABLE = re.compile(r"(?!127\.|169\.254\.)\d+(?:\.\d+){3}")
 
 
 def identify(component: str, evidence: Evidence) -> dict[str, str]:
-    """Return the known ones of ``node``, ``address`` and ``pod``; for a pair, those of its first end.
+    """Return the known ones of ``node``, ``address``, ``pod`` and ``namespace``; for a pair, those of its first end.
 
     ``address`` is the node's name unless exactly one IPv4 address is known for it.
     """
@@ -21,14 +21,19 @@ def identify(component: str, evidence: Evidence) -> dict[str, str]:
     if is_address(name):
         return {"address": name}
     if is_pod(name):
-        return {"pod": name}
+        return _pod(name, evidence)
     machines = evidence.topology.machines if evidence.topology.origin != STANDS_IN else ()
     if name not in evidence.machines and not any(one.name == name for one in machines):
-        return {}
+        return _pod(name, evidence) if name in evidence.namespaces and name not in evidence.topology else {}
     addresses = [one for one in evidence.machines.get(name, ()) if _ROUTABLE.fullmatch(one)]
     vault = pod(evidence, name)
     return {
         "node": name,
         "address": addresses[0] if len(addresses) == 1 else name,
-        **({"pod": vault} if vault else {}),
+        **(_pod(vault, evidence) if vault else {}),
     }
+
+
+def _pod(name: str, evidence: Evidence) -> dict[str, str]:
+    namespace = evidence.namespaces.get(name)
+    return {"pod": name, "namespace": namespace} if namespace else {"pod": name}

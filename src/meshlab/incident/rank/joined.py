@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING
 
 from meshlab.incident.catalogue.interface import CAUSE, SIGN, Fault
 from meshlab.incident.catalogue.table import FAULTS
-from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
 from meshlab.incident.detect.table import findings
-from meshlab.incident.episodes.consequences import fault_of, parts_of
+from meshlab.incident.episodes.consequences import parts_of
 from meshlab.incident.parse.names import Names
 from meshlab.incident.rank import ranking
 from meshlab.incident.rank.simulation.candidates import candidates
