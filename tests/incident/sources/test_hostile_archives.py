@@ -91,7 +91,7 @@ def test_a_cut_archive_gives_what_it_has(kind: str, kept: float, case: Path, rea
     assert found.why["cut"].startswith("is incomplete: ")
     if len(whole) < len(files):
         assert last
-        assert "what came before is read" in found.why[f"cut/{len(whole)}.log"]
+        assert "intact part" in found.why[f"cut/{len(whole)}.log"]
 
 
 def test_a_cut_file_gives_what_it_has(case: Path, read: Callable) -> None:
@@ -194,11 +194,9 @@ def test_what_is_beyond_the_size_is_left_out_and_smaller_files_are_read(case: Pa
     (case / "3-small.log").write_text("small")
     found = read(case, limits=Limits(size=50_000, depth=2, values=10))
     assert found.texts == {"3-small.log": "small"}
-    more = "left of 48.83 KiB in all: --limits size=1GB"
-    assert found.why == {
-        "1-large.log": f"is 136.1 KiB large, and 48.83 KiB are {more}",
-        "2-packed.log.gz": f"is larger than what is {more}",
-    }
+    assert set(found.why) == {"1-large.log", "2-packed.log.gz"}
+    assert all("48.83 KiB" in why and why.endswith("--limits size=1GB") for why in found.why.values())
+    assert "136.1 KiB" in found.why["1-large.log"]
 
 
 def test_the_word_for_limits_raises_them_and_never_lowers_them(

@@ -242,9 +242,9 @@ def test_a_log_that_begins_inside_a_line_is_wrapped(tmp_path: Path) -> None:
     assert found == {"whole.log": (1, 9, False), "cut.log": (9, 9, True)}
 
 
-@pytest.mark.parametrize("ending", ["\r", "\r\n"])
-def test_line_endings(tmp_path: Path, ending: str) -> None:
-    folder = read(tmp_path, {"a.log": (klog(0, "one") + klog(1, "two")).replace("\n", ending)}).folder
+@pytest.mark.parametrize(("old", "new"), [("\n", "\r"), ("\n", "\r\n"), (" ", "\xa0")])
+def test_line_endings_and_spaces(tmp_path: Path, old: str, new: str) -> None:
+    folder = read(tmp_path, {"a.log": (klog(0, "one") + klog(1, "two")).replace(old, new)}).folder
     assert [(row.line, row.text) for row in rows(folder, of_note=False)] == [(1, "one"), (2, "two")]
 
 

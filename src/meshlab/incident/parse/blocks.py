@@ -77,7 +77,7 @@ def clean(text: str, number: int) -> str:
     if number == 1:
         text = text.removeprefix("\ufeff")
     if not text.isascii():
-        text = _NO_TEXT.sub("\ufffd", text)
+        text = _NO_TEXT.sub("\ufffd", text).replace("\xa0", " ")  # text copied from a browser
     if "\x1b" in text:
         text = ANSI.sub("", text)
     return text.rstrip(_BLANK)

@@ -28,7 +28,7 @@ from meshlab.incident.parse.records import LineCounts, Piece, Pieces, Run
 if TYPE_CHECKING:
     from meshlab.incident.collect.files import Source
 
-WORTH = 8 << 20
+WORTH = 32 << 20
 """Bytes of several files from which more processes gain more than their start costs."""
 AHEAD = 512 << 20
 """Bytes of files that are read ahead; what was found in them waits on the disk."""
