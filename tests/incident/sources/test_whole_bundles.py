@@ -233,6 +233,15 @@ def test_quoted_lines_are_original_but_masked(tmp_path: Path) -> None:
     assert "Ab3" not in found["a.log:2"]
 
 
+def test_a_quote_includes_the_result_on_later_lines(tmp_path: Path) -> None:
+    loss = "3 packets transmitted, 0 received, 100% packet loss, time 2040ms"
+    ping = f"PING 10.0.0.9 (10.0.0.9) 56(84) bytes of data.\n\n--- 10.0.0.9 ping statistics ---\n{loss}\n"
+    folder = read(tmp_path, {"a.txt": ping, "b.log": klog(0, "sync failed:") + "  disk full\n"}).folder
+    found = original_lines(folder, ["a.txt:1", "b.log:1"])
+    assert found["a.txt:1"].endswith(loss)
+    assert found["b.log:1"] == klog(0, "sync failed: disk full").strip()
+
+
 def test_a_log_that_begins_inside_a_line_is_wrapped(tmp_path: Path) -> None:
     log = etcd(1, "one") + etcd(9, "two")
     spans = log_spans(read(tmp_path, {"whole.log": log, "cut.log": log[20:]}).folder)

@@ -6,6 +6,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable
 from pathlib import Path
+from typing import Any
 
 from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.files.store import SOURCES
@@ -15,6 +16,9 @@ from meshlab.incident.store.store import FILE, columns
 
 MAX_QUOTE = 4_000
 SEVERITY = {"warning": 1, "error": 2, "critical": 3}
+_CONTINUED = 3
+_COMMANDS = ("ping", "traceroute", "tracepath", "mtr")
+"""Commands that print their result last."""
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 
 
@@ -65,7 +69,9 @@ def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
 
     numbers = pa.array({int(place.rpartition(":")[2]) for place in lines}, pa.int64())
     texts: dict[str, dict[int, list[str]]] = defaultdict(dict)
-    for batch in columns(folder / FILE, ("file", "line", "lines", "form", "level", "text")):
+    for batch in columns(
+        folder / FILE, ("file", "line", "lines", "offset", "length", "program", "form", "level", "text")
+    ):
         some = compute.or_(compute.greater(batch["lines"], 1), compute.equal(batch["form"], OBJECT))
         for row in batch.filter(compute.and_(some, compute.is_in(batch["line"], numbers))).to_pylist():
             place = f"{row['file']}:{row['line']}"
@@ -76,5 +82,15 @@ def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
             if is_object or line in ("{", "metadata:"):  # stores of earlier releases have no form
                 texts[place].setdefault(SEVERITY.get(row["level"], 0), []).append(row["text"])
             elif line.endswith((":", "=", "=<")):  # the error is on the following lines
-                texts[place][0] = [f"{line} {row['text']}"]
+                texts[place][0] = [" ".join((line, *_continuation(folder, row)[:_CONTINUED]))]
+            elif row["program"] in _COMMANDS:
+                texts[place][0] = [" ".join((line, "…", *_continuation(folder, row)[-2:]))]
     return {place: "; ".join(dict.fromkeys(levels[max(levels)])) for place, levels in texts.items()}
+
+
+def _continuation(folder: Path, row: dict[str, Any]) -> list[str]:
+    """Return the non-blank lines of a record after its first."""
+    with (folder / SOURCES / row["file"]).open("rb") as stream:
+        stream.seek(row["offset"])
+        lines = stream.read(row["length"]).decode("utf-8", "replace").split("\n")[1:]
+    return [" ".join(clean(line, 0).split()) for line in lines if line.strip()]
