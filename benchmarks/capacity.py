@@ -53,12 +53,12 @@ def one_world(cluster: Topology, rng: np.random.Generator, table: Mapping[Key, F
     for w in chains:
         machine, kind = cluster.machine(w.machines[0]), kinds[w.name]
         nvme = max(machine.disks, key=lambda disk: disk.size)
-        traffic, reserved = of(kind, "traffic"), 384 * 2.0**20
+        traffic, reserved = of(kind, "traffic"), 534 * 2.0**20
         claim(f"{machine.name} disk space", stored(kind), of(kind, "growth"), data_disk(machine))
         claim(f"{machine.name} endurance of {nvme.name}", 0.0, of(kind, "writes"), nvme.endurance)
         more = traffic * of(kind, "traffic-growth")
         claim(f"{machine.name} network", traffic, more, machine.network_rate)
-        claim(f"{machine.name} cores", w.cores + 0.5, w.cores * of(kind, "cores-growth"), machine.cores)
+        claim(f"{machine.name} cores", w.cores + 0.15, w.cores * of(kind, "cores-growth"), machine.cores)
         more = w.memory * of(kind, "memory-growth")
         claim(f"{machine.name} memory", w.memory + reserved, more, machine.memory)
     sent = {w.name: of(kinds[w.name], "traffic") for w in chains}

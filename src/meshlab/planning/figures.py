@@ -239,12 +239,12 @@ def _amounts(
 ) -> tuple[float, float, float, str]:
     columns = ("least", "advised") if kind == "requirements" else ("mid", "low", "high")
     values: dict[str, float] = {}
-    default = row["unit"]
+    default, headers = row["unit"], dict(zip(table.columns, table.headers, strict=True))
     for column in (column for column in columns if row[column].lower() not in cells.MISSING):
         try:
             value, own = cells.amount(row[column], table.decimal)
         except ValueError as error:
-            raise ValueError(f"`{column}`: {error}") from None
+            raise ValueError(f"`{headers[column]}`: {error}") from None
         unit = _unit(own, row["unit"] or table.units.get(column, default), row["currency"])
         unit = unit or (units[0] if units[0] in ("cores", "IOPS") else "")
         factors = ((to, conversion(unit, to, rates)) for to in ([unit] if unit in units else units))
@@ -253,15 +253,17 @@ def _amounts(
             expected = (
                 " or ".join(units[:2]).replace(RELATIVE, "%/year").replace("USD/h", "USD/h or USD/month")
             )
-            problem = f"the unit {unit!r} does not apply here" if unit else f"`{column}` has no unit"
+            problem = f"the unit {unit!r} does not apply here" if unit else f"`{headers[column]}` has no unit"
             raise ValueError(f"{problem}; use a unit such as {expected}")
         if not 0 <= value * factor < 1e15:
-            raise ValueError(f"`{column}` is {'negative' if value < 0 else 'too large'}: {row[column]}")
+            raise ValueError(
+                f"`{headers[column]}` is {'negative' if value < 0 else 'too large'}: {row[column]}"
+            )
         values[column], units, default = value * factor, (target,), default or unit
     if kind == "requirements" and values:
         return values.get("least", 0.0), values.get("least", 0.0), values.get("advised", 0.0), units[0]
     if "mid" not in values:
-        raise ValueError(f"`{columns[0]}` has no value")
+        raise ValueError("the row has no value")
     low, mid, high = (values.get(column, values["mid"]) for column in ("low", "mid", "high"))
     if not low <= mid <= high:
         raise ValueError("the values must be in the order low <= mid <= high")

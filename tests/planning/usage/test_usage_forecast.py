@@ -63,6 +63,7 @@ def test_the_command_reads_range_results_and_uses_the_measured_limits(tmp_path):
     ("header", "row"),
     [
         ("time,db disk (GB)", "2026-03-{day},{gb}"),
+        ("date,pvc,size,used", "2026-03-{day},data-db-0,400GB,{gb}GB"),
         ("date,db_volume_used_gb", "2026-03-{day},{gb}"),
         ('sep=,\n"Time","db storage"', "2026-03-{day} 00:00:00,{gb} GB"),
         ("Date;Workload;Resource;Value;Unit", "{day}.03.2026;DB;disk;{gb},0;gb"),
@@ -86,7 +87,15 @@ def test_bad_samples_are_reported_by_line(tmp_path):
 
 
 @pytest.mark.parametrize(
-    "name", ["wk-9 memory (GiB)", "wk-1 memory", "wk-1 cpu", "web (GiB)", "web memory requests (GiB)"]
+    "name",
+    [
+        "wk-9 memory (GiB)",
+        "wk-1 memory",
+        "wk-1 cpu",
+        "web-admin memory (GiB)",
+        "web (GiB)",
+        "web memory requests (GiB)",
+    ],
 )
 def test_an_unclear_series_is_named_and_not_used(name):
     result = capacity(usage=frame({"db disk (GB)": 300 + DAYS, name: 50 + DAYS}))
@@ -108,6 +117,15 @@ def test_an_edit_keeps_measurements_and_replaces_the_measured_limit():
         350, abs=0.1
     )
     assert capacity(cluster.remove("db")).usage().empty
+
+
+def test_a_shared_file_system_is_not_charged_to_each_of_its_volumes():
+    cluster = shop().update("db", volume="local", storage="10GB", replicas=2, machines=["wk-1"])
+    result = capacity(
+        cluster, usage=frame({"pvc": "data-db-0", "used (GB)": 300 + DAYS, "capacity (GB)": 500})
+    )
+    assert result.fits is not False
+    assert days_left(result)["db", "volume data-db-0"] == pytest.approx(200, abs=0.1)
 
 
 def test_the_plot_shows_history_interval_and_limit():

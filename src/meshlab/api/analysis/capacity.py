@@ -83,7 +83,9 @@ class Capacity(Result):
             if self.fits
             else "Fit is unknown: some sizes are not specified"
         )
-        first = next((one for one in self._runouts if one.p50 < MOST_YEARS * DAYS), None)
+        first = next(
+            (one for one in self._runouts if one.p50 < MOST_YEARS * DAYS and not one.resource.generic), None
+        )
         if first is None:
             return today
         what = f"{first.resource.resource} of {first.resource.subject}"
@@ -116,6 +118,8 @@ class Capacity(Result):
             notes.append(
                 f"no CPU or memory growth data, held constant: {listed(self.headroom.without_growth)}"
             )
+        if generic := [one.subject for one in self._resources if one.generic]:
+            notes.append(f"the size of {listed(generic)} is a generic estimate")
         if not self._usage:
             notes.append(
                 "growth comes from tables, not from measurements of this cluster; see the usage and prometheus options"

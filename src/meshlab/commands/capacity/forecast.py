@@ -98,11 +98,10 @@ def _lines(found: Document, horizon: str, verbose: bool) -> Iterator[str]:
     soon = [r for r in resources if verbose or _days(r)[0] <= cutoff]
     yield headline
     yield from [f"does not fit: {problem}" for problem in found["shortages"]] or [found["verdict"]]
-    if soon and (days := _days(soon[0])[1]) <= min(
-        cutoff, (date.max - date.fromisoformat(found["day"])).days
-    ):
+    own = [r for r in soon if not r["generic"]]
+    if own and (days := _days(own[0])[1]) <= min(cutoff, (date.max - date.fromisoformat(found["day"])).days):
         when = date.fromisoformat(found["day"]) + timedelta(days)
-        yield f"first to run out: {soon[0]['resource']} of {soon[0]['subject']}, {_period(soon[0])}, around {when}"
+        yield f"first to run out: {own[0]['resource']} of {own[0]['subject']}, {_period(own[0])}, around {when}"
     for label, key in (("unknown", "not_known"), ("warning", "to_look_at"), ("note", "notes")):
         yield from (f"{label}: {text}" for text in found[key] if text != headline)
     columns = ["component", "resource", "runs out in (90 %)", f"within {horizon}", "growth", "consequence"]

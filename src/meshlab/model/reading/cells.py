@@ -112,7 +112,7 @@ def timestamp(text: str, dayfirst: bool | None = None) -> datetime:
 
 def _timestamp(text: str, dayfirst: bool) -> datetime:
     if re.fullmatch(r"\d{5}([.,]\d+)?", text):
-        return datetime(1899, 12, 30, tzinfo=UTC) + timedelta(days=number(text))
+        return datetime(1899, 12, 30, tzinfo=UTC) + timedelta(seconds=round(number(text) * 86_400))
     if re.fullmatch(r"\d{9,19}([.,]\d+)?|\d[.,]\d+[eE]\+?\d\d?|\d{1,3}([,. ]\d{3}){3,}", text):
         seconds = number(text)
         while seconds > 1e11:  # milliseconds, microseconds or nanoseconds

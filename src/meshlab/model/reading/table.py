@@ -24,6 +24,7 @@ MAX_PROBLEMS = 20
 _SEPARATORS = ",;\t|"
 _HEADER_SEARCH_ROWS = 30
 _UNIT = re.compile(r"(.*\S)\s*[(\[]([^()\[\]]{1,30})[)\]]")
+_FULL_WIDTH = {code + 0xFEE0: code for code in range(0x21, 0x7F) if chr(code) not in ',;|"'}
 _BLANKS = " \t\r\n\u00a0\u202f\u200b\ufeff\x1a"
 
 
@@ -108,7 +109,7 @@ def parse_table(
     >>> table.columns, table.units, table.rows[0].line, table.rows[0]["memory"]
     (('host-name', 'memory'), {'memory': 'GiB'}, 4, '64')
     """
-    text, separators = text.lstrip("\ufeff"), _SEPARATORS
+    text, separators = text.lstrip("\ufeff").translate(_FULL_WIDTH), _SEPARATORS
     if stated := re.match(r'"?sep=([^\r\n"\w ])"?(?=[\r\n])', text, re.IGNORECASE):
         text, separators = text[stated.end() :], stated[1]
     aliases = _aliases({**dict.fromkeys(required, ()), **(columns or {})})
@@ -213,7 +214,7 @@ def _records(text: str, file: str, separator: str) -> Iterator[tuple[int, list[s
             cells = [cell.strip(_BLANKS) for cell in record]
             while cells and not cells[-1]:
                 cells.pop()
-            if cells and not (cells[0].startswith("#") and (cells[0] != "#" or len(cells) == 1)):
+            if cells and not (cells[0].startswith(("#", "```")) and (cells[0] != "#" or len(cells) == 1)):
                 yield line, cells
             line = reader.line_num + 1
     except csv.Error as error:

@@ -13,7 +13,14 @@ from meshlab.planning.capacity.fits import data_disk, disk_of_data
 from meshlab.planning.capacity.needs import ETCD, Needs
 from meshlab.planning.clients import Kind, kind_of
 from meshlab.planning.tables import traffic
-from meshlab.planning.usage.limits import ETCD_QUOTA, component_of, limit_of, measurements, resource_name
+from meshlab.planning.usage.limits import (
+    ETCD_QUOTA,
+    SHARED,
+    component_of,
+    limit_of,
+    measurements,
+    resource_name,
+)
 from meshlab.planning.usage.sampling import line_at, sampled
 from meshlab.planning.worlds import Worlds
 
@@ -173,7 +180,8 @@ def _disk(
         return
     uses = []
     for load in loads:
-        largest = max(measured.get((load.name, "storage"), ()), key=lambda m: m.trend.level, default=None)
+        volumes = (m for m in measured.get((load.name, "storage"), ()) if m.part != SHARED)
+        largest = max(volumes, key=lambda m: m.trend.level, default=None)
         if use := _use(load.kind, worlds, largest):
             uses.append((load.name, use))
     if own := _use(Kind(machine.name, user_rows_only=True), worlds):

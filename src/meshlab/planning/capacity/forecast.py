@@ -49,6 +49,11 @@ class Resource:
         return self.used.high <= self.limit
 
     @property
+    def generic(self) -> bool:
+        """Whether this is a database whose size is a bundled estimate rather than known for this cluster."""
+        return self.resource in ("database quota", "volume") and "[E]" in self.source
+
+    @property
     def reason(self) -> str:
         """The shortfall, with demand and capacity; empty if the resource fits."""
         if self.fits:
@@ -73,6 +78,7 @@ class Resource:
             "users": list(self.users),
             "days_left": days,
             "fits": self.fits,
+            "generic": self.generic,
             "reason": self.reason,
         }
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from datetime import date as Date
 from datetime import timedelta
-from functools import cache
+from functools import cache, partial
 from typing import Any, NamedTuple
 
 from meshlab.model import Topology, Workload
@@ -221,20 +221,14 @@ def n_plus_one_date(
 def _search(
     topology: Topology, day: Date, last: int, growth: float, domains: Sequence[str], holds: str
 ) -> Headroom:
-    from meshlab.model.scheduling import survives
-
-    @cache
-    def fails(found: tuple[Demand, ...], days: int) -> bool:
-        return survives(_grown(topology, found, growth * days), domains, capacity_only=True) is False
+    search = cache(partial(_first_failure, topology, last=last, growth=growth, domains=domains))
 
     def first(quantile: float) -> Date | None:
-        found = tuple(demands(topology, day, quantile))
-        if not fails(found, last):
-            return None
-        return day + timedelta(bisect_left(range(last), True, key=lambda days: fails(found, days)))
+        days = search(tuple(demands(topology, day, quantile)))
+        return day + timedelta(days) if days <= last else None
 
     end, earliest = day + timedelta(last), first(0.95)
-    date = first(0.5)
+    date = first(0.5) if earliest else None
     if date is None:
         risk = f" (until {earliest} if growth is at the top of its range)" if earliest else ""
         return Headroom("holds", f"{holds} through {end}{risk}", earliest=earliest)
@@ -244,6 +238,32 @@ def _search(
     spread = "" if earliest == latest else f" ({earliest} to {latest or f'after {end}'})"
     summary = f"N+1 capacity ends on {date}{spread}: {why}"
     return Headroom("ends", summary, date, earliest, latest, float((date - day).days), domain, pending)
+
+
+def _first_failure(
+    topology: Topology, found: Sequence[Demand], last: int, growth: float, domains: Sequence[str]
+) -> int:
+    """Return the first day without N+1, or ``last + 1``.
+
+    Bisecting one failing domain and then checking all of them on the day before saves most of the N+1 tables.
+    """
+    from meshlab.model.scheduling import place
+    from meshlab.model.scheduling.redundancy import losses
+
+    def failing(days: int) -> tuple[str, ...]:
+        table = losses(_grown(topology, found, growth * days), domains)
+        return next((loss.machines for loss in table if loss.has_capacity is False), ())
+
+    def short(machines: tuple[str, ...], days: int) -> bool:
+        after = place(_grown(topology, found, growth * days), reschedule=True).after_loss(machines)
+        return any(one.insufficient for one in after.pending)
+
+    first = last + 1
+    for _ in range(3):
+        if not first or not (machines := failing(first - 1)):
+            return first
+        first = bisect_left(range(first - 1), True, key=partial(short, machines))
+    return bisect_left(range(first), True, key=lambda days: bool(failing(days)))
 
 
 def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, ...], str]:

@@ -60,8 +60,11 @@ def borrowed(topology: Topology, known: Iterable[str] = ()) -> tuple[str, ...]:
         for region, items in sorted(found.items())
     ]
     clouds = {site.provider or site.name for site in topology.sites if site.place == "cloud"}
+    if "aws" in clouds:
+        clouds.remove("aws")
+        said.append(f"the AWS region is not stated; using {PRICED_REGION} list prices")
     said += [
         f"no prices or failure rates are bundled for {name}; only those you supply are used"
         for name in sorted(clouds)
     ]
-    return (*said, *assumed(topology, "sizes (and therefore prices)", "instance-type", "cores"))
+    return (*said, *assumed(topology, "sizes", "instance-type", "cores"))

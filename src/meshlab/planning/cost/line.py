@@ -51,9 +51,10 @@ def hourly(name: str, item: str, count: float, draws: Draws, region: str = "") -
 
 def paid_at(machine: Machine, topology: Topology) -> Literal["aws", "cloud", "rack"]:
     """Gives who is paid for a machine: AWS, another cloud, or who sells servers and racks."""
-    place = next((site.place for site in topology.sites if site.name == machine.site), "datacentre")
-    if place == "cloud":
-        return "cloud"
+    site = next((site for site in topology.sites if site.name == machine.site), None)
+    place = site.place if site else "datacentre"
+    if site and place == "cloud":
+        return "aws" if site.provider == "aws" else "cloud"
     known = instance_type(machine.instance_type) if machine.instance_type and place != "aws-region" else None
     return "aws" if place == "aws-region" or (known and known.provider.lower() == "aws") else "rack"
 

@@ -6,6 +6,8 @@ from meshlab.model import Component, Machine, RaftGroup, Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.model.review.interface import stated
 
+SHARED = "shared file system"
+"""The `part` of a volume far larger than its claim: NFS and local volumes report their whole file system."""
 ETCD_QUOTA = 2_147_483_648.0
 """Bytes; etcd's default --quota-backend-bytes."""
 

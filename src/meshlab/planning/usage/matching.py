@@ -57,6 +57,8 @@ _NOT_USAGE = {
     "latency",
     "idle",
 }
+_VOCABULARY = {"", "value", "size", "data", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
+_VOCABULARY = _VOCABULARY.union(*_RESOURCES.values(), *_ROLES.values())
 _NODE_LABELS = ("node", "nodename", "machine", "host", "hostname", "instance")
 _CONTEXT = {
     "job",
@@ -87,7 +89,7 @@ class Target(NamedTuple):
 
 
 class Match(NamedTuple):
-    """A series' target, its role (used, free, limit or counter), and its pod if it measures a single one."""
+    """A series' target, its role (used, free, limit, size or counter), and its pod if it measures a single one."""
 
     target: Target
     role: str
@@ -166,11 +168,9 @@ class Matcher:
             if _slug(labels.get(key, "")) in self._all:
                 return self._all[_slug(labels[key])]
         known: Mapping[str, Component] = self._machines if of_node else self._all
-        vocabulary = {"", "value", "size", "bytes", "gb", "gib", "mb", "mib", "tb", "tib", "percent"}
-        unknown = [
-            w for w in legend.split("-") if w not in vocabulary.union(*_RESOURCES.values(), *_ROLES.values())
-        ]
-        if name := _longest(legend if unknown else f"{legend}-{stem}", known):
+        unknown = [word for word in legend.split("-") if word not in _VOCABULARY]
+        name = _longest(legend if unknown else f"{legend}-{stem}", known)
+        if name and not _inside_another_name(known[name], " ".join([series.name, *labels.values()])):
             return known[name]
         near = near_names("-".join(unknown), known)
         raise Unmatched(
@@ -195,6 +195,8 @@ def _meaning(series: Series, component: Component | None, words: set[str], file:
         "used",
     )
     role = "used" if ":" in series.name and role == "limit" else role  # recording rules keep "_total"
+    if "size" in words and not words & (set().union(*_ROLES.values()) - {"total"}):
+        role = "size"
     if {"persistentvolumeclaim", "mountpoint"} & set(series.labels):
         return "storage", role
     for among in (words, {series.unit}, file):
@@ -210,6 +212,16 @@ def _meaning(series: Series, component: Component | None, words: set[str], file:
     elif isinstance(component, Machine) and series.values.max() > component.memory > 0:
         return "storage", role
     raise Unmatched("the resource is unclear; put cpu, memory or disk in the column name or the file name")
+
+
+def _inside_another_name(component: Component, text: str) -> bool:
+    """Return whether a workload's name occurs only within longer names, as ``web`` does in ``web-admin``."""
+    if not isinstance(component, Workload):
+        return False
+    own = _VOCABULARY | set(component.name.split("-")) | {volume.name for volume in component.claims}
+    names = [name for name in re.findall(r"[a-z0-9-]+", text.lower()) if component.name in name]
+    word = re.compile(r"(?=.*[aeiou])[a-z]+")  # generated pod suffixes have no vowels
+    return bool(names) and all(any(map(word.fullmatch, set(name.split("-")) - own)) for name in names)
 
 
 def _slug(text: str) -> str:

@@ -11,7 +11,7 @@ import numpy as np
 from meshlab.model import Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.planning.progress import Progress, Steps
-from meshlab.planning.usage.limits import component_of, stated_limit
+from meshlab.planning.usage.limits import SHARED, component_of, stated_limit
 from meshlab.planning.usage.matching import Match, Matcher, Target, Unmatched
 from meshlab.planning.usage.series import Series
 from meshlab.planning.usage.trend import Values, fit_trend
@@ -78,6 +78,9 @@ def _combined(parts: Sequence[Samples], how: np.ufunc, step: float = 0.0) -> Sam
 
 
 def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match, Series]]) -> Measurement:
+    # "size" is the capacity beside a used or free amount, and otherwise the amount of data.
+    size = "limit" if any(match.role in ("used", "free") for match, _ in group) else "used"
+    group = [(match._replace(role=size) if match.role == "size" else match, one) for match, one in group]
     limits = [(one.times, one.values) for match, one in group if match.role == "limit"]
     stated = stated_limit(topology, *target[:3])
     capacity = _combined(limits, np.minimum) if limits else (np.zeros(1), np.array([stated]))
@@ -109,6 +112,8 @@ def _measurement(topology: Topology, target: Target, group: Sequence[tuple[Match
     component = component_of(topology, target.subject)
     if isinstance(component, Workload) and target.resource != "storage" and "" in pods:
         peak /= max(len(component.bound), 1)
+    if target.claim and capacity[1][-1] > 2 * stated > 0:
+        target, stated = target._replace(part=SHARED), 0.0
     file = usable[0][1].file
     starts = np.arange(0, len(times), -(-len(times) // PLOTTED_POINTS))
     return Measurement(

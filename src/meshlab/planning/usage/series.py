@@ -129,7 +129,9 @@ def _from_table(table: CsvTable) -> list[Series]:
     """Return one series per numeric column and combination of text columns, which covers wide and long tables."""
     stamps = _times(table)
     others = [
-        c for c in table.columns if c not in ("time", "date", "unit", "note", "notes", "comment", "source")
+        c
+        for c in table.columns
+        if c not in ("time", "date", "unit", "note", "notes", "comment", "remarks", "source")
     ]
     numeric = [c for c in others if c not in _LABELS and _is_numeric(table, c)]
     texts = [c for c in others if c not in numeric]
@@ -146,6 +148,8 @@ def _from_table(table: CsvTable) -> list[Series]:
             for text in (title, *key):
                 labels |= dict(_LABEL.findall(text))
             name = labels.pop("__name__", re.sub(r"\{.*\}", "", title).strip())
+            if mount := re.search(r"(?:^|[\s:])(/[\w/.-]+|/$)", name):
+                labels.setdefault("mountpoint", mount[1])
             last = re.split(r"[\s_(\[-]+", name.rstrip(")]"))[-1]
             default = last if (len(last) > 1 or last == "%" or column in table.units) and _unit(last) else ""
             samples, units = [], set()

@@ -11,7 +11,7 @@ from meshlab.model import Machine, Topology, Workload
 from meshlab.model.inputs import Measurement
 from meshlab.model.scheduling import place
 from meshlab.model.scheduling.redundancy import first_few
-from meshlab.planning.usage.limits import component_of, limit_of, measurements, resource_name
+from meshlab.planning.usage.limits import SHARED, component_of, limit_of, measurements, resource_name
 from meshlab.planning.usage.sampling import last_day
 from meshlab.planning.usage.trend import MIN_DAYS, MIN_PEAKS
 
@@ -95,6 +95,7 @@ def usage_notes(rows: Sequence[UsageRow], day: date, horizon_days: float) -> Ite
                 abs(day - last_day(trend)).days > 7,
                 f"the last sample is from {last_day(trend)}, not near {day}",
             ),
+            (row.measurement.part == SHARED, "far larger than its claim, so treated as a shared file system"),
             (trend.steps > 0, "a one-off jump was not counted as growth and is assumed not to recur"),
             (trend.pattern == "sawtooth", "regular pruning is assumed to continue"),
         ):

@@ -79,7 +79,7 @@ def _draw(ax: Axes, row: UsageRow, horizon: float, growth: float) -> None:
             else f"{trend.slope * growth * 30.4 / scale:+.2g} {unit} per month"
         )
         if left <= min(horizon, 36_525):
-            answer = f"full on {(datetime.fromtimestamp(trend.end, UTC) + timedelta(left)).date()}"
+            answer = f"full around {(datetime.fromtimestamp(trend.end, UTC) + timedelta(left)).date()}"
     if row.limit:
         ax.axhline(row.limit / scale, color="#b3261e", lw=1.4, label="limit")
     ax.set_ylim(0, 1.15 * top / scale if row.limit else None)
