@@ -25,21 +25,22 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.omni.rendering import template
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.configuration import wanted_config
+from meshlab.provision.unapplied import unapplied_settings
 from talos_site import shared_bundle
 
 NO_PART_OF_A_PLAN = {
     "site": "provider",
     "zone": "site",
     # how fast, how large and how old the machines of a rack are is found there, not made
-    "machine": "other_addresses memory network_rate boot disks",
+    "machine": "other_addresses memory network_rate boot disks host monthly_cost ephemeral_storage extended_resources",
     "link": "a b latency loss bandwidth mtu routed",
     "overlay": "technology discovery claimed_prefix",
     "discovery": "within",
     # in a plan through Omni
     "orchestrator": "endpoint hosted disk_encryption backup_every extensions workers_at_once monthly_cost",
-    "raft-group": "engine",
+    "raft-group": "engine database_size",
     "service": "role members needs",
-    "workload": "group",
+    "workload": "group unscheduled needs min_ready startup",
     "group": "technology machines",
     "firewall": "machines rules",
     "networks": "operators pod_mtu",
@@ -65,7 +66,7 @@ def planned(topology: Topology, target: Target) -> str:
         steps = plan_bringup(topology, target, mode="direct", looked=False)
     except (MeshlabError, LookupError, StopIteration, ValueError) as error:
         return repr(error)
-    return json.dumps([step.to_dict() for step in steps], default=str)
+    return json.dumps([*(step.to_dict() for step in steps), *unapplied_settings(topology)], default=str)
 
 
 def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str]:
@@ -76,6 +77,8 @@ def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str
         value = other(getattr(one, field.name))
         if field.name == "egress":
             value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
+        if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):
+            value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
         if value is None or plan(replace(one, **{field.name: value})) == before:
             silent.add(field.name)
     return silent - set(NO_PART_OF_A_PLAN.get(name, "").split())
@@ -103,6 +106,23 @@ def test_whatever_is_said_of_the_whole_cluster_does_too(cluster: Topology, targe
         lambda new: planned(replace(cluster, **{part: new}), target),
     )
     assert missed == set()
+
+
+def test_applications_and_taints_change_no_step_but_are_named(cluster: Topology, target: Target) -> None:
+    changed = cluster.with_component(c.Application(name="shop", cores=1, machines=("worker-1",), storage=1e9))
+    changed = changed.with_component(replace(cluster.machine("worker-2"), taints=("db:NoSchedule",)))
+    before, after = (plan_bringup(one, target, looked=False) for one in (cluster, changed))
+    assert [step.to_dict() for step in after] == [step.to_dict() for step in before]
+    taints, application = (
+        line for line in passed_over(after, changed) if line not in passed_over(before, cluster)
+    )
+    assert "worker-2" in taints and "taints" in taints and "shop" in application
+
+
+def test_two_vault_pods_on_one_node_are_refused(cluster: Topology, target: Target) -> None:
+    pods = replace(cluster.workload("vault-server"), machines=("master-1", "master-1", "master-2"))
+    with pytest.raises(CannotPlan, match="own node"):
+        plan_bringup(cluster.with_component(pods), target, looked=False)
 
 
 @pytest.fixture

@@ -182,6 +182,8 @@ def vault_steps(draft: Draft) -> None:
     workload = draft.vault()
     if workload is None:
         return
+    if len(set(workload.machines)) < len(workload.machines):
+        raise CannotPlan(f"{workload.name}: each Vault pod needs its own node; list each machine once")
     if other := sorted({*workload.audit_devices} - {"file"}):
         raise CannotPlan(f"{workload.name}: only `file` audit devices are supported, got {', '.join(other)}")
     if image(workload.image) == _LOCKS_MEMORY:
