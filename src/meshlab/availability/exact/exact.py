@@ -34,6 +34,7 @@ MINUTES_PER_YEAR = 525_960.0
 _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
 _SEARCHED_UP_TO = 3
 """Control-plane locations up to which the general heuristics order the mesh's events."""
+_MAX_WORKLOAD_NODES = 240_000
 _MAX_MESH_NODES = 20_000_000
 
 
@@ -267,6 +268,13 @@ class _Solver:
         if service in self._applications:
             with suppress(TooManyNodes):
                 return self._shapes.compile(formula)
+            try:
+                return compiled(failure(formula), Limits(_MAX_WORKLOAD_NODES))
+            except TooManyNodes:
+                raise TooManyNodes(
+                    f"{service} is too large to solve exactly: it depends on too many pods that share nodes. "
+                    "Shorten its `needs`, select another service, or use `simulate`"
+                ) from None
         stretched = len({machine.place for machine in topology.control_plane}) > _SEARCHED_UP_TO
         if not stretched or getattr(topology[service], "role", "") != "mesh":
             return service_diagrams(formula)

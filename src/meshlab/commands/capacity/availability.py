@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable
 from decimal import Decimal
@@ -12,7 +13,19 @@ import typer
 
 from meshlab.commands.capacity import sampling
 from meshlab.commands.capacity.crews import AskedCrews, told_crews, with_crews
-from meshlab.commands.output import Json, Seed, answer, ready, say, span, table, topology_of, working, write
+from meshlab.commands.output import (
+    Json,
+    Seed,
+    answer,
+    hand_over,
+    ready,
+    say,
+    span,
+    table,
+    topology_of,
+    working,
+    write,
+)
 from meshlab.model.errors import InputError
 from meshlab.model.plain_text import listed
 
@@ -21,6 +34,8 @@ if TYPE_CHECKING:
     from meshlab.availability.exact.solve import ModelAnswer
 
 _SAY_EVERY_S = 10.0
+_INDENT_UP_TO = 100
+"""Services. Indented JSON takes several times as long to write."""
 
 
 def availability(
@@ -157,7 +172,10 @@ def _services(
     document = {"services": services, "elapsed_s": time.perf_counter() - start}
     if notes:
         document["notes"] = notes
-    answer(document if as_json else None, as_json, text)
+    if as_json and len(services) > _INDENT_UP_TO:
+        hand_over(json.dumps(document))
+    else:
+        answer(document, as_json, text)
 
 
 def _told(title: str, answers: dict[str, ServiceAvailability], notes: list[str]) -> str:
