@@ -104,8 +104,8 @@ def kube_scheduler_seconds(topology: Topology) -> float:
 def measure(workers: int, peer: bool) -> Document:
     topology, pods = cluster(workers), 10 * workers
     # `replace` makes a new topology, so no run finds a cached placement.
-    table, _, losses = best(lambda: n_plus_one(replace(topology)), 5)
-    ours, _, placement = best(lambda: place(replace(topology)), 5)
+    table, _, losses = best(lambda: n_plus_one(replace(topology)), 3)
+    ours, _, placement = best(lambda: place(replace(topology)), 3)
     if placement.pending:
         raise SystemExit(f"pods were left Pending: {placement.pending[0]}")
     theirs = pods / kube_scheduler_seconds(topology) if peer else None
@@ -136,7 +136,7 @@ def main() -> None:
     asked, missing = options(parser), [program for program in PROGRAMS if not find(program)]
     if not asked.agreement:
         said(
-            [measure(n, not missing and not asked.small) for n in ((6, 60) if asked.small else (60, 600))],
+            (measure(n, not missing and not asked.small) for n in ((6, 60) if asked.small else (60, 600))),
             "numpy",
         )
     elif missing:

@@ -62,17 +62,19 @@ def other(value: Any) -> Any:
 
 def planned(topology: Topology, target: Target) -> str:
     """The steps of the bring-up as text, or why there is no plan; a spec's names lead somewhere, those here may not."""
+    if notices := list(unapplied_settings(topology)):
+        return repr(notices)
     try:
         steps = plan_bringup(topology, target, mode="direct", looked=False)
     except (MeshlabError, LookupError, StopIteration, ValueError) as error:
         return repr(error)
-    return json.dumps([*(step.to_dict() for step in steps), *unapplied_settings(topology)], default=str)
+    return json.dumps([step.to_dict() for step in steps], default=str)
 
 
 def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str]:
     silent = set()
     for field in fields(type(one)):
-        if field.name in ("name", "reliability", "gaps", "source"):
+        if field.name in ("name", "reliability", "gaps", "source", *NO_PART_OF_A_PLAN.get(name, "").split()):
             continue
         value = other(getattr(one, field.name))
         if field.name == "egress":
@@ -81,7 +83,7 @@ def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str
             value = c.DisruptionBudget(1) if field.name == "disruption_budget" else 1.0
         if value is None or plan(replace(one, **{field.name: value})) == before:
             silent.add(field.name)
-    return silent - set(NO_PART_OF_A_PLAN.get(name, "").split())
+    return silent
 
 
 def test_whatever_a_component_says_changes_its_plan_or_is_refused(cluster: Topology, target: Target) -> None:

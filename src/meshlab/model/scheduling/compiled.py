@@ -123,7 +123,7 @@ class Compiled:
         self._control_plane = {machine.name for machine in topology.control_plane}
         self.system = self._matrix(list(system_pods(topology).values()))
         self.unsized = np.isinf(self.allocatable)
-        self.any_unsized = self.unsized.any(axis=1).tolist()
+        self.any_unsized = [bool(row.any()) for row in self.unsized]
         self.inverse = 1 / np.maximum(self.allocatable[:2], 1)
         self.priorities = sorted({workload.priority for workload in self.workloads})
         self.assumptions = [
@@ -169,7 +169,7 @@ class Compiled:
 
     def _matrix(self, rows: list[dict[str, float]]) -> Array:
         amounts = np.array([[row.get(name, 0.0) for row in rows] for name in self.resources])
-        return np.rint(amounts * self.units[:, None])
+        return np.asarray(np.rint(amounts * self.units[:, None]))
 
     def _template(self, workload: Workload, scale: Scale) -> Template:
         amounts = workload.requests
