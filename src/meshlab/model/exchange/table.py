@@ -144,6 +144,8 @@ def notation_of(file: str | Path) -> str:
 
 def _importer(file: str, text: str) -> Importer:
     """The first that recognises a file; `Drawn` takes every text."""
+    if re.match(r'\s*\{\s*"(?:apiVersion|kind)"', text) and Kubectl().recognises(file, text):
+        return Kubectl()  # spares a large dump the searches of the other importers
     written = is_for_people(file, text)
     return next(
         one for one in IMPORTERS if (isinstance(one, Drawn) or not written) and one.recognises(file, text)

@@ -110,7 +110,7 @@ class Inventory:
 class _Reader:
     def __init__(self, table: CsvTable) -> None:
         self.table, self.file = table, Path(table.file).name
-        self.units = dict(table.units)
+        self.units = {column: unit.replace(" ", "") for column, unit in table.units.items()}
         self.problems: list[Problem] = []
         self.lines: dict[str, int] = {}
         free = {}
@@ -174,7 +174,7 @@ class _Reader:
         footer = re.fullmatch(r"(?:grand |sub)?totals?:?|sum", label, re.IGNORECASE) or (
             " " in label and len(row.cells) == 1
         )
-        if not name or footer:
+        if not label or footer:
             self.notes.append(f"{where}: the row names no machine")
             return
         if written and not role:
@@ -184,6 +184,9 @@ class _Reader:
                 )
             self.notes.append(f"{where}: {name} has the role {written[:40]!r}, not control-plane or worker")
             return
+        if not re.fullmatch(r"[A-Za-z0-9][\w .-]{0,62}", label, re.ASCII):
+            hint = "use up to 63 ASCII letters, digits, dots and hyphens"
+            self.problems.append(self.table.problem(row, f"{label[:70]!r} is not a machine name", hint))
         said, gaps = ({"role": role}, ()) if role else role_by_names(name)
         said |= self._fields(row)
         listed = instance_type(said.get("instance_type", ""))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import Any
 
 from meshlab.model.errors import InputError
@@ -18,10 +19,10 @@ EXPORT_HINT = "create the file with `kubectl get nodes,pods,deploy,sts,ds,pdb,hp
 _API_VERSION = re.compile(r"""^(?:- |\{)?["']?apiVersion["']?: +["']?(?:v1\b|[\w.-]+/v\d)""", re.MULTILINE)
 _KIND = re.compile(r"""^kind: +["']?(\w+)""", re.MULTILINE)
 _JSON_START = re.compile(r'\s*(?:\[\s*)?\{\s*"')
-_JSON_BOUNDARY = re.compile(r"(?<=^\})(?=\s*\{)|(?<=\})(?=[ \t\n]*^\{)", re.MULTILINE)
+_JSON_BOUNDARY = re.compile(r"\}(?:(?<=\n\})(?=\s*\{)|(?=\s*^\{))", re.MULTILINE)
 _YAML_BOUNDARY = re.compile(r"^(?:---(?=\s|$)|apiVersion:|kind:)", re.MULTILINE)
 _CONSOLE = re.compile(
-    r"^(?:(?:\S{0,80}[$%>] +)(?:kubectl|k|helm|kustomize) |Warning: |No resources found|Pulled: |Digest: ).*",
+    r"\n(?:(?:\S{0,80}[$%>] +)(?:kubectl|k|helm|kustomize) |Warning: |No resources found|Pulled: |Digest: |```).*",
     re.MULTILINE,
 )
 """Prompts and messages that are saved along with the output."""
@@ -31,7 +32,7 @@ _TEMPLATE = re.compile(r"\{\{-?\s*(?:\.Values|\.Release|\.Chart|include|if|range
 
 def has_objects(content: str) -> bool:
     """Return whether a text is a manifest or kubectl output."""
-    content = _cleaned(content)
+    content = content if _JSON_START.match(content) else _cleaned(content)
     if _JSON_START.match(content):
         return '"kind"' in content and ('"items"' in content or '"metadata"' in content)
     if _API_VERSION.search(content):
@@ -65,13 +66,18 @@ def parse_objects(content: str, file: str) -> list[KubeObject]:
 
 
 def _cleaned(content: str) -> str:
-    content = content.replace("\ufeff", "").replace("\r\n", "\n").replace("\r", "\n")
-    return _CONSOLE.sub("", _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), content))
+    content = content.replace("\ufeff", "").replace("\u00a0", " ").replace("\r\n", "\n").replace("\r", "\n")
+    if "==== START logs" in content:
+        content = _LOGS.sub(lambda logs: "\n" * logs[0].count("\n"), content)
+    return _CONSOLE.sub("\n", f"\n{content}")[1:]
 
 
 def _json_documents(content: str, file: str) -> Iterator[tuple[int, Any]]:
     offset = 0
-    for piece in _JSON_BOUNDARY.split(content):
+    for start, end in pairwise(
+        [0, *(match.end() for match in _JSON_BOUNDARY.finditer(content)), len(content)]
+    ):
+        piece = content[start:end]
         try:
             yield offset, parse_json(piece, file, EXPORT_HINT)
         except InputError as error:

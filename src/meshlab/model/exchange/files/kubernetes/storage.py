@@ -135,7 +135,7 @@ def _stated_type(
         return "local"
     if any(key.endswith("zone") for key in pinned):
         return "zonal"
-    kind = next(filter(None, map(_by_driver, (*source, driver))), None)
+    kind: VolumeType | None = next((found for name in (*source, driver) if (found := _by_driver(name))), None)
     return "network" if kind == "zonal" and terms else kind
 
 
