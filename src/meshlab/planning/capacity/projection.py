@@ -243,27 +243,13 @@ def _search(
 def _first_failure(
     topology: Topology, found: Sequence[Demand], last: int, growth: float, domains: Sequence[str]
 ) -> int:
-    """Return the first day without N+1, or ``last + 1``.
+    """Return the first day without N+1, or ``last + 1``."""
+    from meshlab.model.scheduling import survives
 
-    Bisecting one failing domain and then checking all of them on the day before saves most of the N+1 tables.
-    """
-    from meshlab.model.scheduling import place
-    from meshlab.model.scheduling.redundancy import losses
+    def fails(days: int) -> bool:
+        return survives(_grown(topology, found, growth * days), domains, capacity_only=True) is False
 
-    def failing(days: int) -> tuple[str, ...]:
-        table = losses(_grown(topology, found, growth * days), domains)
-        return next((loss.machines for loss in table if loss.has_capacity is False), ())
-
-    def short(machines: tuple[str, ...], days: int) -> bool:
-        after = place(_grown(topology, found, growth * days), reschedule=True).after_loss(machines)
-        return any(one.insufficient for one in after.pending)
-
-    first = last + 1
-    for _ in range(3):
-        if not first or not (machines := failing(first - 1)):
-            return first
-        first = bisect_left(range(first - 1), True, key=partial(short, machines))
-    return bisect_left(range(first), True, key=lambda days: bool(failing(days)))
+    return bisect_left(range(last), True, key=fails) if fails(last) else last + 1
 
 
 def _cause(topology: Topology, domains: Sequence[str]) -> tuple[str, tuple[str, ...], str]:

@@ -87,7 +87,8 @@ def from_frame(frame: pd.DataFrame | pd.Series[float]) -> list[Series]:
     import pandas as pd
 
     table = pd.DataFrame(frame).copy()
-    table.columns = pd.Index([" ".join(map(str, c)) if isinstance(c, tuple) else c for c in table.columns])
+    if table.columns.nlevels > 1:
+        table = table.set_axis([" ".join(map(str, levels)) for levels in table.columns], axis="columns")
     dated = table.index.inferred_type in ("datetime64", "datetime", "date", "period")
     table = table.rename_axis("time") if dated else table
     text = table.to_csv(index=any(name and name not in table.columns for name in table.index.names))
