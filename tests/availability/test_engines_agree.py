@@ -80,7 +80,8 @@ SHAPES = {
         app("quorum", "w0 w1 w2", min_ready=2, anti_affinity=(PodAffinity("kubernetes.io/hostname"),)),
         app("agent", "", controller="daemonset"),
     ),
-    "full": lambda: rack(app("large", "w0", 10), app("larger", "w1", 11), app("small", "w2", 3)),
+    # Without a priority, the last free node goes to whichever pod is evicted first, which only simulation draws.
+    "full": lambda: rack(app("large", "w0", 10), app("larger", "w1", 11, priority=1), app("small", "w2", 3)),
     "hypervisors": lambda: rack(
         app("pair", "w0 w1"),
         app("single", "w2"),

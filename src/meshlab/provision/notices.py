@@ -39,6 +39,7 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
     from meshlab.provision.drain_preview import drain_notices
     from meshlab.provision.systems.aws.variants import scaling_groups
     from meshlab.provision.systems.chains.anew import begun_anew
+    from meshlab.provision.unapplied import unapplied_settings
 
     if only_checks(plan):
         failed = [step for step in plan if plan.actions.get(step.id) == "wait"]
@@ -85,7 +86,7 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
         f"{name} will be standalone instances: an Auto Scaling group could terminate voters at any time"
         for name in scaling_groups(topology)
     ]
-    return [*lines, *begun_anew(plan, topology)]
+    return [*lines, *unapplied_settings(topology), *begun_anew(plan, topology)]
 
 
 def unseen(plan: Plan) -> list[str]:

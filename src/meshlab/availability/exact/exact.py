@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -12,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import numpy as np
 
-from meshlab.availability.diagrams.bdd import TooManyNodes
+from meshlab.availability.diagrams.bdd import Stopped, TooManyNodes
 from meshlab.availability.diagrams.compiled import Compiled, Limits, compiled, compiled_in_order
 from meshlab.availability.diagrams.minimal import CutSets, RankedCutSet, minimal_cut_sets
 from meshlab.availability.exact.evaluate import probabilities
@@ -34,7 +35,8 @@ MINUTES_PER_YEAR = 525_960.0
 _SECONDS_PER_YEAR = 60 * MINUTES_PER_YEAR
 _SEARCHED_UP_TO = 3
 """Control-plane locations up to which the general heuristics order the mesh's events."""
-_MAX_WORKLOAD_NODES = 240_000
+_MAX_WORKLOAD_NODES = 2_000_000
+_SEARCH_SECONDS = 30.0
 _MAX_MESH_NODES = 20_000_000
 
 
@@ -269,8 +271,10 @@ class _Solver:
             with suppress(TooManyNodes):
                 return self._shapes.compile(formula)
             try:
-                return compiled(failure(formula), Limits(_MAX_WORKLOAD_NODES))
-            except TooManyNodes:
+                return compiled(
+                    failure(formula), Limits(_MAX_WORKLOAD_NODES, time.monotonic() + _SEARCH_SECONDS)
+                )
+            except (TooManyNodes, Stopped):
                 raise TooManyNodes(
                     f"{service} is too large to solve exactly: it depends on too many pods that share nodes. "
                     "Shorten its `needs`, select another service, or use `simulate`"

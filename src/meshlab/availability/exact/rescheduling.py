@@ -178,14 +178,17 @@ class Rescheduling:
 
     @cached_property
     def _preempted(self) -> dict[str, list[Failure]]:
-        """The single failures that take a workload down because rescheduled pods preempt its own."""
+        """The failures that take a workload down because rescheduled pods preempt its own."""
         found: dict[str, list[Failure]] = {}
         if len(self._state.cluster.priorities) > 1:
-            for domain in dict.fromkeys(name for names in self._domains.values() for name in names):
-                lost = self._machines((domain,))
+            singles = dict.fromkeys((name,) for names in self._domains.values() for name in names)
+            for failure in (*singles, *self._pairs):
+                if self._competing(failure) is None:
+                    continue
+                lost = self._machines(failure)
                 for name in self._outcome(lost).unavailable:
                     if self._surviving(name, lost) >= self._topology.workload(name).min_ready:
-                        found.setdefault(name, []).append((domain,))
+                        found.setdefault(name, []).append(failure)
         return found
 
     def _machines(self, failure: Failure) -> frozenset[str]:

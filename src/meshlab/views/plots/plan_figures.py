@@ -99,13 +99,16 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     if not found:
         return _empty("Availability is unknown: the spec has no service with failure rates", ax)
     least = 0.01
-    figure, ax = _canvas(ax, len(found), left=1.3, right=2.7)
+    labels = [_clipped(service(one.service), 30) for one in found]
+    figure, ax = _canvas(ax, len(found), left=max(1.3, 0.08 * max(map(len, labels))), right=2.7)
     for y, one in enumerate(found):
         low, high = (max(least, bound * 525_960) for bound in one.interval)
         mid = max(least, one.downtime_minutes_per_year)
         ax.plot([low, high], [y, y], color=_FILL, lw=7, solid_capstyle="butt", zorder=2)
         ax.plot([mid], [y], "D", color=style.INK, ms=5.5, zorder=3)
-        by = " and ".join(one.cut_sets[0].events) if one.cut_sets else "none"
+        # An eviction delay is named after its component, which is in the same cut set.
+        causes = dict.fromkeys(event.split()[0] for cut in one.cut_sets[:1] for event in cut.events)
+        by = _clipped(" and ".join(causes) or "none", 26)
         _beside(ax, y, f"{minutes(one.downtime_minutes_per_year)} min, cause: {by}")
     ax.set_xscale("log")
     ax.set_xlim(least, max(1000.0, 2 * max(one.interval[1] for one in found) * 525_960))
@@ -116,7 +119,11 @@ def plot_availability(services: Mapping[str, ServiceAvailability], ax: Axes | No
     ax.xaxis.set_major_formatter(lambda value, _: f"{value:g}")
     worst = found[-1]
     title = f"{service(worst.service)} has the most downtime: {minutes(worst.downtime_minutes_per_year)} min per year"
-    return _finished(figure, ax, title, [service(one.service) for one in found])
+    return _finished(figure, ax, title, labels)
+
+
+def _clipped(text: str, width: int) -> str:
+    return text if len(text) <= width else text[: width - 1] + "…"
 
 
 def plot_latency(requests: Sequence[Latency], ax: Axes | None = None) -> Figure:
