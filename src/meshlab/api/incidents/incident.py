@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import shutil
 import weakref
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import replace
 from functools import cached_property
@@ -16,27 +16,24 @@ from meshlab.api.arguments import integer, require_widgets
 from meshlab.api.incidents import frames
 from meshlab.api.incidents.inputs import PathArgument, TimeArgument, source_paths, time_range, timestamp
 from meshlab.api.incidents.logs import LogTable
+from meshlab.api.incidents.notes import caveats, coverage
 from meshlab.api.incidents.outputs import output_file, write
-from meshlab.api.result import Result, Table, listed, plotted
+from meshlab.api.result import Result, Table, plotted
 from meshlab.incident import record
-from meshlab.incident.detect.words import counted
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import asked_within
-from meshlab.incident.rank.scenario import NO_DESIGN, designed, modelled
+from meshlab.incident.rank.scenario import NO_DESIGN, modelled
 from meshlab.incident.report.files import content
 from meshlab.incident.report.files.summary import (
     MIN_PROBABILITY,
-    clock_lines,
-    covered,
     numbered,
     numbers,
     period,
     selected,
 )
-from meshlab.incident.report.words import ALL_SILENT, percent, unasked_line
+from meshlab.incident.report.words import percent
 from meshlab.incident.store.events import insist_unchanged
-from meshlab.incident.store.topology import assumptions
 from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.spec import load
 from meshlab.model.topology import UnknownComponent
@@ -196,7 +193,8 @@ class Incident(Result):
     @property
     def notes(self) -> Sequence[str]:
         """What was read, what is missing, and the limits of the conclusion."""
-        return (self._coverage(), *self._caveats())
+        recording, summary = self._post_mortem if self.recorded else None, self._summary
+        return (coverage(summary), *caveats(self._stored, summary, recording, parsed=self._anything_parsed))
 
     def state(self) -> pd.DataFrame:
         """Return the state of nodes, services, pods, etcd members, seals and tunnels at capture, failures first.
@@ -579,47 +577,3 @@ class Incident(Result):
         shown = causes[causes["probability"] >= MIN_PROBABILITY].head(0 if self._ranking["quiet"] else 5)
         first_lines = [evidence.split(", ")[0] for evidence in shown["evidence"]]
         return shown[["cause"]].assign(probability=shown["probability"].map(percent), evidence=first_lines)
-
-    def _coverage(self) -> str:
-        summary, files = self._summary, self._summary["files"]
-        parsed, unparsed = (sum(file[key] for file in files) for key in ("rows", "not_understood"))
-        text = f"Parsed {parsed:,} of {parsed + unparsed:,} lines in {counted(len(files), 'file')}"
-        text += f", {covered(summary)}." if summary["from"] else "; none has a usable timestamp."
-        return text + (" .logs(parsed=False) lists the rest." if unparsed else "")
-
-    def _caveats(self) -> Iterator[str]:
-        from meshlab.incident.collect.observe.observed import about_the_observer
-
-        summary, stored = self._summary, self._stored
-        machines = {machine.name for machine in stored.topology.machines}
-        seen = len(machines.intersection(summary["components"]))
-        if designed(stored) and 2 * seen < len(machines):
-            yield (
-                f"These logs cover {seen} of the {len(machines)} machines of cluster {stored.topology.name!r}. "
-                "Check that it is the right cluster, or map the names with aliases=."
-            )
-        elif summary["silent"]:
-            yield f"No timestamped log records for {listed(summary['silent'])}."
-        if self.recorded:
-            explanation = self._post_mortem.explanation
-            yield from filter(
-                None, (ALL_SILENT * explanation.all_silent, unasked_line(explanation), stored.notes)
-            )
-            yield from about_the_observer(self._post_mortem.report.observed)
-        elif not self._ranking["quiet"]:
-            yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."
-        elif self._anything_parsed:
-            yield "This does not prove that the cluster was healthy: only known fault patterns are detected."
-        if modelled(stored) and not designed(stored):
-            count = len(assumptions(stored.topology))
-            yield f".topology is derived from the evidence, with {count} assumptions that the report lists."
-        if summary["unexplained"]:
-            yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
-        if summary["unread"]:
-            names = dict.fromkeys(one["path"] for one in summary["unread"])
-            yield f"Skipped or incomplete: {listed(names, 3)}. .files() gives the reasons."
-        reported = {f"{one['path']} {one['why']}" for one in summary["unread"]}
-        if missing := [text for text in stored.not_collected if text not in reported]:
-            yield f"Missing evidence: {listed(missing, 2)}."
-        if clocks := list(clock_lines(summary["clocks"], "timezone= and year=")):
-            yield f"Clocks: {listed(clocks, 3)}."

@@ -81,6 +81,12 @@ def numbers(summary: Summary) -> dict[int, int]:
 def in_scope(summary: Summary) -> list[int]:
     """Return the indexes of the selected episode's findings, and of nearby ones that belong to no episode."""
     own, (start, end) = set(selected(summary).get("findings", ())), period(summary, CONTEXT_S)
+    first, last = (seconds(selected(summary).get(key)) for key in ("from", "to"))
+    for other in summary[
+        "episodes"
+    ]:  # An outage without a cause of its own counts towards the episode around it.
+        if other["from"] and not other["causes"] and first <= seconds(other["from"]) <= last:
+            own.update(other["findings"])
     assigned = {index for episode in summary["episodes"] for index in episode["findings"]}
     assigned |= {one["finding"] for one in summary["background"]}
     return [

@@ -1,0 +1,66 @@
+"""The notes shown with an incident: what was read, what is missing, and the limits of the conclusion."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import TYPE_CHECKING
+
+from meshlab.api.result import listed
+from meshlab.incident.detect.words import counted
+from meshlab.incident.rank.scenario import designed, modelled
+from meshlab.incident.record import Incident
+from meshlab.incident.report.files.summary import Summary, clock_lines, covered
+from meshlab.incident.report.words import ALL_SILENT, unasked_line
+from meshlab.incident.store.topology import assumptions
+
+if TYPE_CHECKING:
+    from meshlab.incident.post_mortem import PostMortem
+
+
+def coverage(summary: Summary) -> str:
+    """Describe how much was parsed, and the period that it covers."""
+    files = summary["files"]
+    parsed, unparsed = (sum(file[key] for file in files) for key in ("rows", "not_understood"))
+    text = f"Parsed {parsed:,} of {parsed + unparsed:,} lines in {counted(len(files), 'file')}"
+    text += f", {covered(summary)}." if summary["from"] else "; none has a usable timestamp."
+    return text + (" .logs(parsed=False) lists the rest." if unparsed else "")
+
+
+def caveats(
+    stored: Incident, summary: Summary, recording: PostMortem | None, *, parsed: bool
+) -> Iterator[str]:
+    """Yield the limits of a diagnosis. `parsed` is whether any line was recognised."""
+    from meshlab.incident.collect.observe.observed import about_the_observer
+
+    machines = {machine.name for machine in stored.topology.machines}
+    seen = len(machines.intersection(summary["components"]))
+    if designed(stored) and 2 * seen < len(machines):
+        yield (
+            f"These logs cover {seen} of the {len(machines)} machines of cluster {stored.topology.name!r}. "
+            "Check that it is the right cluster, or map the names with aliases=."
+        )
+    elif summary["silent"]:
+        yield f"No timestamped log records for {listed(summary['silent'])}."
+    if recording:
+        explanation = recording.explanation
+        yield from filter(
+            None, (ALL_SILENT * explanation.all_silent, unasked_line(explanation), stored.notes)
+        )
+        yield from about_the_observer(recording.report.observed)
+    elif not summary["ranking"]["quiet"]:
+        yield "The ranking comes from rules and can be wrong. Read the evidence, .logs(cause=1), before you act."
+    elif parsed:
+        yield "This does not prove that the cluster was healthy: only known fault patterns are detected."
+    if modelled(stored) and not designed(stored):
+        count = len(assumptions(stored.topology))
+        yield f".topology is derived from the evidence, with {count} assumptions that the report lists."
+    if summary["unexplained"]:
+        yield 'Some warnings or errors in the logs belong to no finding; see .logs(level="warning").'
+    if summary["unread"]:
+        names = dict.fromkeys(one["path"] for one in summary["unread"])
+        yield f"Skipped or incomplete: {listed(names, 3)}. .files() gives the reasons."
+    reported = {f"{one['path']} {one['why']}" for one in summary["unread"]}
+    if missing := [text for text in stored.not_collected if text not in reported]:
+        yield f"Missing evidence: {listed(missing, 2)}."
+    if clocks := list(clock_lines(summary["clocks"], "timezone= and year=")):
+        yield f"Clocks: {listed(clocks, 3)}."
