@@ -45,7 +45,8 @@ def sized(config: Talosconfig, target: Target) -> set[str]:
         found = running(config, target)
     except (InputError, TalosError):
         return set()
-    return {part.name for one in found.stated for part in one.parts if part.get("cores")}
+    parts = (part for one in found.stated for part in one.parts if part.get("cores"))
+    return {part.name for part in parts if part.get("controller") not in ("static", "daemonset")}
 
 
 @pytest.mark.long

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 import re
 from dataclasses import dataclass
 from functools import cache
@@ -31,12 +30,18 @@ class InstanceType:
 
 @cache
 def _catalogue() -> dict[str, InstanceType]:
+    from meshlab.model.reading.table import read_table
     from meshlab.model.spec.bundled import data_file
 
-    _, *rows = csv.reader(data_file("instances.csv").read_text(encoding="utf-8").splitlines())
     return {
-        name.lower(): InstanceType(name, provider, int(cores), int(memory) * _MIB, int(disk or 0) * 1e9)
-        for provider, name, cores, memory, disk in rows
+        row["name"].lower(): InstanceType(
+            row["name"],
+            row["provider"],
+            int(row["cores"]),
+            int(row["memory-mib"]) * _MIB,
+            int(row["disk-gb"] or 0) * 1e9,
+        )
+        for row in read_table(data_file("instances.csv")).rows
     }
 
 

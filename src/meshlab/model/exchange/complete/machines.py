@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
-from meshlab.model.components import Disk, Host, Machine, MachineGroup, Zone
+from meshlab.model.components import Disk, Host, Machine, MachineGroup, Workload, Zone
 from meshlab.model.constraints import TOPOLOGY_KEYS
 from meshlab.model.exchange.complete.filling import AS_THERE, NO_RATES, Missing, filled
 from meshlab.model.exchange.complete.places import Places, Standing
 from meshlab.model.exchange.stated import Part, Stated, united
 from meshlab.model.instances import fitting, instance_type
+from meshlab.model.profiles import CHAINS
 from meshlab.model.topology import Topology
 
 UNKNOWN = "not specified or not resolvable; left unknown"
@@ -51,9 +52,17 @@ def machines(stated: Stated, places: Places, like: Topology) -> list[Machine]:
     taken = {part.name for part in stated.parts} | {
         one.name for one in (*places.components, *like.services, *like.raft_groups)
     }
+    chains = (one for one in stated.of(Workload) if one.get("role") in CHAINS and "controller" not in one.ids)
+    needs_disks = {name for one in chains for name in one.get("machines", ())}
     made = []
     for part in stated.of(Machine):
         standing = places.machines[part.name]
+        if part.name in needs_disks and not part.get("disks") and kinds[standing.site] == "datacentre":
+            # A plan for a drawn blockchain node must put its volume somewhere. The gap keeps verdicts unknown.
+            gap = f"disks: the design gives no sizes; {AS_THERE}"
+            part = replace(
+                part, said={**part.said, "disks": like.workers[-1].disks}, doubts=(*part.doubts, gap)
+            )
         machine = explicit_labels(_machine(part, standing, kinds[standing.site], like, stated.sketch))
         made.append(replace(machine, host=f"{machine.host[:58]}-host") if machine.host in taken else machine)
     return made

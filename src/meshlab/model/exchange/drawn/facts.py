@@ -10,6 +10,7 @@ from typing import Any
 
 from meshlab.model.components import Disk
 from meshlab.model.distribution import Distribution
+from meshlab.model.exchange.files.inventory import SLOW_SYNC
 
 _ADDRESS = re.compile(r"(?<![\w.:/])(\d{1,3}(?:\.\d{1,3}){3})(?:/(\d{1,2}))?(?![\w.]*\d)")
 _INSTANCE = re.compile(
@@ -33,7 +34,6 @@ _BESIDE_CORES = re.compile(
 _BEFORE_CORES = re.compile(rf"(?<![\w.])({_SIZE})\s*(?:[/,+|·&x]|and|with)?\s*$", re.I)
 _MEDIA = r"nvme|ssd|hdd|gp3|io2|ebs|(?:micro[- ]?)?sd(?:[- ]card)?|emmc|disks?|storage|volume|os"
 _SLOW = re.compile(r"hdd|emmc|(?:micro[- ]?)?sd(?:[- ]card)?")
-SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 _DISK = re.compile(
     rf"(?<![\w.])(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})\s*(?:(?!ram\b|mem|{_MEDIA})[a-z][\w.]*\s+)?({_MEDIA})\b"
     rf"|\b({_MEDIA})\s*[:=]?\s*(?:(\d{{1,2}})\s?[x×]\s?)?({_SIZE})(?!\w)",

@@ -10,8 +10,8 @@ from typing import Any
 
 from meshlab.model.components import Disk, Machine
 from meshlab.model.constraints import parse_taint
+from meshlab.model.distribution import Distribution
 from meshlab.model.errors import InputError, Problem
-from meshlab.model.exchange.drawn.facts import SLOW_SYNC
 from meshlab.model.exchange.files.places import PROVIDERS, place
 from meshlab.model.exchange.files.roles import role_by_names, role_named
 from meshlab.model.exchange.files.texts import address_of, labels_of, name_of
@@ -21,6 +21,7 @@ from meshlab.model.near import near_names
 from meshlab.model.reading.cells import amount, size_unit
 from meshlab.model.reading.table import CsvTable, TableRow, parse_table, raise_problems
 
+SLOW_SYNC = Distribution.lognormal(0.006, 0.8, "etcd on a hard disk: p99 fsync of 39 ms, etcd-io/etcd#12027")
 SUFFIXES = (".csv", ".tsv")
 _FIELDS = {
     "name": (
