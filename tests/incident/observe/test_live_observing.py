@@ -139,7 +139,7 @@ def test_an_etcd_process_that_ended_on_a_machine_that_lives_is_named_first(
         seen = watch.seen
         assert all(i.state is not State.UNREACHABLE for i in seen.of(leader) if i.start > struck_at)
         found = explain(watch.topology, seen)
-        assert found.best.name == f"etcd on {leader} ended"
+        assert found.best.name == f"etcd on {leader} exited"
         assert found.best.fault.at == pytest.approx(struck_at, abs=2.0)
 
     asyncio.run(story())
