@@ -13,6 +13,7 @@ import pytest
 from meshlab.incident.advise.condition import advised, watched
 from meshlab.incident.advise.watched import document
 from meshlab.incident.cases import entries_of
+from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import margins
 from meshlab.incident.collect.observe.observed import observed
 from meshlab.incident.pipeline import gather, of_watch, read_incident
@@ -103,7 +104,7 @@ def test_a_line_says_why_a_machine_was_lost_also_where_it_is_laid_in_later(
     assert {one["file"] for one in first["for"]} >= {"logs/cloudtrail.jsonl", "samples.jsonl"}
     assert found.incident.notes == "paged" and "logs/photo.png" in found.incident.not_collected[0]
     assert found.incident.timeline.begins == pytest.approx(-20.0, abs=2.0)
-    assert "its Auto Scaling group ended master-2" in found.report.title
+    assert FAULTS["terminated-by-asg"].describe("master-2") in found.report.title
     assert "(sources/logs/cloudtrail.jsonl" in markdown(found.report, at=folder)
 
 
