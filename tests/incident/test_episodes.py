@@ -176,6 +176,14 @@ def test_boot_errors_are_background_only_if_the_boot_succeeded(triage: Triage, s
     assert (known["ongoing"], len(known["episodes"])) == (not succeeded, int(not succeeded))
 
 
+def test_the_cause_of_a_boot_that_never_became_ready_remains_an_episode(triage: Triage) -> None:
+    error = '[talos] hello failed {"error": "dial tcp 192.0.2.1:443: connect: network is unreachable"}'
+    log = dmesg(0, "Linux version 6.12.1-talos #1 SMP", "kern:  notice")
+    log += [line for time in range(20, 200, 10) for line in dmesg(time, error)]
+    cause = first(triage({"nodes.json": nodes(), "dmesg-cp-1.log": log}))
+    assert (cause["fault"], cause["resolved"]) == ("no-way-out", True)
+
+
 def test_a_fault_that_recurs_all_the_time_is_background_until_it_grows(triage: Triage) -> None:
     blips = [line for hour in range(4, 49, 4) for line in slow_disk(hour * HOUR - 30, 1)]
     known = triage({"nodes.json": nodes(), "etcd-cp-1.log": routine() + blips + slow_disk(10 * HOUR, 30)})

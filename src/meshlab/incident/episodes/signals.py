@@ -329,7 +329,10 @@ class _History:
         fault = signal.fault
         expected = not signal.serious or fault is None or fault.during_boot
         for node, booted, ready in self._boots:
-            settled = (ready if ready - booted < CHRONIC_S else booted) + GAP_S / 2
+            succeeded = ready - booted < CHRONIC_S
+            if not succeeded and signal.role == "cause" and signal.sustained:
+                continue
+            settled = (ready if succeeded else booted) + GAP_S / 2
             if booted - RETRY_S <= signal.start and signal.last <= settled:
                 own = node == signal.component and booted <= signal.start and signal.last <= ready
                 if (expected and (not signal.serious or booted - 1 <= signal.start)) or own:
