@@ -156,7 +156,7 @@ def test_what_does_not_fit_is_said_once(meshlab: Callable[..., Done], small: Pat
     """Cores were said twice, as 13.0 and as `13 (13 to 13)`, and used up in `0.0 y (0.0 y to 0.0 y)`."""
     told = meshlab("capacity", str(small)).stdout
     assert told.count("cores, w5 has 8") == 1
-    assert "secrets, tron need 13 cores, w5 has 8" in told
+    assert "secrets, tron need 12.65 cores, w5 has 8" in told
     assert "0.0 y (0.0 y" not in told
     assert " now " in told
 
