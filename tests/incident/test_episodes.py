@@ -227,6 +227,12 @@ def test_a_cause_may_predate_the_start_of_a_wrapped_log(triage: Triage, wrapped:
     assert known["episodes"][0]["truncated"] == (["etcd-cp-1.log"] if wrapped else [])
 
 
+def test_an_election_stays_in_the_episode_of_its_cause(tmp_path: Path) -> None:
+    known = gather([Path(__file__).parents[2] / "data/examples/slow-disk"], tmp_path / "incident").to_dict()
+    assert len(known["episodes"]) == 1
+    assert "election" in {link["kind"] for link in first(known)["chain"]}
+
+
 def test_a_symptom_alone_has_low_confidence(triage: Triage) -> None:
     cause = first(triage({"kubelet-cp-1.log": lease_errors(0)}))
     assert (cause["role"], cause["confidence"]) == ("symptom", "low")

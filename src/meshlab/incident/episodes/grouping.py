@@ -139,15 +139,14 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
 
 
 def _current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]]) -> set[Signal]:
-    """Return the unresolved signals and their effects, plus their resolved causes unless a cause is still active."""
+    """Return the unresolved signals, their resolved causes unless a cause is still active, and the effects of both."""
     current = {one for one in foreground if not one.resolved}
     explained = any(one.role == "cause" and one.serious for one in current)
-    for cause, effect in links:
-        if cause.serious and not cause.resolved:
-            current.add(effect)
-        elif cause.serious and not effect.resolved and not explained:
-            current.add(cause)
-    return current
+    if not explained:
+        current |= {
+            cause for cause, effect in links if cause.serious and not cause.background and not effect.resolved
+        }
+    return current | {effect for cause, effect in links if cause.serious and cause in current}
 
 
 def _concurrent(cause: Signal, effect: Signal) -> bool:
