@@ -180,7 +180,9 @@ def two_masters_lost(cluster):
 
 
 def test_two_lost_masters_are_not_blamed_on_the_one_that_is_left(cluster, memory):
-    among = named(cluster, "master-1 lost", "master-3 lost", "master-2 disconnected", "etcd on master-2 exited")
+    among = named(
+        cluster, "master-1 lost", "master-3 lost", "master-2 disconnected", "etcd on master-2 exited"
+    )
     found = explain(cluster, two_masters_lost(cluster), among=among, memory=memory)
     assert found.known and found.best.name == "master-1 lost and master-3 lost"
 

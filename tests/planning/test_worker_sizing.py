@@ -153,3 +153,10 @@ def test_the_default_search_moves_overflowing_pods_and_does_not_take_a_resize_fo
     found = cluster.explore(samples=200)
     assert found.recommended == "workers=7"
     assert found.to_frame().loc["worker-size=2x", "verdict"] == "rejected: price"
+
+
+def test_the_report_confirms_nothing_that_rests_on_assumed_links_or_generic_growth():
+    from meshlab.planning.report.chapters.verdict import LOOK
+
+    verdicts = lab(2).report(samples=200).to_frame()["verdict"]
+    assert verdicts[["Is it fast enough?", "Until when?"]].tolist() == [LOOK, LOOK]

@@ -102,6 +102,10 @@ class Sizing:
             priced = [one.monthly is not None for one in self.options]
             rank = "Cheapest" if all(priced) else "Cheapest priced" if any(priced) else "Smallest"
             lines.append(f"{rank} fix: {fix.description} ({fix.price}). This gives {self.goal}")
+            if self.headroom.quorum_lost:
+                lines.append(
+                    "Workers do not protect etcd: it also needs three voters in separate failure domains"
+                )
         if not self.domains:
             lines.append(
                 "No number or size of workers fixes this; check the pods' requests and placement rules"

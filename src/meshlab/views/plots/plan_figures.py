@@ -21,6 +21,7 @@ from meshlab.planning.report.words import (
 )
 from meshlab.views import style
 from meshlab.views.marks import png
+from meshlab.views.shortlist import most_affected
 
 if TYPE_CHECKING:
     from matplotlib.axes import Axes
@@ -74,7 +75,8 @@ def drawings(a: Answers) -> dict[str, Callable[[], Figure]]:
 
 def availability_figure(a: Answers) -> Figure:
     """Draw `plot_availability` for a plan."""
-    return plot_availability(a.services)
+    shown = most_affected(a.topology, {name: one.unavailability for name, one in a.services.items()})
+    return plot_availability({name: a.services[name] for name in shown})
 
 
 def latency_figure(a: Answers) -> Figure:

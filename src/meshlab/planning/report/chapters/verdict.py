@@ -14,6 +14,7 @@ from meshlab.planning.report.chapters.conclusion import dollars, less_downtime
 from meshlab.planning.report.chapters.searched import searched_basis
 from meshlab.planning.report.chapters.sources import Sources
 from meshlab.planning.report.document import Basis, Line, Number, Section, Sentence, Table, numbered
+from meshlab.planning.tables import growth
 
 GOOD, LOOK, BAD = "● yes", "▲ look at it", "✖ no"
 
@@ -107,6 +108,8 @@ def fast(a: Answers, s: Sources) -> Row | None:
                 " (p99), against a heartbeat interval of ",
                 Number(words.milliseconds(beat), commit),
             )
+    if any(link.gaps for link in a.topology.links):
+        mark, line = LOOK, (*line, ". The network links are assumed; set their measured latency in the spec")
     return (("Is it fast enough?",), (mark,), line)
 
 
@@ -168,6 +171,14 @@ def lasting(a: Answers, s: Sources) -> Row | None:
             f" (growth data: {likely.resource.rests_on})",
         )
     mark = GOOD if worst <= demand.LIKELY else LOOK if worst <= 0.5 else BAD
+    if mark == GOOD and not a.topology.workloads and not (a.sizing and a.sizing.headroom.basis):
+        mark = LOOK
+        if not (a.topology.inputs.measurements or any(row.origin for row in growth(a.topology).values())):
+            line = (
+                "Unknown: there is no growth data for this cluster; supply measurements or a growth table",
+            )
+        else:
+            line = (*line, ". There is no CPU or memory growth data")
     return (("Until when?",), (mark,), line)
 
 
@@ -206,7 +217,7 @@ def safe(a: Answers, s: Sources) -> Row | None:
         basis = standing.margin_basis(one.group, [b.component for b in one.now.breakers], s)
         pieces += ["; " if pieces else "", f"{one.group} "]
         pieces += _kept(one.now.margin, len(one.now.group.voters), basis)
-        if one.now.breakers:
+        if one.now.breakers and one.now.margin > 0:
             rate = sum(b.reliability.rate for b in one.now.breakers) * words.YEAR
             pieces += [
                 f", but loses quorum if {' or '.join(b.component for b in one.now.breakers)} fails (",
