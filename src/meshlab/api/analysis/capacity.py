@@ -27,6 +27,7 @@ from meshlab.planning.report.words import DAYS, MOST_YEARS, years
 from meshlab.planning.usage.limits import ETCD_QUOTA
 from meshlab.planning.usage.summary import NEARLY_FULL, usage_notes, usage_rows, usage_warnings
 from meshlab.planning.whatif.growth import grown_from, sooner
+from meshlab.views.bar import Bar
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -63,7 +64,10 @@ class Capacity(Result):
     @cached_property
     def headroom(self) -> Headroom:
         """The date on which the cluster stops surviving the loss of a node, host or zone."""
-        return n_plus_one_date(self._topology, horizon=self._horizon, day=self._day, growth=self._growth)
+        with Bar("Finding the N+1 date") as bar:
+            return n_plus_one_date(
+                self._topology, horizon=self._horizon, day=self._day, growth=self._growth, progress=bar.at
+            )
 
     @cached_property
     def _losses(self) -> tuple[Loss, ...]:

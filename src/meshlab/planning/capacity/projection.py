@@ -17,6 +17,7 @@ from meshlab.planning.capacity.needs import Needs
 from meshlab.planning.clients import kind_of
 from meshlab.planning.day import today
 from meshlab.planning.figures import RELATIVE, SCALE
+from meshlab.planning.progress import Progress, Steps
 from meshlab.planning.usage.sampling import line_at, score
 from meshlab.planning.worlds import triangle
 
@@ -162,6 +163,7 @@ def n_plus_one_date(
     day: Date | None = None,
     growth: float = 1.0,
     domains: Sequence[str] = DOMAINS,
+    progress: Progress | None = None,
 ) -> Headroom:
     """Find the first day within `horizon` seconds on which a single loss leaves pods Pending for lack of capacity.
 
@@ -187,7 +189,9 @@ def n_plus_one_date(
         if all(loss.domain != "node" for loss in failed):
             found = replace(
                 found,
-                nodes=n_plus_one_date(topology, horizon=horizon, day=day, growth=growth, domains=("node",)),
+                nodes=n_plus_one_date(
+                    topology, horizon=horizon, day=day, growth=growth, domains=("node",), progress=progress
+                ),
             )
     elif unknown or not (requesting or median):
         missing = first_few(unknown) or "workloads with CPU or memory requests"
@@ -198,7 +202,9 @@ def n_plus_one_date(
         )
     else:
         last = min(int(horizon / 86_400), MAX_DAYS, (Date.max - day).days)
-        found = _search(topology, day, last, growth, domains, holds)
+        steps = Steps(3 * (last.bit_length() + 1), progress)  # at most three bisections
+        found = _search(topology, day, last, growth, domains, holds, steps)
+        steps.end()
     quorum_lost = tuple(loss.name for loss in now if not loss.quorum)
     unavailable = tuple(
         sorted({name for loss in now if loss.has_capacity is not False for name in loss.unavailable})
@@ -219,9 +225,9 @@ def n_plus_one_date(
 
 
 def _search(
-    topology: Topology, day: Date, last: int, growth: float, domains: Sequence[str], holds: str
+    topology: Topology, day: Date, last: int, growth: float, domains: Sequence[str], holds: str, steps: Steps
 ) -> Headroom:
-    search = cache(partial(_first_failure, topology, last=last, growth=growth, domains=domains))
+    search = cache(partial(_first_failure, topology, last=last, growth=growth, domains=domains, steps=steps))
 
     def first(quantile: float) -> Date | None:
         days = search(tuple(demands(topology, day, quantile)))
@@ -241,12 +247,18 @@ def _search(
 
 
 def _first_failure(
-    topology: Topology, found: Sequence[Demand], last: int, growth: float, domains: Sequence[str]
+    topology: Topology,
+    found: Sequence[Demand],
+    last: int,
+    growth: float,
+    domains: Sequence[str],
+    steps: Steps,
 ) -> int:
     """Return the first day without N+1, or ``last + 1``."""
     from meshlab.model.scheduling import survives
 
     def fails(days: int) -> bool:
+        steps.begin(f"N+1 in {days} days")
         return survives(_grown(topology, found, growth * days), domains, capacity_only=True) is False
 
     return bisect_left(range(last), True, key=fails) if fails(last) else last + 1

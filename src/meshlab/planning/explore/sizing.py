@@ -162,7 +162,7 @@ def size_workers(
     """
     day = day or today()
     end = day + timedelta(min(int(horizon / 86_400), MAX_DAYS, (date.max - day).days))
-    headroom = n_plus_one_date(topology, horizon=horizon, day=day, growth=growth)
+    headroom = n_plus_one_date(topology, horizon=horizon, day=day, growth=growth, progress=progress)
     later = projected(topology, end, day=day, quantile=CONFIDENCE, growth=growth)
     present = tuple(d for d in DOMAINS if d == "node" or any(getattr(m, d) for m in topology.machines))
     for count in range(len(present), 0, -1):
