@@ -239,7 +239,7 @@ learner-stuck:
   leads-to: [membership, unhealthy]
   check: talosctl etcd members
   advice:
-    do: promote {component}, or remove it and let it join again, before anybody else joins
+    do: promote {component}, or remove it and let it join again, before adding another member
     why: etcd allows one learner at a time, and a learner has no vote
     never: do not bootstrap {component}
   scenario: 'remove: etcd, machine: master-2'

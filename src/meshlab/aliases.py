@@ -57,6 +57,7 @@ MOVED = {
     "meshlab.incident.parse.parsers.interface:Said": "meshlab.incident.parse.parsers.interface:LogRecord",
     "meshlab.incident.observed": "meshlab.incident.observe.observed",
     "meshlab.incident.observer": "meshlab.incident.observe.observer",
+    "meshlab.incident.rank.watched:document": "meshlab.incident.advise.watched:document",
     "meshlab.incident.replay": "meshlab.incident.explain.replay",
     "meshlab.incident.report.files.known": "meshlab.incident.report.files.summary",
     "meshlab.incident.samples": "meshlab.incident.observe.samples",

@@ -24,7 +24,6 @@ UNSEEN_S = 5.0
 """A service that nobody could look at for longer is not said to have been there."""
 NOTABLE = 0.01
 """What is less likely is shown only when all is asked for, or when nothing is likelier."""
-NOT_QUIET = "this does not rule out a failure"
 BUDGET_S = 30 * 86400 * 0.001
 """What a service may be away in 30 days at 99.9 %; a design names no objective, so this is a yardstick."""
 BUDGET = f"The error budget is {duration(BUDGET_S)} (99.9 % over 30 days)."
