@@ -100,6 +100,8 @@ def _series(source: Any) -> Iterator[Series]:
 
     for one in source if isinstance(source, (list, tuple)) else [source]:
         if isinstance(one, (str, os.PathLike)):
+            if str(one).lower().startswith(("http:", "https:")):  # not quoted: it may contain a password
+                raise InputError.single("usage", "must be a file, not a URL", "use the prometheus option")
             yield from read_series(Path(one).expanduser())
         elif hasattr(one, "to_csv"):
             yield from from_frame(one)

@@ -7,6 +7,7 @@ import struct
 import subprocess
 import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
+from pathlib import Path
 from urllib.request import Request, urlopen
 
 import numpy as np
@@ -14,7 +15,7 @@ import pyarrow as pa
 import pytest
 from shop_cluster import EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported
 
-from meshlab.model.errors import LiveError
+from meshlab.model.errors import InputError, LiveError
 
 
 def varint(number):
@@ -100,4 +101,12 @@ def test_credentials_are_sent_once_and_never_shown(status):
         finally:
             server.shutdown()
     assert seen == ["Basic bWU6aHVudGVyMg=="]
+    assert "hunter2" not in str(error.value)
+
+
+@pytest.mark.parametrize("kind", [str, Path])
+def test_url_given_as_usage_file_is_not_shown(kind):
+    with pytest.raises(InputError) as error:
+        capacity(usage=kind("https://me:hunter2@prometheus.invalid"))
+    assert error.value.problems[0].file == "usage"
     assert "hunter2" not in str(error.value)
