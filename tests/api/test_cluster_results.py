@@ -38,6 +38,10 @@ QUESTIONS = {
 @pytest.mark.parametrize("cluster", [CLUSTER, BARE], ids=["reference", "bare"])
 @pytest.mark.parametrize("column", QUESTIONS)
 def test_every_result_has_a_numeric_frame_and_compact_displays(column, cluster):
+    if cluster is BARE and column == "downtime_min_per_year":
+        with pytest.raises(meshlab.InputError):  # no service to report on
+            cluster.availability()
+        return
     result = QUESTIONS[column](cluster)
     assert pd.api.types.is_numeric_dtype(result.to_frame()[column])
     assert len(repr(result)) < 2000 and result.title[:40] in repr(result)

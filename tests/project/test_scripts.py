@@ -24,10 +24,12 @@ pytestmark = pytest.mark.long
 
 ROOT = Path(__file__).parents[2]
 SMALL_RUN = {
+    "bundle_accuracy": ("--help",),  # a real run needs a support bundle
     "busy": (sys.executable, "-c", ""),
     "faults": ("--check",),
     "growth": ("--small",),
     "incidents": ("--check",),
+    "instances": ("--output", "/dev/null"),
     "manual": (),
     "mutants": ("check",),
     "notebooks": ("check",),
