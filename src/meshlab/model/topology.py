@@ -297,6 +297,12 @@ class Topology:
             member_field = _MEMBER_FIELDS.get(type(component))
             members = getattr(component, member_field) if member_field else ()
             if isinstance(component, Application):
+                local = component.controller != "daemonset" and any(
+                    c.type == "local" for c in component.claims
+                )
+                if local and component.machines and gone.issuperset(component.machines):
+                    gone.add(component.name)  # all of its data was on those machines
+                    continue
                 component = _without_machines(component, gone)
             elif members:
                 left = tuple(m for m in members if m not in gone)
