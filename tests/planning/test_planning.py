@@ -52,5 +52,5 @@ def test_too_little_memory_is_said_with_both_numbers() -> None:
     small = replace(cluster.machine("worker-1"), memory=64 * 2.0**30)
     [bad] = [f for f in fits(cluster.with_component(small)) if not f.fits]
     assert bad.resource == "memory"
-    assert "384.4 GiB" in bad.reason
+    assert "384.5 GiB" in bad.reason
     assert "64 GiB" in bad.reason

@@ -76,8 +76,8 @@ def test_new_workers_join_the_pool_that_the_pending_pods_select():
     assert [one["like"] for one in fix(cluster)["added"]] == ["gpu-1"]
 
 
-def test_a_selector_that_matches_no_node_has_no_fix():
-    found = lab().update("shop", node_selector="disk=tape").size_workers().to_dict()
+def test_a_pod_beyond_every_size_has_no_fix():
+    found = lab().update("shop", memory="1TiB").size_workers().to_dict()
     assert (found["status"], found["fix"], found["covered_domains"]) == ("lost", None, [])
 
 

@@ -15,6 +15,7 @@ import pyarrow as pa
 import pytest
 from shop_cluster import EXPECTED_DAYS, GIB, TIMES, capacity, days_left, exported
 
+import needs
 from meshlab.model.errors import InputError, LiveError
 
 
@@ -46,7 +47,7 @@ def prometheus(tmp_path):
         "prometheus"
     )
     if not program:
-        pytest.skip("prometheus is neither in MESHLAB_VENDOR_BIN nor on PATH")
+        needs.skip("Prometheus")
     (tmp_path / "prometheus.yml").write_text("scrape_configs: []\n")
     with socket.create_server(("127.0.0.1", 0)) as probe:
         address = f"127.0.0.1:{probe.getsockname()[1]}"

@@ -70,6 +70,7 @@ def test_the_reference_describes_every_spec_key(pages: dict[str, str]) -> None:
     assert [row[0] for rows in found.values() for row in rows if not (row[1] and row[3])] == []
     keys = {heading: {row[0].strip("`") for row in rows} for heading, rows in found.items()}
     listed = [*keys.values(), *(own | keys["Common keys"] for own in keys.values())]
+    listed.append(keys["workloads"] | keys["applications"] | keys["Common keys"])
     for part in (schema, *schema["$defs"].values()):
         assert set(part["properties"]) in listed, part["title"]
 

@@ -236,6 +236,7 @@ def test_every_package_that_is_imported_is_asked_for() -> None:
         "grpc": "grpcio",
         "markdown_it": "markdown_it_py",
         "pydantic_core": "pydantic",
+        "re2": "google_re2",
         "ruamel": "ruamel.yaml",
         "websocket": "websocket_client",
         "yaml": "pyyaml",

@@ -17,7 +17,7 @@ from meshlab.model.reading import Limits, parse_yaml, plain, read_text
 _SUFFIXES = {".yaml", ".yml", ".json", ".tftpl", ".tpl", ".tmpl"}
 """Other files, such as keys and tokens, are never opened."""
 _LIMITS = Limits(size=2.0**18, values=20_000)
-_TAG = re.compile(r"(?<![$%])([$%])\{(~?)((?:[^{}~]|\{[^{}]*+\})*+)(~?)\}")
+_TAG = re.compile(r"(?<![$%])([$%])\{(~?)((?>[^{}~]|\{[^{}]*+\})*+)(~?)\}")
 _LOOP = re.compile(r"for\s+(?:([\w-]+)\s*,\s*)?([\w-]+)\s+in\b(.*)", re.DOTALL)
 _MAX_OUTPUT = 5_000_000
 
