@@ -9,7 +9,11 @@ from meshlab.parameters import Parameters
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.systems.chains.pods import names
 
-_WAYS = {name: (profile.resync_parameter, profile.resync_method) for name, profile in PROFILES.items()}
+_WAYS = {
+    name: (profile.resync_parameter, profile.resync_method)
+    for name, profile in PROFILES.items()
+    if profile.block_interval
+}
 """By role: how long it takes from an empty disk to the tip, and the way that it takes."""
 
 
