@@ -140,7 +140,7 @@ capacity.plot()
 # Each single loss today, with the pods that stay Pending and why:
 
 # %%
-capacity.n_plus_one()
+capacity.n_plus_one().reset_index().rename_axis(columns="row")
 
 # %% [markdown]
 # ## Cost

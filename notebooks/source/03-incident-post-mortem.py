@@ -52,7 +52,7 @@ def table(frame):
 # %%
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
 incident = meshlab.load_incident(LOGS or "slow-disk", cluster=cluster if LOGS and SPEC else None, at=AT)
-print(incident.title, *incident.notes, sep="\n")
+table(pd.DataFrame({"summary": [incident.title, *incident.notes]}))
 
 # %% [markdown]
 # Unparsed lines are still searched for errors. These files have the most of them:

@@ -239,6 +239,6 @@ def test_the_panel_says_it_without_a_browser(cluster: Topology) -> None:
     told = repr(WhatIfPanel(cluster))
     assert told.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory ")
     assert told.startswith("WhatIfPanel of hybrid, for 24 months: current design. worker-1's memory runs out")
-    assert "All workloads fit" in told
+    assert "2 Gbps" in told  # the uplink is too small if Solana runs as a validator
     bundle = WhatIfPanel(cluster)._repr_mimebundle_()
     assert "meshlab-downtime" in bundle["text/html"]

@@ -55,7 +55,7 @@ def statements(now: QuickAnswer) -> list[tuple[str, str]]:
     if said.short:
         told = [(BAD, "Insufficient capacity: " + "; ".join(said.short))]
     elif said.unknown:
-        told = [(LOOK, "Workloads with known requirements fit. Unknown: " + "; ".join(said.unknown))]
+        told = []
     if now.first is not None:
         told.append(_used_up(now, now.first))
     stuck = [f"{one.request} saturates ({one.saturated})" for one in now.requests if one.saturated]
@@ -70,8 +70,12 @@ def statements(now: QuickAnswer) -> list[tuple[str, str]]:
         told.append((GOOD, f"Slowest request: {slow.request}, p99 {milliseconds(slow.p99.value)}"))
     price = f"Monthly cost: {least(now.total)} USD"
     if now.total.missing:
-        return [*told, (LOOK, f"{price}. Excludes: {'; '.join(now.total.missing)}")]
-    return [*told, (GOOD, price)]
+        told.append((LOOK, f"{price}. Excludes: {'; '.join(now.total.missing)}"))
+    else:
+        told.append((GOOD, price))
+    if said.unknown and not said.short:  # after the known problems of the same severity
+        told.append((LOOK, "Workloads with known requirements fit. Unknown: " + "; ".join(said.unknown)))
+    return told
 
 
 def _used_up(now: QuickAnswer, first: Resource) -> tuple[str, str]:
