@@ -262,7 +262,9 @@ class ApplicationSpec(Named):
     labels: LabelMap = Field((), description="Pod labels; default: {app: NAME}.")
     node_selector: Selector = Field("", description="Required node labels, such as disk=ssd.")
     node_affinity: tuple[Selector, ...] = Field((), description="Node selectors, one of which must match.")
-    tolerations: tuple[Toleration, ...] = Field((), description="Each key[=value][:effect]; `*`: all taints.")
+    tolerations: tuple[Toleration, ...] = Field(
+        (), description="Each `key[=value][:effect]`; `*`: all taints."
+    )
     affinity: tuple[AffinitySpec, ...] = Field((), description="Pod affinity.")
     anti_affinity: tuple[AffinitySpec, ...] = Field((), description="Pod anti-affinity, such as [node].")
     spread: tuple[SpreadSpec, ...] = Field((), description="Topology spread constraints, such as [zone].")
