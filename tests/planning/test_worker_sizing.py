@@ -9,6 +9,7 @@ import pytest
 import meshlab
 from meshlab.model.scheduling import survives
 from meshlab.planning.explore import workers
+from meshlab.planning.report.chapters.verdict import BAD, LOOK
 
 DAY = date(2027, 1, 1)
 
@@ -135,7 +136,9 @@ def test_an_impossible_count_or_size_is_an_input_error(varied):
 
 def test_the_report_recommends_the_fix_with_its_price():
     cluster = lab(monthly_cost=40)
-    actions = cluster.report(samples=200).actions().to_frame()
+    report = cluster.report(samples=200)
+    assert report.to_frame().loc["Until when?", "verdict"] == BAD
+    actions = report.actions().to_frame()
     row = actions[actions["action"].str.lower() == fix(cluster)["description"].lower()]
     assert row["monthly_cost"].tolist() == ["+40"]
 
@@ -156,7 +159,5 @@ def test_the_default_search_moves_overflowing_pods_and_does_not_take_a_resize_fo
 
 
 def test_the_report_confirms_nothing_that_rests_on_assumed_links_or_generic_growth():
-    from meshlab.planning.report.chapters.verdict import LOOK
-
     verdicts = lab(2).report(samples=200).to_frame()["verdict"]
     assert verdicts[["Is it fast enough?", "Until when?"]].tolist() == [LOOK, LOOK]

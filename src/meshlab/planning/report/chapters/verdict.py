@@ -179,6 +179,11 @@ def lasting(a: Answers, s: Sources) -> Row | None:
             )
         else:
             line = (*line, ". There is no CPU or memory growth data")
+    if a.sizing and (end := a.sizing.headroom.date):
+        mark, line = (
+            BAD,
+            ("No N+1 capacity from ", Number(str(end), redundancy.basis(a, s)), ". Other limits: ", *line),
+        )
     return (("Until when?",), (mark,), line)
 
 
