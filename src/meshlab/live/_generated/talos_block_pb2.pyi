@@ -86,7 +86,8 @@ class VolumeStatusSpec(_message.Message):
     def __init__(self, phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., location: _Optional[str] = ..., error_message: _Optional[str] = ..., uuid: _Optional[str] = ..., partition_uuid: _Optional[str] = ..., pre_fail_phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., parent_location: _Optional[str] = ..., partition_index: _Optional[int] = ..., size: _Optional[int] = ..., filesystem: _Optional[_Union[_talos_enums_pb2.BlockFilesystemType, str]] = ..., mount_location: _Optional[str] = ..., pretty_size: _Optional[str] = ..., type: _Optional[_Union[_talos_enums_pb2.BlockVolumeType, str]] = ...) -> None: ...
 
 class DiscoveredVolumeSpec(_message.Message):
-    __slots__ = ("name", "label", "partition_label", "type", "dev_path", "parent_dev_path", "pretty_size")
+    __slots__ = ("size", "name", "label", "partition_label", "type", "dev_path", "parent_dev_path", "pretty_size", "offset")
+    SIZE_FIELD_NUMBER: _ClassVar[int]
     NAME_FIELD_NUMBER: _ClassVar[int]
     LABEL_FIELD_NUMBER: _ClassVar[int]
     PARTITION_LABEL_FIELD_NUMBER: _ClassVar[int]
@@ -94,6 +95,8 @@ class DiscoveredVolumeSpec(_message.Message):
     DEV_PATH_FIELD_NUMBER: _ClassVar[int]
     PARENT_DEV_PATH_FIELD_NUMBER: _ClassVar[int]
     PRETTY_SIZE_FIELD_NUMBER: _ClassVar[int]
+    OFFSET_FIELD_NUMBER: _ClassVar[int]
+    size: int
     name: str
     label: str
     partition_label: str
@@ -101,4 +104,5 @@ class DiscoveredVolumeSpec(_message.Message):
     dev_path: str
     parent_dev_path: str
     pretty_size: str
-    def __init__(self, name: _Optional[str] = ..., label: _Optional[str] = ..., partition_label: _Optional[str] = ..., type: _Optional[str] = ..., dev_path: _Optional[str] = ..., parent_dev_path: _Optional[str] = ..., pretty_size: _Optional[str] = ...) -> None: ...
+    offset: int
+    def __init__(self, size: _Optional[int] = ..., name: _Optional[str] = ..., label: _Optional[str] = ..., partition_label: _Optional[str] = ..., type: _Optional[str] = ..., dev_path: _Optional[str] = ..., parent_dev_path: _Optional[str] = ..., pretty_size: _Optional[str] = ..., offset: _Optional[int] = ...) -> None: ...

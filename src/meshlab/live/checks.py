@@ -1,0 +1,76 @@
+"""The result of a read-only preflight check, and the check for supported vendor versions."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Literal
+
+from meshlab.model.review.versions.known import numbers, span, written
+
+Status = Literal["pass", "fail", "unknown"]
+
+
+@dataclass(frozen=True)
+class CheckResult:
+    """One row of the ``meshlab doctor`` checklist. It never contains a secret.
+
+    Parameters
+    ----------
+    id
+        Stable identifier, ``area.check`` or ``area.check/subject``, such as ``disk.install/worker-1``.
+    status
+        ``fail`` if the bring-up would stop or destroy data; ``unknown`` if the check could not decide.
+    detail
+        What was observed.
+    fix
+        What to do about a result other than ``pass``.
+
+    Examples
+    --------
+    >>> CheckResult("disk.install/worker-1", "pass", "/dev/sda is empty").subject
+    'worker-1'
+    """
+
+    id: str
+    status: Status
+    detail: str
+    fix: str = ""
+
+    @property
+    def subject(self) -> str:
+        """The machine, zone or image that was checked; empty for a cluster-wide check."""
+        return self.id.partition("/")[2]
+
+    def __str__(self) -> str:
+        return f"{self.detail}: {self.fix}" if self.fix else self.detail
+
+
+def check_version(software: str, version: str) -> CheckResult:
+    """Compare a version with the supported range, the ``meshlab`` rows of ``data/versions.csv``.
+
+    A version outside the range may work, so the result is ``unknown`` and never ``fail``.
+
+    Parameters
+    ----------
+    software
+        ``talos``, ``kubernetes``, ``omni``, ``openbao`` or ``vault``.
+    version
+        The version as the vendor reports it.
+
+    Examples
+    --------
+    >>> check_version("talos", "v1.13.9").status, check_version("omni", "v2.0.0").status
+    ('pass', 'unknown')
+    """
+    check, supported = f"version.{software}", span("meshlab", software)
+    if supported is None:
+        return CheckResult(check, "unknown", f"meshlab has no supported versions of {software}", _REHEARSE)
+    limits = " to ".join(dict.fromkeys(map(written, (supported.lowest, supported.highest))))
+    found = numbers(version)
+    if len(found) > 1 and supported.has(found):
+        return CheckResult(check, "pass", f"{software} {version} is supported ({limits})")
+    detail = f"{software} {version} is untested" if found else f"the {software} version is unknown"
+    return CheckResult(check, "unknown", detail, f"use {software} {limits}, or {_REHEARSE}")
+
+
+_REHEARSE = "rehearse on disposable machines first"
