@@ -34,7 +34,7 @@ _OWN_WORDS = {
 }
 """What the facts say in place of a phrase, by the case's number and the phrase's."""
 _OWN_ADVICE = {
-    "14": {"master-2": "10.20.2.11", "master-3": "anybody else", " as member": ""},
+    "14": {"master-2": "10.20.2.11", "master-3": "another member", " as member": ""},
     "24": {"dead member": "master-2"},
 }
 """What advice says in place of some words, by the case's number: it calls a machine as the files do."""
