@@ -395,11 +395,15 @@ class LoadBalancer(Component):
 
 @dataclass(frozen=True, kw_only=True)
 class MachineGroup(Component):
-    """A named set of machines: an Auto Scaling group, pool, switch or machine class."""
+    """A named set of machines: an Auto Scaling group, pool, switch or machine class.
+
+    With `provision`, a bring-up puts each member of an Auto Scaling group into a suspended group of its own.
+    """
 
     kind: ClassVar[str] = "group"
     technology: Literal["autoscaling-group", "pool", "switch", "machine-class"] = "pool"
     machines: tuple[str, ...] = ()
+    provision: bool = False
 
 
 @dataclass(frozen=True)

@@ -314,6 +314,10 @@ class GroupSpec(Named):
         "pool", description="Type of group."
     )
     machines: tuple[Name, ...] = Field(min_length=1, description="Member machines.")
+    provision: bool = Field(
+        False,
+        description="For `autoscaling-group`: create one group per machine, with scaling and replacement suspended.",
+    )
 
 
 class FirewallRuleSpec(Part):
