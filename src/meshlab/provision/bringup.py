@@ -10,6 +10,9 @@ from meshlab.model import Topology
 from meshlab.model.meeting import stranded
 from meshlab.model.review.interface import names, stated
 from meshlab.provision.adopt import adopted, check_only, insist_on_our_own, look_after
+from meshlab.provision.compare import settled_in_this_life
+from meshlab.provision.notices import AWS_ONLY_HINT
+from meshlab.provision.ordering import free_steps_first
 from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
 from meshlab.provision.plan.plan import CHANGING, Action, Plan
 from meshlab.provision.plan.step import Step
@@ -17,9 +20,12 @@ from meshlab.provision.planner import planned
 from meshlab.provision.situation import Situation, situation_of
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.authors import last_change
+from meshlab.provision.systems.aws.planned import aws_gone, aws_removal
 from meshlab.provision.systems.aws.reaching import insist_on_a_way
 from meshlab.provision.systems.aws.variants import insist_on_what_is_made
 from meshlab.provision.systems.kubernetes.strangers import strangers
+from meshlab.provision.systems.omni.planned import left_in_omni
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.table import SYSTEMS
 from meshlab.provision.systems.talos.upkeep.recovering import copies
 
@@ -89,6 +95,7 @@ def plan_bringup(
         insist_on_what_is_made(draft)
         for system in (*SYSTEMS, verify.SYSTEM):
             system.bring_up(draft)
+        draft.steps = free_steps_first(draft, settled_in_this_life(situation.journal))
 
     name = f"Bring up {topology.name}"
     plan = planned(topology, target, name, write, purpose="bring-up", mode=mode, fresh=fresh, looked=looked)
@@ -110,7 +117,7 @@ def _need_ways(topology: Topology) -> None:
 def _need_addresses(draft: Draft) -> None:
     """Refuses to look for racked machines of a real cluster at addresses that an import made up."""
     made_up = [m.name for m in draft.topology.machines if m not in draft.cloud and not stated(m, "address")]
-    if draft.target.real and draft.mode == "direct" and made_up:
+    if draft.target.real and made_up:
         raise CannotPlan(
             f"the addresses of {names(made_up)} were assumed on import and may belong to other hosts: set each"
             " machine's `address` in the spec and delete its `gap` note"
@@ -123,6 +130,7 @@ def destroy(
     mode: Mode | None = None,
     *,
     leave_out: tuple[str, ...] = (),
+    aws_only: bool = False,
     fresh: bool = False,
     looked: bool = True,
 ) -> Plan:
@@ -133,19 +141,40 @@ def destroy(
     leave_out
         Machines that are not wiped, because they will not answer: the cloud is not kept running for them. They keep the
         cluster's keys on their disks.
+    aws_only
+        Remove only the AWS resources, without contacting Omni or any machine. A later full destroy removes the rest.
     """
     insist_on_our_own(topology, target)
 
     def write(draft: Draft, situation: Situation) -> None:
         draft.left_out = leave_out
         draft.copies = tuple(name for name in copies(situation.context).names() if name.startswith("vault-"))
+        if aws_only:
+            return _destroy_aws(draft)
         for system in reversed(SYSTEMS):
             system.removal(draft)
         for system in reversed(SYSTEMS):
             system.gone(draft)
 
-    name = f"Destroy {topology.name}"
-    return planned(topology, target, name, write, purpose="destroy", mode=mode, fresh=fresh, looked=looked)
+    name = f"Destroy the AWS resources of {topology.name}" if aws_only else f"Destroy {topology.name}"
+    try:
+        return planned(
+            topology, target, name, write, purpose="destroy", mode=mode, fresh=fresh, looked=looked
+        )
+    except StepFailed as error:
+        if not aws_only and topology.orchestrator and Draft(topology, target).cloud:
+            error.add_note(f"The AWS resources were not deleted; {AWS_ONLY_HINT}")
+        raise
+
+
+def _destroy_aws(draft: Draft) -> None:
+    if not draft.cloud:
+        raise CannotPlan(f"{draft.topology.name} has no machines on AWS: omit --aws-only")
+    remains = left_in_omni(draft) if draft.mode == "omni" else []
+    if others := [machine.name for machine in draft.topology.machines if machine not in draft.cloud]:
+        remains.append(f"any cluster keys, data and running workloads on {', '.join(others)}")
+    aws_removal(draft)
+    aws_gone(draft, [*remains, "the cluster's secret store and journal on this computer"])
 
 
 def left_out(plan: Plan, topology: Topology) -> list[str]:

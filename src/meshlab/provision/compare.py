@@ -56,7 +56,7 @@ def compare(plan: Plan, context: Context, journal: Journal | None = None) -> Pla
         A look gave no clear answer, or what is done once in a cluster's life was done and is not there; the text says
         which and what to do.
     """
-    ours = _settled_in_this_life(journal) if journal else frozenset[str]()
+    ours = settled_in_this_life(journal) if journal else frozenset[str]()
     looks = _looked(plan, context)
     actions: dict[str, Action] = {}
     reasons: dict[str, str] = {}
@@ -175,6 +175,7 @@ def only_checks(plan: Plan) -> bool:
     return plan.purpose == "bring-up" and all(map(waits, plan))
 
 
-def _settled_in_this_life(journal: Journal) -> frozenset[str]:
+def settled_in_this_life(journal: Journal) -> frozenset[str]:
+    """Return the ids of the steps that have completed since the cluster was last destroyed."""
     life = journal.life()
     return frozenset(r.step for r in journal.records() if r.life == life and r.kind in SETTLED)

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from meshlab.live.target import Target
-from meshlab.model import Topology
+from meshlab.model import MeshlabError, Topology
+from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.compare import compare, waits
 from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action, Plan, Purpose, in_order
@@ -15,6 +16,8 @@ from meshlab.provision.situation import Situation, situation_of
 
 TO_A_STATE: tuple[Purpose, ...] = ("bring-up", "destroy")
 """Plans that say how things are to be, and do what is missing. The others say what is to be done, and do all of it."""
+_REQUESTED = frozenset({"vault.revoke-root", "talos.bootstrap", "omni.cluster"})
+"""Operations whose presence in a bring-up depends on its options, or on whether the cluster was adopted."""
 
 
 def planned(
@@ -57,14 +60,15 @@ def planned(
         draft = Draft(topology, target, mode=situation.mode(mode))
         write(draft, situation)
         steps = in_order(tuple(draft.steps)) if purpose in TO_A_STATE else tuple(draft.steps)
+        plan = Plan(name, purpose, topology.name, target.name, draft.mode, steps)
         if not (same or fresh):
-            wanted = purpose, [step.work for step in steps]
             open_plan = begun(
-                target, topology.name, lambda plan: (plan.purpose, [step.work for step in plan]) == wanted
+                target,
+                topology.name,
+                lambda old: _work(old) == _work(plan) or _same_request(old, plan, situation),
             )
             if open_plan is not None:
                 return open_plan
-        plan = Plan(name, purpose, topology.name, target.name, draft.mode, steps)
         if purpose in TO_A_STATE and not looked:
             return plan
         journal = situation.journal
@@ -74,3 +78,34 @@ def planned(
     actions = {s.id: Action.CHECK if s.intent == "check" or waits(s) else Action.CHANGE for s in steps}
     edits = {step: tuple(edit.masked() for edit in foreseen) for step, foreseen in draft.edits.items()}
     return replace(plan, actions=actions, edits=edits)
+
+
+def _work(plan: Plan) -> object:
+    if (
+        plan.purpose == "bring-up"
+    ):  # its order depends on which machines are members, which its own run changes
+        return {step.id: step.work | {"needs": ()} for step in plan}
+    return plan.purpose, [step.work for step in plan]
+
+
+def _same_request(old: Plan, new: Plan, situation: Situation) -> bool:
+    """Return whether an earlier release began this bring-up from the same spec and target, and was interrupted.
+
+    A run that failed is planned again instead, so that it gets this release's corrections.
+    """
+    from meshlab.model.spec import dump, load
+
+    def request(plan: Plan) -> object:
+        return plan.purpose, plan.mode, {step.operation for step in plan} & _REQUESTED
+
+    run, target = situation.journal.run(old.run), situation.context.target
+    if new.purpose != "bring-up" or request(old) != request(new) or run is None or run.outcome.final:
+        return False
+    stored = Workspace.of(target, old.cluster).run(old.run)
+    try:
+        topology = load(stored.topology)
+        before = target if target.clients is not None else Target.load(stored.target)
+    except MeshlabError:
+        return False
+    same_target = (before.dial_rules, before.reach) == (target.dial_rules, target.reach)
+    return same_target and dump(topology) == dump(situation.topology)

@@ -7,8 +7,9 @@ from typing import Annotated
 
 import typer
 
-from meshlab.commands.output import Json, Spec, TargetName, answer, target_of, topology_of, working
-from meshlab.model.errors import InputError
+from meshlab.commands.bringup import options
+from meshlab.commands.bringup.plans import _run
+from meshlab.commands.output import Json, Spec, TargetName, answer, target_of, topology_of
 
 
 def media(
@@ -16,41 +17,21 @@ def media(
     target: TargetName = "embedded",
     output: Annotated[Path, typer.Option("--output", "-o", help="output directory")] = Path("media"),
     as_json: Json = False,
+    approve: options.Approve = None,
+    yes: options.Yes = False,
 ) -> None:
-    """Write the boot settings with which bare-metal machines join Omni.
+    """Write the Image Factory schematic with which bare-metal machines join Omni.
 
     Example: `meshlab media cluster.yaml --target prod.json`
 
-    The kernel arguments and the Image Factory schematic contain the current run's join token (file mode 0600).
+    The files contain the cluster's join token (file mode 0600). If it has no valid token, asks for approval to create
+    one. Nothing is created on AWS.
     """
-    from meshlab.live import private_file, yaml_text
-    from meshlab.live.secret import Secret
-    from meshlab.provision.cluster.connections import JOIN_TOKEN
-    from meshlab.provision.systems.omni.joining import valid_tokens
-    from meshlab.provision.systems.session import opened
+    from meshlab.provision.media import write_media
 
     topology = topology_of(spec)
     where = target_of(target, topology)
-    with working(f"querying Omni on {where.name}"), opened(where, topology.name) as context:
-        kept = context.strongbox.get(JOIN_TOKEN)
-        with context.connections.omni() as omni:
-            if kept is None or kept.reveal_text() not in valid_tokens(omni, topology.name):
-                raise InputError.single(
-                    "media",
-                    f"cluster {topology.name} has no valid Omni join token",
-                    f"start a bring-up to create one: meshlab apply {spec} --mode omni",
-                )
-            arguments = omni.join_arguments(Secret(kept.reveal_text(), name=JOIN_TOKEN)).reveal()
-    extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
-    more = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
-    schematic = {"customization": {"extraKernelArgs": arguments.split(), **more}}
-    output.mkdir(mode=0o700, parents=True, exist_ok=True)
-    files = {"kernel-arguments": arguments + "\n", "schematic.yaml": yaml_text.dump(schematic)}
-    for name, text in files.items():
-        private_file.write(output / name, text)
-    written = [str(output / name) for name in files]
-    said = (
-        f"wrote {', '.join(written)}: boot each bare-metal machine from a Talos {topology.versions.talos}"
-        " image with these arguments; the token expires after two days, or once all machines have joined"
+    made = write_media(topology, where, output, lambda plan: _run(plan, topology, where, approve, yes))
+    answer(
+        {"files": [str(path) for path in made.files], "expires": made.expires.isoformat()}, as_json, str(made)
     )
-    answer({"files": written}, as_json, said)

@@ -8,6 +8,7 @@ from typing import Any
 
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.live._generated import omni_management_pb2
+from meshlab.live.omni.resources import ROLES
 from meshlab.live.omni.signature import SERVICE_ACCOUNT_DOMAIN, ServiceAccount
 
 management: Any = omni_management_pb2
@@ -19,25 +20,28 @@ PUBLIC = "-----BEGIN PGP PUBLIC KEY BLOCK-----"
 class Accounts:
     """The part of ``management.ManagementService`` about service accounts (v1.10.4 ``grpc/serviceaccount.go``).
 
-    All are administrators here, and have one key each: a renewed one ends the old one at once.
+    Each has one role and one key: a renewed one ends the old one at once.
 
     Parameters
     ----------
     accounts
-        Those that there are at the beginning.
+        The initial accounts, with the role Admin.
     """
 
     signed = True
 
     def __init__(self, accounts: Iterable[ServiceAccount]) -> None:
         self.keys = {account.identity: account.public_key for account in accounts}
+        self.roles = dict.fromkeys(self.keys, ADMIN)
 
     async def CreateServiceAccount(self, request: Any, context: Any, identity: str) -> Any:
-        if not request.use_user_role and request.role != ADMIN:
-            raise Fault("INVALID_ARGUMENT", f"the emulated Omni supports only accounts with the role {ADMIN}")
+        role = self.roles[identity] if request.use_user_role else request.role
+        if role not in ROLES:
+            raise Fault("INVALID_ARGUMENT", f'unknown role to parse: "{role}"')
         who = _identity(request.name)
         if who in self.keys:
             raise Fault("ALREADY_EXISTS", f'service account "{who}" already exists')
+        self.roles[who] = role
         return management.CreateServiceAccountResponse(
             public_key_id=self._keep(who, request.armored_pgp_public_key)
         )
@@ -55,7 +59,9 @@ class Accounts:
         for who, armored in sorted(self.keys.items()):
             certificate = pysequoia.Cert.from_bytes(armored.encode())
             key = {"id": certificate.fingerprint, "armored": armored}
-            listed = reply.service_accounts.add(name=who.partition("@")[0], role=ADMIN, pgp_public_keys=[key])
+            listed = reply.service_accounts.add(
+                name=who.partition("@")[0], role=self.roles[who], pgp_public_keys=[key]
+            )
             if certificate.expiration is not None:
                 listed.pgp_public_keys[0].expiration.FromDatetime(certificate.expiration)
         return reply

@@ -29,14 +29,15 @@ async def join(machine: Host, omni_url: str, token: Secret[str]) -> str:
     target = omni_url.partition("://")[2]
     descriptor = siderolink_pb2.DESCRIPTOR.services_by_name["ProvisionService"]
     unique = machine.directory / "META-unique-token"
-    if not unique.exists():
+    # Without META the token lasts for one boot, and Talos 1.13.9 does not save it when Omni installs.
+    if machine.disk.installed and not unique.exists():
         unique.parent.mkdir(parents=True, exist_ok=True)
         private_file.write(unique, secrets.token_hex(16))
     request = link.ProvisionRequest(
         node_uuid=machine.hardware.uuid,
         node_public_key=secrets.token_hex(16),
         join_token=token.reveal(),
-        node_unique_token=unique.read_text(),
+        node_unique_token=unique.read_text() if unique.exists() else machine.boot_id,
         talos_version=machine.talos_version,
     )
     async with grpc.aio.insecure_channel(target) as channel:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import time
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -23,6 +24,13 @@ HOLDER = "MeshlabController"
 
 
 ACTIVE, REVOKED = 1, 2
+_OF_MACHINE = (
+    types.MACHINE_STATUS,
+    types.MACHINE,
+    types.MACHINE_LABELS,
+    types.NODE_TOKEN_STATUS,
+    types.INSTALL_DISK,
+)
 
 
 def _valid(token: Any) -> bool:
@@ -53,6 +61,10 @@ class Machines(Mapping[str, Host]):
         self._logs: dict[str, list[bytes]] = {}
         self._read: dict[str, tuple[str, int]] = {}
         self._heard: dict[str, float] = {}
+        self.persistent: set[str] = set()
+        """Machines that have connected since Talos was installed, so that their unique token is on disk."""
+        self.schematics: dict[str, tuple[str, ...]] = {}
+        """The kernel arguments built into a machine's image, if it booted with others typed at the boot menu."""
         self.leaving: dict[str, str] = {}
         """Machines that are still to be reset, with the cluster that has given them up."""
 
@@ -83,9 +95,9 @@ class Machines(Mapping[str, Host]):
         return now - self._heard.get(uuid, float("-inf")) < machine.site.timings.kubespan.peer_down_s
 
     def may_join(self, uuid: str, proof: str, token: str) -> bool:
-        """Whether a machine is let in: by a join token that is valid, or by its own proof since it first joined."""
+        """Whether a machine is let in: by a join token that is valid, or by its unique token."""
         known = self._proofs.get(uuid)
-        if known is not None:
+        if proof == known or uuid in self.persistent:
             return proof == known
         found = self._store.spec(types.JOIN_TOKEN, token)
         return found is not None and _valid(found)
@@ -95,6 +107,10 @@ class Machines(Mapping[str, Host]):
         uuid = machine.hardware.uuid
         self._proofs[uuid] = proof
         self._joined[uuid] = machine
+        if machine.disk.installed:
+            self.persistent.add(uuid)
+        state = "PERSISTENT" if uuid in self.persistent else "EPHEMERAL"
+        self._store.put(types.NODE_TOKEN_STATUS, uuid, specs.NodeUniqueTokenStatusSpec(state=state))
         self._store.put(types.LINK, uuid, specs.SiderolinkSpec(node_subnet=subnet, connected=True))
         self._store.hold(types.LINK, uuid, HOLDER)
         if (
@@ -116,7 +132,8 @@ class Machines(Mapping[str, Host]):
                 continue
             machine = self._joined.pop(uuid)
             self._proofs.pop(uuid, None)
-            for kind in (types.MACHINE_STATUS, types.MACHINE, types.MACHINE_LABELS):
+            self.persistent.discard(uuid)
+            for kind in _OF_MACHINE:
                 self._store.remove(kind, uuid)
             self._store.let_go(types.LINK, uuid, HOLDER)
             if _answers(machine) and machine.config is not None and machine.busy is None:
@@ -157,7 +174,12 @@ class Machines(Mapping[str, Host]):
             machine.called = self._called(uuid)
         cluster = self.clusters.get(uuid, "")
         role = ROLES.get(machine.config.role, 0) if machine.config is not None else 0
+        built_in = self.schematics.get(uuid, hardware.kernel_arguments)
         spec = specs.MachineStatusSpec(
+            schematic={
+                "kernel_args": built_in,
+                "full_id": hashlib.sha256(repr(built_in).encode()).hexdigest(),
+            },
             talos_version=machine.talos_version,
             network={
                 "hostname": machine.hostname,
@@ -175,7 +197,7 @@ class Machines(Mapping[str, Host]):
             },
             management_address=hardware.address,
             connected=connected,
-            maintenance=machine.stage == "maintenance",
+            maintenance=machine.stage == "maintenance" or uuid not in self.persistent,
             cluster=cluster,
             role=role if cluster else 0,
             platform_metadata={

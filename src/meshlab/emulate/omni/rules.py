@@ -34,6 +34,13 @@ FORBIDDEN = (
 """What Omni alone sets in a machine's configuration."""
 
 
+def has_install_disks(store: ResourceStore) -> bool:
+    """Return whether the emulated release selects install disks by resource (commit 80c4a455)."""
+    return any(
+        one.backend_api_version >= types.INSTALL_DISK_API for one in store.specs(types.SYS_VERSION).values()
+    )
+
+
 def insist(store: ResourceStore, kind: Any, resource: Any) -> None:
     """Let a resource pass that Omni would write.
 
@@ -158,7 +165,7 @@ def _config_patch(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[st
                     "installation"
                 )
             continue
-        for field in FORBIDDEN:
+        for field in (*FORBIDDEN, "machine.install.disk") if has_install_disks(store) else FORBIDDEN:
             if _at(document, field) is not None:
                 yield f'overriding "{field}" is not allowed in the config patch'
 
@@ -174,6 +181,13 @@ def _waits_for_the_cluster(document: Mapping[str, Any]) -> bool:
     if document["kind"] == "VolumeConfig":  # of the system, made after the installation
         return True
     return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig")
+
+
+def _install_disk(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
+    if spec.disk_selector:
+        yield "the emulated Omni does not support disk selectors"
+    elif not spec.disk:
+        yield "either disk or disk selector must be set"
 
 
 def _rotation(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:
@@ -200,6 +214,7 @@ _CHECKS = {
     types.MACHINE_SET.name: _machine_set,
     types.MACHINE_SET_NODE.name: _machine_set_node,
     types.CONFIG_PATCH.name: _config_patch,
+    types.INSTALL_DISK.name: _install_disk,
     types.EXTENSIONS.name: _extensions,
     types.MACHINE_CLASS.name: _machine_class,
     **{kind.name: _rotation for kind in types.ROTATE.values()},

@@ -18,6 +18,7 @@ from meshlab.emulate.cosi.yaml import spec_data
 from meshlab.emulate.network.hidden import Front
 from meshlab.emulate.network.ports import free_port
 from meshlab.emulate.network.weather import Trouble
+from meshlab.emulate.omni.access import authorize
 from meshlab.emulate.omni.accounts import Accounts
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.clusters.cluster import OmniCluster
@@ -28,7 +29,7 @@ from meshlab.emulate.omni.kubernetes_door import Behind, KubernetesDoor
 from meshlab.emulate.omni.machines import Machines
 from meshlab.emulate.omni.management import ManagementService, new_token
 from meshlab.emulate.omni.offered import offered
-from meshlab.emulate.omni.signed import guarded
+from meshlab.emulate.omni.signed import guarded, metadata_of
 from meshlab.emulate.omni.state import StateService
 from meshlab.emulate.omni.talos_door import TalosDoor
 from meshlab.emulate.processes.tasks import end
@@ -38,12 +39,11 @@ from meshlab.live import rpc, yaml_text
 from meshlab.live._generated import cosi_resource_pb2, omni_management_pb2, omni_specs_pb2, siderolink_pb2
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.signature import InvalidSignature, ServiceAccount, verify
+from meshlab.model.review.versions.known import numbers
 
 specs: Any = omni_specs_pb2
 
 VERSION = "v1.10.4"
-API_VERSION = 2
-"""As `internal/version/api.go` of that version has it; omnictl speaks to no other."""
 
 OF_CLUSTER = (
     types.CLUSTER_STATUS,
@@ -96,18 +96,19 @@ class Omni:
         self._describe()
 
     def _describe(self) -> None:
-        version = specs.SysVersionSpec(
-            backend_version=VERSION, instance_name="meshlab", backend_api_version=API_VERSION
-        )
-        self.store.put(types.SYS_VERSION, "current", version)
+        self.set_version(VERSION)
         for number, fitting in offered():
             known = specs.TalosVersionSpec(version=number, compatible_kubernetes_versions=fitting)
             self.store.put(types.TALOS_VERSION, number, known)
         # A new account has no bucket; it takes a cluster's interval all the same, and makes no backup (s3store.go).
         none = specs.EtcdBackupStoreStatusSpec(configuration_name="s3", configuration_error="not initialized")
         self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, none)
-        everything = {field.name: True for field in specs.PermissionsSpec.DESCRIPTOR.fields}
-        self.store.put(types.PERMISSIONS, "permissions", specs.PermissionsSpec(**everything))
+
+    def set_version(self, version: str) -> None:
+        """Behave as another release: from 1.11, the install disk is a resource. omnictl must match the API version."""
+        api = types.INSTALL_DISK_API if numbers(version) >= (1, 11) else 2
+        spec = specs.SysVersionSpec(backend_version=version, instance_name="meshlab", backend_api_version=api)
+        self.store.put(types.SYS_VERSION, "current", spec)
 
     def configure_backup_store(self) -> None:
         """Report a working S3 store, so that a cluster may ask for etcd backups. None is ever taken."""
@@ -127,7 +128,10 @@ class Omni:
             self.store, self.kubernetes, lambda: self.url, self.join_token, self.log, self.machines
         )
         services = (
-            (_service(cosi_resource_pb2, "State"), StateService(self.store, door, self.log)),
+            (
+                _service(cosi_resource_pb2, "State"),
+                StateService(self.store, door, self.log, self.accounts.roles),
+            ),
             (_service(omni_management_pb2, "ManagementService"), management, self.accounts),
             (_service(siderolink_pb2, "ProvisionService"), ProvisionService(self.site, self.machines)),
             *door.services(),
@@ -192,15 +196,17 @@ class Omni:
                 )
             await self._clusters[name].reconcile()
 
-    def admit(self, path: str, context: Any) -> str:
-        """Check a call's signature; gives the caller's identity."""
+    def admit(self, path: str, request: Any, context: Any) -> str:
+        """Check a call's signature and role, and return the caller's identity."""
         metadata = [
             (key, value) for key, value in context.invocation_metadata() or () if isinstance(value, str)
         ]
         try:
-            return verify(path, metadata, self.accounts.keys)
+            identity = verify(path, metadata, self.accounts.keys)
         except InvalidSignature as error:
             raise Fault("UNAUTHENTICATED", str(error)) from None
+        authorize(self.accounts.roles[identity], path, request, metadata_of(context))
+        return identity
 
 
 def _service(module: Any, name: str) -> Any:

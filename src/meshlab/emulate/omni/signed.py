@@ -10,8 +10,8 @@ from meshlab.emulate.network.weather import Trouble
 from meshlab.emulate.talos.api.faults import Fault, from_exception, in_weather
 from meshlab.live import rpc
 
-Admit = Callable[[str, Any], str]
-"""Checks the signature of a call (its path, its context) and gives the caller's identity, or raises a Fault."""
+Admit = Callable[[str, Any, Any], str]
+"""Checks a call's signature and role (path, request, context) and returns the identity, or raises a Fault."""
 Strikes = Callable[[], Trouble | None]
 """Gives what the weather does to the next call."""
 
@@ -42,14 +42,14 @@ def guarded(admit: Admit, strikes: Strikes, service: Any, *implementations: Serv
     return found
 
 
-def _anybody(path: str, context: Any) -> str:
+def _anybody(path: str, request: Any, context: Any) -> str:
     return ""
 
 
 def _unary(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
     async def call(request: Any, context: Any) -> Any:
         try:
-            who = admit(path, context)
+            who = admit(path, request, context)
             return await in_weather(strikes(), lambda: behaviour(request, context, who))
         except Exception as error:
             await _end(context, error)
@@ -60,7 +60,7 @@ def _unary(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
 def _stream(admit: Admit, strikes: Strikes, path: str, behaviour: Any) -> Any:
     async def call(request: Any, context: Any) -> AsyncIterator[Any]:
         try:
-            who = admit(path, context)
+            who = admit(path, request, context)
             await in_weather(strikes(), _begun)
             async for item in behaviour(request, context, who):
                 yield item

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Mapping
 from typing import Any
 
 from meshlab.emulate.cosi.store import Conflict, ResourceStore, matches, watch_events
+from meshlab.emulate.omni.access import permissions
 from meshlab.emulate.omni.audit import AuditLog
 from meshlab.emulate.omni.machines import HOLDER
-from meshlab.emulate.omni.rules import insist, insist_on_unused
+from meshlab.emulate.omni.rules import has_install_disks, insist, insist_on_unused
 from meshlab.emulate.omni.signed import metadata_of
 from meshlab.emulate.omni.talos_door import TalosDoor
 from meshlab.emulate.talos.api.faults import Fault
@@ -25,6 +26,7 @@ MADE = frozenset(
         types.MACHINE_SET_NODE,
         types.CONFIG_PATCH,
         types.EXTENSIONS,
+        types.INSTALL_DISK,
         types.MACHINE_LABELS,
         types.MACHINE_CLASS,
         *types.ROTATE.values(),
@@ -41,22 +43,35 @@ class StateService:
 
     signed = True
 
-    def __init__(self, store: ResourceStore, door: TalosDoor, log: AuditLog) -> None:
+    def __init__(
+        self, store: ResourceStore, door: TalosDoor, log: AuditLog, roles: Mapping[str, str]
+    ) -> None:
+        self._roles = roles
         self._store = store
         self._log = log
         self._door = door
 
     def _kind(self, type_name: str, allowed: frozenset[str] | None = None) -> Any:
         kind = self._store.kinds.get(type_name)
-        if kind is None:
+        if kind is None or (kind is types.INSTALL_DISK and not has_install_disks(self._store)):
             raise Fault("PERMISSION_DENIED", "no access is permitted")
         if allowed is not None and type_name not in allowed:
             raise Fault("PERMISSION_DENIED", f"only read access is permitted on the resource {type_name}")
         return kind
 
+    def _describe_caller(self, namespace: str, identity: str) -> None:
+        """Compute the virtual resources for the caller who is about to read them."""
+        if namespace == types.CURRENT_USER.namespace:
+            role = self._roles[identity]
+            self._store.put(
+                types.CURRENT_USER, "current", types.CURRENT_USER.spec_class(identity=identity, role=role)
+            )
+            self._store.put(types.PERMISSIONS, "permissions", permissions(role))
+
     async def Get(self, request: Any, context: Any, identity: str) -> Any:
         if (said := metadata_of(context)).get("runtime") == ["Talos"]:
             return await self._door.call("Get", request, said)
+        self._describe_caller(request.namespace, identity)
         found = self._store.get(self._kind(request.type), request.id, request.namespace)
         if found is None:
             where = f"{request.namespace}/{request.id}"
@@ -69,6 +84,7 @@ class StateService:
                 yield item
             return
         self._kind(request.type)
+        self._describe_caller(request.namespace, identity)
         for resource in self._store.list(request.namespace, request.type):
             if matches(resource, request.options):
                 yield cosi.ListResponse(resource=self._store.written(resource))

@@ -88,7 +88,13 @@ class TalosDoor:
         for name in [*said.get("node", []), *several]:
             self._named(cluster, name)
         if said.get("node"):
-            return _answering(self._named(cluster, said["node"][0])), {}
+            machine = self._named(cluster, said["node"][0])
+            if machine.stage == "maintenance" and (
+                cluster or machine.hardware.uuid in self._machines.clusters
+            ):
+                # Omni then dials with the cluster's CA (router.go, getMachineConn).
+                raise Fault("UNAVAILABLE", "tls: failed to verify certificate: x509: unknown authority")
+            return _answering(machine), {}
         masters = [m for m in self._of(cluster) if m.config is not None and m.config.is_control_plane]
         up = next((m for m in masters if m.powered and m.joined and m.api.listening), None)
         if up is None:

@@ -225,7 +225,7 @@ class MachineSpec(_message.Message):
     def __init__(self, management_address: _Optional[str] = ..., connected: _Optional[bool] = ..., use_grpc_tunnel: _Optional[bool] = ...) -> None: ...
 
 class MachineStatusSpec(_message.Message):
-    __slots__ = ("talos_version", "hardware", "network", "last_error", "management_address", "connected", "maintenance", "cluster", "role", "platform_metadata", "image_labels", "initial_talos_version", "power_state", "kernel_cmdline", "talos_version_name")
+    __slots__ = ("talos_version", "hardware", "network", "last_error", "management_address", "connected", "maintenance", "cluster", "role", "platform_metadata", "image_labels", "schematic", "initial_talos_version", "power_state", "kernel_cmdline", "talos_version_name")
     class Role(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
         __slots__ = ()
         NONE: _ClassVar[MachineStatusSpec.Role]
@@ -345,6 +345,19 @@ class MachineStatusSpec(_message.Message):
         provider_id: str
         spot: bool
         def __init__(self, platform: _Optional[str] = ..., hostname: _Optional[str] = ..., region: _Optional[str] = ..., zone: _Optional[str] = ..., instance_type: _Optional[str] = ..., instance_id: _Optional[str] = ..., provider_id: _Optional[str] = ..., spot: _Optional[bool] = ...) -> None: ...
+    class Schematic(_message.Message):
+        __slots__ = ("invalid", "kernel_args", "full_id", "in_agent_mode", "raw")
+        INVALID_FIELD_NUMBER: _ClassVar[int]
+        KERNEL_ARGS_FIELD_NUMBER: _ClassVar[int]
+        FULL_ID_FIELD_NUMBER: _ClassVar[int]
+        IN_AGENT_MODE_FIELD_NUMBER: _ClassVar[int]
+        RAW_FIELD_NUMBER: _ClassVar[int]
+        invalid: bool
+        kernel_args: _containers.RepeatedScalarFieldContainer[str]
+        full_id: str
+        in_agent_mode: bool
+        raw: str
+        def __init__(self, invalid: _Optional[bool] = ..., kernel_args: _Optional[_Iterable[str]] = ..., full_id: _Optional[str] = ..., in_agent_mode: _Optional[bool] = ..., raw: _Optional[str] = ...) -> None: ...
     class ImageLabelsEntry(_message.Message):
         __slots__ = ("key", "value")
         KEY_FIELD_NUMBER: _ClassVar[int]
@@ -363,6 +376,7 @@ class MachineStatusSpec(_message.Message):
     ROLE_FIELD_NUMBER: _ClassVar[int]
     PLATFORM_METADATA_FIELD_NUMBER: _ClassVar[int]
     IMAGE_LABELS_FIELD_NUMBER: _ClassVar[int]
+    SCHEMATIC_FIELD_NUMBER: _ClassVar[int]
     INITIAL_TALOS_VERSION_FIELD_NUMBER: _ClassVar[int]
     POWER_STATE_FIELD_NUMBER: _ClassVar[int]
     KERNEL_CMDLINE_FIELD_NUMBER: _ClassVar[int]
@@ -378,11 +392,12 @@ class MachineStatusSpec(_message.Message):
     role: MachineStatusSpec.Role
     platform_metadata: MachineStatusSpec.PlatformMetadata
     image_labels: _containers.ScalarMap[str, str]
+    schematic: MachineStatusSpec.Schematic
     initial_talos_version: str
     power_state: MachineStatusSpec.PowerState
     kernel_cmdline: str
     talos_version_name: str
-    def __init__(self, talos_version: _Optional[str] = ..., hardware: _Optional[_Union[MachineStatusSpec.HardwareStatus, _Mapping]] = ..., network: _Optional[_Union[MachineStatusSpec.NetworkStatus, _Mapping]] = ..., last_error: _Optional[str] = ..., management_address: _Optional[str] = ..., connected: _Optional[bool] = ..., maintenance: _Optional[bool] = ..., cluster: _Optional[str] = ..., role: _Optional[_Union[MachineStatusSpec.Role, str]] = ..., platform_metadata: _Optional[_Union[MachineStatusSpec.PlatformMetadata, _Mapping]] = ..., image_labels: _Optional[_Mapping[str, str]] = ..., initial_talos_version: _Optional[str] = ..., power_state: _Optional[_Union[MachineStatusSpec.PowerState, str]] = ..., kernel_cmdline: _Optional[str] = ..., talos_version_name: _Optional[str] = ...) -> None: ...
+    def __init__(self, talos_version: _Optional[str] = ..., hardware: _Optional[_Union[MachineStatusSpec.HardwareStatus, _Mapping]] = ..., network: _Optional[_Union[MachineStatusSpec.NetworkStatus, _Mapping]] = ..., last_error: _Optional[str] = ..., management_address: _Optional[str] = ..., connected: _Optional[bool] = ..., maintenance: _Optional[bool] = ..., cluster: _Optional[str] = ..., role: _Optional[_Union[MachineStatusSpec.Role, str]] = ..., platform_metadata: _Optional[_Union[MachineStatusSpec.PlatformMetadata, _Mapping]] = ..., image_labels: _Optional[_Mapping[str, str]] = ..., schematic: _Optional[_Union[MachineStatusSpec.Schematic, _Mapping]] = ..., initial_talos_version: _Optional[str] = ..., power_state: _Optional[_Union[MachineStatusSpec.PowerState, str]] = ..., kernel_cmdline: _Optional[str] = ..., talos_version_name: _Optional[str] = ...) -> None: ...
 
 class Machines(_message.Message):
     __slots__ = ("total", "healthy", "connected", "requested")
@@ -667,6 +682,40 @@ class KubernetesUpgradeStatusSpec(_message.Message):
     current_upgrade_version: str
     upgrade_versions: _containers.RepeatedScalarFieldContainer[str]
     def __init__(self, phase: _Optional[_Union[KubernetesUpgradeStatusSpec.Phase, str]] = ..., error: _Optional[str] = ..., step: _Optional[str] = ..., status: _Optional[str] = ..., last_upgrade_version: _Optional[str] = ..., current_upgrade_version: _Optional[str] = ..., upgrade_versions: _Optional[_Iterable[str]] = ...) -> None: ...
+
+class MachineInstallDiskConfigSpec(_message.Message):
+    __slots__ = ("disk_selector", "disk")
+    DISK_SELECTOR_FIELD_NUMBER: _ClassVar[int]
+    DISK_FIELD_NUMBER: _ClassVar[int]
+    disk_selector: str
+    disk: str
+    def __init__(self, disk_selector: _Optional[str] = ..., disk: _Optional[str] = ...) -> None: ...
+
+class NodeUniqueTokenStatusSpec(_message.Message):
+    __slots__ = ("state",)
+    class State(int, metaclass=_enum_type_wrapper.EnumTypeWrapper):
+        __slots__ = ()
+        UNKNOWN: _ClassVar[NodeUniqueTokenStatusSpec.State]
+        PERSISTENT: _ClassVar[NodeUniqueTokenStatusSpec.State]
+        EPHEMERAL: _ClassVar[NodeUniqueTokenStatusSpec.State]
+        NONE: _ClassVar[NodeUniqueTokenStatusSpec.State]
+        UNSUPPORTED: _ClassVar[NodeUniqueTokenStatusSpec.State]
+    UNKNOWN: NodeUniqueTokenStatusSpec.State
+    PERSISTENT: NodeUniqueTokenStatusSpec.State
+    EPHEMERAL: NodeUniqueTokenStatusSpec.State
+    NONE: NodeUniqueTokenStatusSpec.State
+    UNSUPPORTED: NodeUniqueTokenStatusSpec.State
+    STATE_FIELD_NUMBER: _ClassVar[int]
+    state: NodeUniqueTokenStatusSpec.State
+    def __init__(self, state: _Optional[_Union[NodeUniqueTokenStatusSpec.State, str]] = ...) -> None: ...
+
+class CurrentUserSpec(_message.Message):
+    __slots__ = ("identity", "role")
+    IDENTITY_FIELD_NUMBER: _ClassVar[int]
+    ROLE_FIELD_NUMBER: _ClassVar[int]
+    identity: str
+    role: str
+    def __init__(self, identity: _Optional[str] = ..., role: _Optional[str] = ...) -> None: ...
 
 class PermissionsSpec(_message.Message):
     __slots__ = ("can_read_clusters", "can_create_clusters", "can_manage_users", "can_read_machines", "can_remove_machines", "can_access_maintenance_nodes", "can_read_audit_log", "can_read_join_tokens", "can_manage_join_tokens")

@@ -277,11 +277,20 @@ class OmniClient:
         return Secret(str(self._manage("CreateJoinToken", request).id), name="Omni join token")
 
     def revoke_join_token(self, token: Secret[str]) -> None:
-        """Let no further machine join by a token; those that have joined have proofs of their own."""
+        """Revoke a token. Only machines that have connected since Talos was installed can do without it."""
+        self._update_join_token(token, None)
+
+    def renew_join_token(self, token: Secret[str], lifetime: timedelta) -> None:
+        """Make an expired or revoked token valid for `lifetime` from now."""
+        self._update_join_token(token, datetime.now(UTC) + lifetime)
+
+    def _update_join_token(self, token: Secret[str], valid_until: datetime | None) -> None:
         try:
             there = self.find(types.JOIN_TOKEN, token.reveal())
-            if there is not None and not there.spec.revoked:
-                there.spec.revoked = True
+            if there is not None and (valid_until or not there.spec.revoked):
+                there.spec.revoked = valid_until is None
+                if valid_until:
+                    there.spec.expiration_time.FromDatetime(valid_until)
                 self.update(there, there.spec)
         except OmniError as error:  # a resource is called by its id, and this one's is the token
             said = error.message.replace(token.reveal(), Secret.mask(token))

@@ -1,6 +1,6 @@
 """Clusters in Omni: where one is not as a template says, making it so, and giving it up.
 
-In the order of ``omnictl cluster template sync``: what is new first, then what changes, last what goes.
+Settings are written first, then machines are allocated, and deletions come last.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from meshlab.live import yaml_text
-from meshlab.live.omni import labelled, template
+from meshlab.live.omni import install_disks, labelled, template
 from meshlab.live.omni import resources as types
 from meshlab.live.omni.client import OmniClient, OmniError
 from meshlab.live.talos.resources import Resource, ResourceType
@@ -20,6 +20,7 @@ PARTS = (types.MACHINE_SET_NODE, types.MACHINE_SET, types.CONFIG_PATCH)
 ORDER = (
     types.CLUSTER,
     types.CONFIG_PATCH,
+    types.INSTALL_DISK,
     types.EXTENSIONS,
     types.MACHINE_CLASS,
     types.MACHINE_SET,
@@ -57,13 +58,15 @@ def changes(client: OmniClient, text: str, beside: Sequence[template.Wanted] = (
         The template is not valid.
     """
     wanted = [*template.read(text), *beside]
+    if install_disks.uses_resources(client):
+        wanted = list(install_disks.as_resources(wanted))
     name = wanted[0].id
     there = {(item.type, item.id): item for item in (*of_cluster(client, name), *labelled.ours(client, name))}
     found = []
     for item in wanted:
         present = there.pop((item.kind.name, item.id), None)
         # Extensions of which a template says nothing stay: without them Omni would install every machine anew.
-        if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS):
+        if present is None and item.kind in (types.EXTENSIONS, types.MACHINE_LABELS, types.INSTALL_DISK):
             present = client.find(item.kind, item.id)
         whole = (
             labelled.beside_others(item, present) if present and item.kind is types.MACHINE_LABELS else item
@@ -85,10 +88,9 @@ def _going(item: Resource) -> Change:
     return Change(kind, item.id, labelled.taken_off(item) if kind is types.MACHINE_LABELS else None, item)
 
 
-def _turn(change: Change) -> tuple[bool, bool, bool, int]:
-    """Labels come after all else that is made: by them a class takes a machine at once."""
-    labels = change.kind is types.MACHINE_LABELS
-    return change.verb == "delete", labels, change.verb == "update", ORDER.index(change.kind)
+def _turn(change: Change) -> tuple[bool, int]:
+    """Order by kind, updates included: a machine allocated before its install disk is updated loses the wrong disk."""
+    return change.verb == "delete", ORDER.index(change.kind)
 
 
 def of_cluster(client: OmniClient, name: str) -> list[Resource]:
@@ -135,6 +137,8 @@ def _put(client: OmniClient, item: template.Wanted, there: Resource | None) -> N
         client.create(item.kind, item.id, item.spec, item.labels, item.annotations)
         return
     try:
+        if item.kind is types.MACHINE_LABELS and labelled.CLUSTER not in item.labels:
+            install_disks.release(client, item.id)
         client.update(there, item.spec, item.labels, item.annotations)
     except OmniError as error:
         # Omni may forget a machine between our look and this call; our labels are off then, as they should be.

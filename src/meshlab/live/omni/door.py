@@ -28,7 +28,7 @@ class OmniDoor(Channel):
     machine
         By its name, its id, or any address that `known` has; of itself Omni finds it by the first one of its node.
     cluster
-        Whose machine it is.
+        Whose machine it is; empty for an unallocated machine in maintenance mode.
     known
         The addresses of the cluster's machines.
     """
@@ -53,7 +53,8 @@ class OmniDoor(Channel):
         """Name the cluster and the machine, and sign it all."""
         several = any(key == "nodes" for key, _ in more)
         whom = [] if several else [("node", self._called(node or self.host))]
-        said = [("runtime", "Talos"), ("cluster", self._cluster), *whom, *more]
+        cluster = [("cluster", self._cluster)] if self._cluster else []
+        said = [("runtime", "Talos"), *cluster, *whom, *more]
         return [*said, *self._account.sign(path, said)]
 
     def _called(self, machine: str) -> str:

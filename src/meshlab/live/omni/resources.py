@@ -60,6 +60,14 @@ LINK = _kind("Links", "SiderolinkSpec")
 JOIN_TOKEN = _kind("JoinTokens", "JoinTokenSpec")
 """Its id is the token itself: it is not to be shown."""
 JOIN_TOKEN_STATUS = _kind("JoinTokenStatuses", "JoinTokenStatusSpec")
+NODE_TOKEN_STATUS = _kind("NodeUniqueTokenStatuses", "NodeUniqueTokenStatusSpec")
+"""Whether a machine's own credential is on its disk or only in memory."""
+INSTALL_DISK = _kind("MachineInstallDiskConfigs", "MachineInstallDiskConfigSpec")
+INSTALL_DISK_API = 3
+"""The API version (Omni 1.11) that has `INSTALL_DISK` and rejects ``machine.install.disk`` in patches."""
+CURRENT_USER = _kind("CurrentUsers", "CurrentUserSpec", "virtual")
+ROLES = ("None", "InfraProvider", "Reader", "Auditor", "Operator", "Admin")
+"""From weakest to strongest (v1.10.4 ``client/pkg/access/role/role.go``)."""
 TALOS_VERSION = _kind("TalosVersions", "TalosVersionSpec")
 BACKUP_STORE = _kind("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
 """Where Omni keeps backups of etcd, and what is wrong with that; there is one, `BACKUP_STORE_ID`."""
@@ -90,6 +98,9 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         LINK,
         JOIN_TOKEN,
         JOIN_TOKEN_STATUS,
+        NODE_TOKEN_STATUS,
+        INSTALL_DISK,
+        CURRENT_USER,
         TALOS_VERSION,
         BACKUP_STORE,
         PERMISSIONS,

@@ -6,6 +6,7 @@ from collections.abc import Collection
 
 from meshlab.live.clients import not_bound
 from meshlab.live.target import Target
+from meshlab.model import LiveError
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
@@ -66,7 +67,7 @@ def require_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
     Raises
     ------
     CannotPlan
-        A system is not bound, or a machine to drain has no Node of its name.
+        A system is not bound, the Omni role is too weak, or a machine to drain has no Node of its name.
     """
     if missing := missing_clients(plan, target, steps):
         raise CannotPlan(
@@ -77,6 +78,23 @@ def require_clients(plan: Plan, target: Target, steps: Collection[str] | None = 
         )
     if target.clients is not None and target.clients.kubernetes is not None:
         _require_node_names(plan, target, steps)
+    if plan.mode == "omni" and plan.purpose != "bring-up":  # a bring-up checks the role in its first step
+        _require_omni_role(plan, target)
+
+
+def _require_omni_role(plan: Plan, target: Target) -> None:
+    """Refuse a read-only account before a node is drained or a workload deleted, instead of halfway through."""
+    from meshlab.live.omni.roles import check_role
+
+    if not any({"omni", "talos"} & set(systems_of(step)) for step in plan.changes):
+        return
+    try:
+        with Connections.read_only(target, plan.cluster) as connections, connections.omni() as omni:
+            role = check_role(omni, "Operator")
+    except LiveError:  # the steps that need Omni retry and report this
+        return
+    if role.status == "fail":
+        raise CannotPlan(str(role))
 
 
 def _require_node_names(plan: Plan, target: Target, steps: Collection[str] | None) -> None:

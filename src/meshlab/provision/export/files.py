@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 
 from meshlab.live import yaml_text
-from meshlab.live.omni import labelled
+from meshlab.live.omni import install_disks, labelled
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.exchange.files.omni_template import CLASSES
+from meshlab.model.review.versions.known import numbers
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.export.aws import terraform
 from meshlab.provision.plan.draft import Mode
@@ -38,12 +39,12 @@ def exported(topology: Topology, target: Target, mode: Mode | None = None) -> di
     region = next((site.region for site in topology.sites if site.region), "")
     if configuration := terraform(plan, region):
         files[AWS] = json.dumps(configuration, indent=2) + "\n"
-    files |= _machines(plan)
+    files |= _machines(plan, topology.versions.omni)
     manifests = [step.settings["manifest"] for step in plan if "manifest" in step.settings]
     return files | {KUBERNETES: yaml_text.dump_all(manifests)}
 
 
-def _machines(plan: Plan) -> dict[str, str]:
+def _machines(plan: Plan, omni_version: str) -> dict[str, str]:
     """Gives how machines are configured: a template for Omni, or patches for the configurations that talosctl makes."""
     files = {}
     for step in plan:
@@ -52,9 +53,10 @@ def _machines(plan: Plan) -> dict[str, str]:
             files[OMNI] = _UUIDS + rendering.template(step.settings, names)
             if "classes" in step.settings:
                 of_classes = {name: name for name in step.settings["classes"]}
-                files[CLASSES] = (
-                    _UUIDS + _APPLY + labelled.as_yaml(rendering.beside(step.settings, of_classes))
-                )
+                resources = rendering.beside(step.settings, of_classes)
+                if not omni_version or numbers(omni_version) >= (1, 11):
+                    resources = list(install_disks.as_resources(resources))
+                files[CLASSES] = _UUIDS + _APPLY + labelled.as_yaml(resources)
         elif step.operation == "talos.config":
             cluster, node = cluster_settings(step.settings), node_settings(step.settings)
             own = rendering.of_machine(node)

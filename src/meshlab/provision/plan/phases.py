@@ -20,11 +20,13 @@ _MACHINE_OPERATIONS = frozenset(
     {
         "aws.instance",
         "aws.running",
+        "aws.scaling-group",
         "aws.address",
         "omni.account",
         "omni.join-token",
         "omni.joined",
-        "omni.token-revoked",
+        "omni.inspected",
+        "talos.waits-for-config",
     }
 )
 

@@ -236,10 +236,13 @@ class OmniCluster:
         # What a cluster had when a machine came; since then its programs are upgraded one by one.
         version = self._born_with.setdefault(uuid, settings.kubernetes_version)
         settings = replace(settings, kubernetes_version=version)
+        selection = self._store.spec(types.INSTALL_DISK, uuid)
+        if uuid in self._machines.schematics:  # the installed system boots with its schematic's arguments
+            machine.hardware = replace(machine.hardware, kernel_arguments=self._machines.schematics[uuid])
         node = NodeSettings(
             role,
             hostname=machine.name,
-            install_disk=f"/dev/{machine.hardware.disks[0].name}",
+            install_disk=selection.disk if selection else f"/dev/{machine.hardware.disks[0].name}",
             install_image=self.rollout.installer,
         )
         try:
@@ -300,7 +303,8 @@ class OmniCluster:
 
     def _publish(self, nodes: dict[str, str]) -> None:
         present = {uuid: self._machines[uuid] for uuid in nodes if uuid in self._machines}
-        healthy = [machine for machine in present.values() if machine.stage == "running" and machine.ready]
+        returned = [machine for uuid, machine in present.items() if uuid in self._machines.persistent]
+        healthy = [machine for machine in returned if machine.stage == "running" and machine.ready]
         for uuid, machine in present.items():
             spec = pb.ClusterMachineStatusSpec(
                 ready=machine in healthy,

@@ -153,6 +153,7 @@ class _Template:
         patches: dict[str, list[Document]] = {}
         for one in found:
             patches.setdefault(one.text("metadata", "labels", "omni.sidero.dev/machine"), []).append(one)
+        disks = {one.text("metadata", "id"): one for one in found if one.text("spec", "disk")}
         nodes = []
         for one in found:
             uuid, name = (
@@ -165,6 +166,8 @@ class _Template:
                     own = self.patches.text(
                         own, patch.text("spec", "data"), CLASSES, patch.line("spec", "data")
                     )
+                if uuid in disks:  # a MachineInstallDiskConfig, from Omni 1.11
+                    own.disk = disks[uuid].text("spec", "disk"), disks[uuid].at("spec", "disk")
                 nodes.append(Node(own, one.at("metadata", "id"), makeshift=name, ids={"uuid": uuid}))
         return nodes
 

@@ -11,6 +11,8 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, away, is_at
+from meshlab.provision.systems.omni.checks import check_backups
+from meshlab.provision.systems.omni.inspection import guard_installation
 from meshlab.provision.systems.omni.rendering import beside, set_of, template
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
@@ -32,6 +34,10 @@ _OTHER_EXTENSIONS = (
 _MOVED = (
     "the spec moves {} into or out of a machine class, which makes Omni wipe it. Drain and remove it with `--retire`"
     " first, or keep its previous group"
+)
+_DROPPED = (
+    "Omni would wipe {}, which the spec no longer has. Run `meshlab apply --retire` with a spec that includes it, or"
+    " delete the machine in Omni if it is lost"
 )
 
 
@@ -73,7 +79,9 @@ class Cluster(Operation):
         with asking_omni(context, self.step.title, changing=True) as omni:
             ours = {str(context.result(step)["uuid"]) for step in self.settings["joined_by"].values()}
             self._forget_replaced(context, omni, ours)
-            clusters.sync(omni, self._changes(context, omni), self._waiting(context, omni))
+            changes = self._changes(context, omni)
+            guard_installation(context, omni, self.settings, changes)
+            clusters.sync(omni, changes, self._waiting(context, omni))
         return {"cluster": context.cluster}
 
     def _forget_replaced(self, context: Context, omni: OmniClient, ours: set[str]) -> None:
@@ -106,12 +114,15 @@ class Cluster(Operation):
                 if there
                 else []
             )
-            moved = self._moved(context.cluster, begun, omni.machines()) if begun else []
-            nowhere = _no_backups(omni) if "backup_every" in self.settings else ""
-        if nowhere:
-            return (nowhere,)
+            machines = omni.machines() if begun else []
+            moved = self._moved(context.cluster, begun, machines)
+            backups = check_backups(omni) if "backup_every" in self.settings else None
+        if backups and backups.status == "fail":
+            return (str(backups),)
         if moved:
             return (_MOVED.format(", ".join(moved)),)
+        if dropped := self._dropped(context, begun, machines):
+            return (_DROPPED.format(", ".join(dropped)),)
         extensions = self.settings.get("extensions")
         if begun and extensions and extensions != (list(has.spec.extensions) if has else []):
             return (_OTHER_EXTENSIONS,)
@@ -130,6 +141,17 @@ class Cluster(Operation):
             for name, runs, says in found
             if runs != says
         )
+
+    def _dropped(self, context: Context, nodes: list[Resource], machines: list[Resource]) -> list[str]:
+        """Return the members that a sync would wipe without a drain or a quorum check, except replaced instances."""
+        wanted = {context.known(step, "uuid") for step in self.settings["joined_by"].values()}
+        if None in wanted:  # not every machine has joined, so nothing can be synced yet
+            return []
+        surplus = {node.id for node in nodes} - wanted
+        dropped = [one for one in machines if one.id in surplus]
+        instances = [one for one in dropped if any(is_at(one, address) for address in self.settings["cloud"])]
+        replaced = {one.id for one in away(context, instances)}
+        return [one.spec.network.hostname or one.id for one in dropped if one.id not in replaced]
 
     def _moved(self, cluster: str, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Gives the machines that the spec has in a class and Omni not in that one, or the other way round."""
@@ -190,23 +212,6 @@ class Cluster(Operation):
             return f" and is waiting for {', '.join(names)} (disconnected): power it on{hint}"
 
         return wait
-
-
-def _no_backups(omni: OmniClient) -> str:
-    """Says why Omni would make no backup; it takes the interval without a word (v1.10.4 etcdbackup/store)."""
-    from meshlab.live.omni import resources as types
-
-    found = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
-    if found is None or found.spec.configuration_name == "disabled":
-        why = "backup storage is disabled"
-    elif found.spec.configuration_error:
-        why = f"{found.spec.configuration_name}: {found.spec.configuration_error}"
-    else:
-        return ""
-    return (
-        f"the spec enables etcd backups, but Omni cannot store them ({why}). Configure a bucket in Omni (Settings >"
-        " Backups), or remove `backup-every` and use `meshlab apply --snapshot etcd`"
-    )
 
 
 def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> Iterator[Edit]:

@@ -5,50 +5,29 @@ from __future__ import annotations
 import hashlib
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
+from urllib.parse import unquote
 
+from meshlab.live.secret import Secret
 from meshlab.provision.cluster.connections import JOIN_CONFIG, JOIN_TOKEN
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.aws.instances import living
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had
+from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
+    from meshlab.live.talos.resources import Resource
 
-LIFETIME = timedelta(days=2)
-
-
-class Account(Waiting):
-    """Omni answers, knows us, lets us make clusters, and offers the versions of the spec."""
-
-    name = "omni.account"
-
-    def look(self, context: Context) -> Probe:
-        from meshlab.live.omni import resources as types
-
-        talos, kubernetes = str(self.settings["talos"]), str(self.settings["kubernetes"])
-        with asking_omni(context, self.step.title) as omni:
-            version = omni.get(types.SYS_VERSION, "current").spec.backend_version
-            may = omni.get(types.PERMISSIONS, "permissions").spec
-            offered = omni.find(types.TALOS_VERSION, talos.removeprefix("v"))
-        wrong = (
-            []
-            if may.can_create_clusters
-            else ["the service account needs the Operator role to create clusters"]
-        )
-        if offered is None:
-            wrong.append(f"Talos {talos} is not available")
-        elif kubernetes.removeprefix("v") not in offered.spec.compatible_kubernetes_versions:
-            wrong.append(f"Kubernetes {kubernetes} is not available with Talos {talos}")
-        if wrong:
-            raise StepFailed(f"Omni {version}: {'; '.join(wrong)}")
-        return Found({"version": version})
+LIFETIME, RENEWAL = timedelta(days=2), timedelta(hours=12)
 
 
 class JoinToken(Operation):
-    """A join token for this cluster alone, for two days at most; it is worth nothing once its machines are in."""
+    """A join token for this cluster alone, valid for two days.
+
+    Settings: the addresses that must join (`cloud`, `racked`), and `media` if a token is needed in any case.
+    """
 
     name = "omni.join-token"
 
@@ -57,12 +36,46 @@ class JoinToken(Operation):
         if kept is None and self.step.intent != "remove":
             return Absent()
         with asking_omni(context, self.step.title) as omni:
-            valid = valid_tokens(omni, context.cluster)
             if self.step.intent == "remove":
+                valid = valid_tokens(omni, context.cluster)
                 return Found({"tokens": len(valid)}) if valid else Absent()
-            if kept is not None and (kept.reveal_text() in valid or self._all_in(context, omni)):
+            token = kept_token(context, omni)
+            if token is not None and is_valid(token, RENEWAL):
                 return Found({"kept": JOIN_TOKEN})
-        return Found({"kept": JOIN_TOKEN}, (Edit("join token", "expired", "renewed"),))
+            if not (self.settings.get("media") or self._in_use(context, omni, token)) and self._all_in(
+                context, omni
+            ):
+                return Found({"kept": JOIN_TOKEN})
+            after = "extended by two days" if self._renewable(context, omni, token) else "replaced"
+        before = "deleted" if token is None else "revoked" if token.spec.revoked else "expiring or expired"
+        return Found({"kept": JOIN_TOKEN}, (Edit("join token", before, after),))
+
+    def creates(self, context: Context, omni: OmniClient) -> bool:
+        """Return whether the step would create a token, which needs the Admin role."""
+        probe = self.probe(context)
+        pending = not isinstance(probe, Found) or bool(probe.differs)
+        return pending and not self._renewable(context, omni, kept_token(context, omni))
+
+    def unmet(self, context: Context) -> tuple[str, ...]:
+        from meshlab.live.omni.roles import check_role
+
+        with asking_omni(context, self.step.title) as omni:
+            creates = self.step.intent != "remove" and self.creates(context, omni)
+            role = check_role(omni, "Admin" if creates else "Operator")
+        return (str(role),) if role.status == "fail" else ()
+
+    def _in_use(self, context: Context, omni: OmniClient, token: Resource | None) -> bool:
+        """Return whether a machine of the spec needs the token to come back from its installation."""
+        on_disk = installed(omni)
+        return token is not None and any(
+            boots_with(one, token) and (one.id not in on_disk or (one.spec.cluster and one.spec.maintenance))
+            for one in to_be_had(context, omni)
+            if any(is_at(one, address) for address in self.settings["racked"])
+        )
+
+    def _renewable(self, context: Context, omni: OmniClient, token: Resource | None) -> bool:
+        """Return whether to extend the token, which keeps boot media working, instead of replacing it."""
+        return token is not None and (not token.spec.revoked or self._in_use(context, omni, token))
 
     def _all_in(self, context: Context, omni: OmniClient) -> bool:
         """Whether nobody is still to join. An instance that is gone has to be replaced by one that is."""
@@ -74,6 +87,10 @@ class JoinToken(Operation):
 
     def perform(self, context: Context) -> Result:
         with asking_omni(context, self.step.title, changing=True) as omni:
+            token = kept_token(context, omni)
+            if token is not None and self._renewable(context, omni, token):
+                omni.renew_join_token(Secret(token.id, name=JOIN_TOKEN), LIFETIME)
+                return {"kept": JOIN_TOKEN}
             # One whose answer was lost is known to nobody, and would let machines in until it ends.
             _revoke(omni, context.cluster)
             made = omni.create_join_token(_called(context.cluster), LIFETIME)
@@ -103,9 +120,59 @@ class TokenRevoked(Operation):
             return Absent("the join token is still valid") if valid_tokens(omni, context.cluster) else Found()
 
     def perform(self, context: Context) -> Result:
+        context.wait_until(
+            lambda: self._installed(context), context.target.patience.machine_running, self.step.title
+        )
         with asking_omni(context, self.step.title, changing=True) as omni:
             _revoke(omni, context.cluster)
         return {}
+
+    def _installed(self, context: Context) -> Probe:
+        """Check that every machine has booted from its disk. Stored plans start this step before the installation.
+
+        Talos 1.13.9 loses its unique token when Omni installs it, and joins again with the join token. Omni reports
+        the unique token as persistent once it sees a system disk, which can be before that reboot.
+        """
+        machines = {uuid for step in self.step.needs if (uuid := context.known(step, "uuid"))}
+        with asking_omni(context, self.step.title) as omni:
+            configured = {one.id for one in omni.machines() if not one.spec.maintenance}
+            pending = sorted(machines - (installed(omni) & configured))
+        hint = (
+            "Check `omnictl get nodeuniquetokenstatuses`; a self-hosted Omni must not use legacy join tokens"
+        )
+        return Absent(f"the join token is still needed by {', '.join(pending)}", hint) if pending else Found()
+
+
+def installed(omni: OmniClient) -> set[str]:
+    """Return the UUIDs of the machines that have Talos, and so a place for their unique token, on disk."""
+    from meshlab.live.omni import resources as types
+
+    return {
+        one.id for one in omni.resources(types.NODE_TOKEN_STATUS) if one.spec.state == one.spec.PERSISTENT
+    }
+
+
+def kept_token(context: Context, omni: OmniClient) -> Resource | None:
+    """Return Omni's record of the token in the secret store. Its id is the secret."""
+    from meshlab.live.omni import resources as types
+
+    kept = context.strongbox.get(JOIN_TOKEN)
+    if kept is None:
+        return None
+    # Listed, because an error from a Get would quote the id.
+    return next((one for one in omni.resources(types.JOIN_TOKEN) if one.id == kept.reveal_text()), None)
+
+
+def is_valid(token: Resource, margin: timedelta = timedelta()) -> bool:
+    """Return whether a token admits machines, and still will after `margin`."""
+    spec = token.spec
+    ends = spec.expiration_time.ToDatetime(tzinfo=UTC) if spec.HasField("expiration_time") else None
+    return not spec.revoked and (ends is None or ends > datetime.now(UTC) + margin)
+
+
+def boots_with(machine: Resource, token: Resource) -> bool:
+    """Return whether a token is built into a machine's image."""
+    return any(token.id in unquote(argument) for argument in machine.spec.schematic.kernel_args)
 
 
 def _called(cluster: str) -> str:
@@ -117,19 +184,11 @@ def valid_tokens(omni: OmniClient, cluster: str) -> list[str]:
     """Gives the join tokens of a cluster that still let machines in."""
     from meshlab.live.omni import resources as types
 
-    now, found = datetime.now(UTC), []
-    for one in omni.resources(types.JOIN_TOKEN):
-        ends = (
-            one.spec.expiration_time.ToDatetime(tzinfo=UTC) if one.spec.HasField("expiration_time") else None
-        )
-        if one.spec.name == _called(cluster) and not one.spec.revoked and (ends is None or ends > now):
-            found.append(one.id)
-    return found
+    tokens = omni.resources(types.JOIN_TOKEN)
+    return [one.id for one in tokens if one.spec.name == _called(cluster) and is_valid(one)]
 
 
 def _revoke(omni: OmniClient, cluster: str) -> None:
-    from meshlab.live.secret import Secret
-
     for token in valid_tokens(omni, cluster):
         omni.revoke_join_token(Secret(token, name=JOIN_TOKEN))
 
@@ -161,9 +220,15 @@ class Joined(Waiting):
             )
         return Found({"uuid": machine.id})
 
+    def unmet(self, context: Context) -> tuple[str, ...]:
+        with asking_omni(context, self.step.title) as omni:
+            token = kept_token(context, omni)
+        if token is None or token.spec.revoked or is_valid(token):
+            return ()
+        return ("the join token has expired: extend it with `meshlab media`, then run `meshlab apply`",)
+
 
 OPERATIONS = (
-    Account,
     JoinToken,
     TokenRevoked,
     Joined,

@@ -9,6 +9,7 @@ from meshlab.model.components import MachineGroup
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.talos.disks import disk_needs
 from meshlab.provision.systems.talos.planned import BOOT, INSTALL, MESH, RESET, VOTERS
 from meshlab.provision.systems.talos.settings import cluster_settings, node_settings
 
@@ -28,39 +29,9 @@ def omni_steps(draft: Draft) -> None:
         raise CannotPlan(
             f"Omni does not accept the cluster name {topology.name!r}: use letters, digits, '-' and '_' in `name`"
         )
-    account = draft.add(
-        "omni/account",
-        "omni.account",
-        "Check the Omni account",
-        "Checks connectivity, permission to create clusters and available versions before creating anything.",
-        CALL,
-        settings={"talos": topology.versions.talos, "kubernetes": topology.versions.kubernetes},
-    )
-    draft.add(
-        JOIN_TOKEN,
-        "omni.join-token",
-        "Create an Omni join token for this cluster",
-        "The token is readable in EC2 user data, so it is separate from the account's default token, expires after"
-        " two days and is revoked once all machines have joined.",
-        CALL,
-        account,
-        settings={
-            "cloud": [m.address for m in draft.cloud],
-            "racked": [m.address for m in topology.machines if m not in draft.cloud],
-        },
-        natural_key="secret store; token name in Omni",
-    )
+    token_steps(draft)
     joined = {machine.name: _joined(draft, machine) for machine in topology.machines}
-    draft.add(
-        "omni/token-revoked",
-        "omni.token-revoked",
-        "Revoke the join token",
-        "Machines that joined Omni have their own credentials and no longer need the join token.",
-        CALL,
-        *joined.values(),
-        reads=(JOIN_TOKEN,),
-        natural_key="token name in Omni",
-    )
+    inspected = [_inspected(draft, m, joined[m.name]) for m in topology.machines if m not in draft.cloud]
     cluster = draft.add(
         "omni/cluster",
         "omni.cluster",
@@ -68,6 +39,7 @@ def omni_steps(draft: Draft) -> None:
         "Applies a cluster template. Omni generates the CAs, configures the machines and bootstraps etcd.",
         CALL,
         *joined.values(),
+        *inspected,
         reads=tuple(joined.values()),
         settings={
             "joined_by": joined,
@@ -92,6 +64,17 @@ def omni_steps(draft: Draft) -> None:
         settings={"joined_by": joined},
         effects=tuple(Effect(machine.name, after=State.UP) for machine in topology.machines),
     )
+    draft.add(
+        "omni/token-revoked",
+        "omni.token-revoked",
+        "Revoke the join token",
+        "Once installed, machines keep their own credentials on disk and no longer need the join token.",
+        CALL,
+        *joined.values(),
+        ready,
+        reads=(JOIN_TOKEN,),
+        natural_key="token name in Omni",
+    )
     talosconfig = draft.add(
         "omni/talosconfig",
         "omni.talosconfig",
@@ -111,6 +94,52 @@ def omni_steps(draft: Draft) -> None:
         natural_key="secret store",
     )
     _group(draft, ready, talosconfig)
+
+
+def token_steps(draft: Draft, *, media: bool = False) -> None:
+    """Add the account check and the join token. With `media`, a token is needed even if every machine has joined."""
+    topology = draft.topology
+    account = draft.add(
+        "omni/account",
+        "omni.account",
+        "Check the Omni account",
+        "Checks connectivity, the account's role and available versions before creating anything.",
+        CALL,
+        settings={
+            "talos": topology.versions.talos,
+            "kubernetes": topology.versions.kubernetes,
+            "joins": True,
+            "backups": not media and "backup_every" in _wishes(topology.orchestrator),
+        },
+    )
+    draft.add(
+        JOIN_TOKEN,
+        "omni.join-token",
+        "Create an Omni join token for this cluster",
+        "The token is readable in EC2 user data, so it is separate from the account's default token, expires after"
+        " two days and is revoked once all machines are installed.",
+        CALL,
+        account,
+        settings={
+            "cloud": [m.address for m in draft.cloud],
+            "racked": [m.address for m in topology.machines if m not in draft.cloud],
+            **({"media": True} if media else {}),
+        },
+        natural_key="secret store; token name in Omni",
+    )
+
+
+def _inspected(draft: Draft, machine: Machine, joined: str) -> str:
+    return draft.add(
+        f"omni/{machine.name}-inspected",
+        "omni.inspected",
+        f"Inspect the disks and boot image of {machine.name}",
+        "Omni wipes the install disk whatever it holds, and keeps only the kernel arguments built into the image.",
+        CALL,
+        joined,
+        reads=(joined,),
+        settings={"joined_by": joined, "disks": disk_needs(draft, machine)},
+    )
 
 
 def _wishes(omni: Orchestrator | None) -> dict[str, Any]:
@@ -213,6 +242,19 @@ def omni_removal(draft: Draft) -> None:
             if machine.name not in draft.left_out
         ),
     )
+
+
+def left_in_omni(draft: Draft) -> list[str]:
+    """Return what a destroy that skips Omni may leave behind. Makes no call."""
+    if draft.mode != "omni":
+        return []
+    instances = ", ".join(machine.name for machine in draft.cloud)
+    others = ", ".join(machine.name for machine in draft.topology.machines if machine not in draft.cloud)
+    return [
+        f"the cluster {draft.topology.name} in Omni, and its join token if that is still valid",
+        *([f"Omni's records of {instances}"] if instances else []),
+        *([f"the machine config and cluster keys on {others}"] if others else []),
+    ]
 
 
 def omni_gone(draft: Draft) -> None:

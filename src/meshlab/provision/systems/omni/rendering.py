@@ -8,7 +8,13 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live import yaml_text
 from meshlab.live.omni import labelled
 from meshlab.live.talos.accepted.minors import minor
-from meshlab.live.talos.machine_config import etcd_settings, kubespan, own_documents, shared_documents
+from meshlab.live.talos.machine_config import (
+    etcd_settings,
+    kubespan,
+    own_documents,
+    shared_documents,
+    taint_settings,
+)
 from meshlab.provision.systems.talos.configuration import cluster_settings, node_settings
 
 if TYPE_CHECKING:
@@ -138,7 +144,7 @@ def of_masters(cluster: ClusterSettings) -> list[Document]:
 
 def of_machine(node: NodeSettings) -> list[Document]:
     """Gives what one machine has of its own."""
-    machine: Document = {"nodeLabels": dict(node.labels)}
+    machine: Document = {"nodeLabels": dict(node.labels), **taint_settings(node)}
     if node.sysctls:
         machine["sysctls"] = dict(node.sysctls)
     return [{"machine": machine}, *own_documents(node)]

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.omni import clusters, joining, leaving, rotating, upgrading
+from meshlab.provision.systems.omni import checks, clusters, inspection, joining, leaving, rotating, upgrading
 from meshlab.provision.systems.omni.planned import omni_gone, omni_removal, omni_steps
 
 SYSTEM = System(
     "omni",
     operations=(
+        *checks.OPERATIONS,
         *joining.OPERATIONS,
+        *inspection.OPERATIONS,
         *clusters.OPERATIONS,
         *leaving.OPERATIONS,
         *upgrading.OPERATIONS,

@@ -1,0 +1,27 @@
+"""Boot media from Python."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.cluster.approval import NotApproved
+from meshlab.provision.media import BootMedia, write_media
+from meshlab.provision.run.drive import drive
+
+
+def media(topology: Topology, target: Target, output: str | Path, approve: str | None) -> BootMedia:
+    """Write the boot settings; see `Cluster.media`."""
+
+    def typed(phrase: str) -> str:
+        if str(approve).split() != phrase.split():
+            raise NotApproved(
+                f"this creates or extends a join token in Omni for two days: pass approve={phrase!r}"
+            )
+        return phrase
+
+    folder = Path(output).expanduser()
+    return write_media(
+        topology, target, folder, lambda plan: drive(plan, topology, target, typed, lambda _: None)
+    )

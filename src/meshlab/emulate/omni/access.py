@@ -1,0 +1,57 @@
+"""The role that each call to Omni needs.
+
+Source: siderolabs/omni v1.10.4, ``runtime/omni/state_access.go``, ``runtime/omni/virtual/state.go``,
+``grpc/management.go``, ``grpc/serviceaccount.go`` and ``grpc/router/talos_backend.go``. No access policies.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+from meshlab.emulate.talos.api import roles as talos_roles
+from meshlab.emulate.talos.api.faults import Fault
+from meshlab.live.omni import resources as types
+
+_MANAGEMENT = {
+    "ValidateConfig": "None",
+    "Talosconfig": "Reader",
+    "MachineLogs": "Reader",
+    "GetMachineJoinConfig": "Reader",
+    "Kubeconfig": "Operator",
+}
+"""Join tokens, service accounts and the audit log need Admin."""
+_ANY_ROLE = {
+    kind.name for kind in (types.SYS_VERSION, types.TALOS_VERSION, types.CURRENT_USER, types.PERMISSIONS)
+}
+_PERMISSIONS = {
+    "Reader": ("can_read_clusters", "can_read_machines", "can_read_join_tokens"),
+    "Operator": ("can_create_clusters", "can_remove_machines", "can_access_maintenance_nodes"),
+    "Admin": ("can_manage_users", "can_manage_join_tokens"),
+}
+
+
+def authorize(role: str, path: str, request: Any, metadata: Mapping[str, list[str]]) -> None:
+    """Raise a ``PERMISSION_DENIED`` fault unless the role may make the call."""
+    _, service, method = path.split("/")
+    if service == "management.ManagementService":
+        needed = role if (method, role) == ("ReadAuditLog", "Auditor") else _MANAGEMENT.get(method, "Admin")
+    elif service != "cosi.resource.State" or metadata.get("runtime") == ["Talos"]:
+        reads = talos_roles.may_call(path, frozenset({talos_roles.READER})) and method != "BlockDeviceWipe"
+        needed = "Reader" if reads and (metadata.get("cluster") or metadata.get("context")) else "Operator"
+    elif method in ("Get", "List", "Watch"):
+        needed = "None" if request.type in _ANY_ROLE else "Reader"
+    else:
+        needed = "Operator"
+    if not _includes(role, needed):
+        raise Fault("PERMISSION_DENIED", f'unauthorized: insufficient role: "{role}"')
+
+
+def permissions(role: str) -> Any:
+    """Return the ``Permissions`` spec that a caller with this role sees."""
+    granted = {name: _includes(role, needed) for needed, names in _PERMISSIONS.items() for name in names}
+    return types.PERMISSIONS.spec_class(**granted, can_read_audit_log=role in ("Auditor", "Admin"))
+
+
+def _includes(role: str, other: str) -> bool:
+    return types.ROLES.index(role) >= types.ROLES.index(other)

@@ -1,0 +1,70 @@
+"""Install disk selection: a config patch up to Omni 1.10, a ``MachineInstallDiskConfig`` from 1.11.
+
+Source: siderolabs/omni commit 80c4a455. Without a selection, Omni chooses the disk to wipe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live import yaml_text
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.template import Wanted
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+    from meshlab.live.talos.resources import Resource
+
+
+def uses_resources(client: OmniClient) -> bool:
+    """Return whether this Omni takes the install disk as a resource."""
+    return bool(client.get(types.SYS_VERSION, "current").spec.backend_api_version >= types.INSTALL_DISK_API)
+
+
+def machine_of(patch: Wanted | Resource) -> str:
+    """Return the UUID of the machine that a patch is for, or an empty string if it is for several."""
+    return patch.labels.get(types.LABEL_MACHINE) or patch.labels.get(types.LABEL_OWN_MACHINE, "")
+
+
+def selected(item: Wanted | Resource) -> str:
+    """Return the install disk or disk selector that a resource sets, or an empty string."""
+    if isinstance(item.spec, types.INSTALL_DISK.spec_class):
+        return str(item.spec.disk_selector or item.spec.disk)
+    install = _install(yaml_text.load_all(getattr(item.spec, "data", "")))
+    return str(install.get("diskSelector") or install.get("disk") or "")
+
+
+def as_resources(wanted: Iterable[Wanted]) -> Iterator[Wanted]:
+    """Move the install disk out of each machine's patch into a resource, as omnictl 1.11 writes it."""
+    for item in wanted:
+        documents = yaml_text.load_all(item.spec.data) if item.kind is types.CONFIG_PATCH else []
+        disk = _install(documents).pop("disk", "")
+        if not (disk and machine_of(item)):
+            yield item
+            continue
+        generated = types.LABEL_SYSTEM_PATCH in item.labels
+        annotations = {types.BY_TEMPLATE: ""} if generated else {}
+        spec = types.INSTALL_DISK.spec_class(disk=disk)
+        yield Wanted(types.INSTALL_DISK, machine_of(item), spec, annotations=annotations)
+        if not generated:
+            if not _install(documents):
+                del _machine(documents)["install"]
+            yield replace(item, spec=types.CONFIG_PATCH.spec_class(data=yaml_text.dump_all(documents)))
+
+
+def release(client: OmniClient, machine: str) -> None:
+    """End the template's ownership of a selection. Like omnictl, keep the selection: it belongs to the machine."""
+    there = client.find(types.INSTALL_DISK, machine) if uses_resources(client) else None
+    if there is not None and types.BY_TEMPLATE in there.annotations:
+        annotations = {key: value for key, value in there.annotations.items() if key != types.BY_TEMPLATE}
+        client.update(there, there.spec, annotations=annotations)
+
+
+def _machine(documents: list[Any]) -> dict[str, Any]:
+    return next((one["machine"] for one in documents if isinstance(one, dict) and one.get("machine")), {})
+
+
+def _install(documents: list[Any]) -> dict[str, Any]:
+    return _machine(documents).get("install") or {}

@@ -1,0 +1,35 @@
+"""Check the role of the Omni service account."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal
+
+from meshlab.live.checks import CheckResult
+from meshlab.live.omni import resources as types
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+
+_PURPOSES = {"Operator": "change clusters and machines", "Admin": "create a join token"}
+
+
+def check_role(client: OmniClient, needed: Literal["Operator", "Admin"]) -> CheckResult:
+    """Compare the account's role with the needed one.
+
+    ``CreateJoinToken`` needs Admin, and Operator suffices for every other call of a run. The role is read from
+    ``CurrentUsers``, because ``Permissions`` has no ``can_manage_join_tokens`` in Omni 1.6.
+    """
+    role = client.get(types.CURRENT_USER, "current").spec.role
+    detail = f"the Omni service account has the role {role}"
+    if role in types.ROLES[types.ROLES.index(needed) :]:
+        return CheckResult("omni.role", "pass", detail)
+    # Below Operator, this permission means that an access policy exists, which may grant more for one cluster.
+    undecided = role not in types.ROLES or (
+        needed == "Operator" and client.get(types.PERMISSIONS, "permissions").spec.can_create_clusters
+    )
+    return CheckResult(
+        "omni.role",
+        "unknown" if undecided else "fail",
+        f"{detail}, but needs {needed} to {_PURPOSES[needed]}",
+        f"set OMNI_SERVICE_ACCOUNT_KEY to the key from `omnictl serviceaccount create NAME --role {needed}`",
+    )

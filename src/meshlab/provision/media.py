@@ -1,0 +1,100 @@
+"""Boot settings with which bare-metal machines join Omni, before or during a bring-up."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from pathlib import Path
+
+from meshlab.live import private_file, yaml_text
+from meshlab.live.secret import Secret
+from meshlab.live.target import Target
+from meshlab.model import InputError, LiveError, Topology
+from meshlab.provision.cluster.connections import JOIN_TOKEN
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.planner import planned
+from meshlab.provision.situation import Situation
+from meshlab.provision.systems.omni.joining import is_valid, kept_token
+from meshlab.provision.systems.omni.planned import token_steps
+from meshlab.provision.systems.session import opened
+
+
+@dataclass(frozen=True)
+class BootMedia:
+    """The files that were written, the Talos version to build an image of, and when their join token expires."""
+
+    files: tuple[Path, ...]
+    talos: str
+    expires: datetime
+
+    def __repr__(self) -> str:
+        return (
+            f"wrote {', '.join(map(str, self.files))}\n"
+            f"Build a Talos {self.talos} image from schematic.yaml with Omni's Image Factory, and boot each bare-metal"
+            " machine from it. Arguments added at the boot menu or by PXE are lost at installation.\n"
+            f"The join token expires at {self.expires:%Y-%m-%d %H:%M} UTC. A bring-up extends it if necessary, and"
+            " revokes it once all machines are installed."
+        )
+
+
+def plan_media(topology: Topology, target: Target) -> Plan:
+    """Return the plan that creates or extends the cluster's join token and changes nothing else."""
+
+    def write(draft: Draft, _: Situation) -> None:
+        token_steps(draft, media=True)
+
+    try:
+        return planned(topology, target, f"Create boot media for {topology.name}", write, mode="omni")
+    except CannotPlan:
+        raise CannotPlan(f"{topology.name} is configured directly: boot a standard Talos image") from None
+
+
+def write_media(topology: Topology, target: Target, folder: Path, run: Callable[[Plan], object]) -> BootMedia:
+    """Write the Image Factory schematic and its kernel arguments, with file mode 0600.
+
+    Parameters
+    ----------
+    run
+        Approves and runs a plan. Called only if the cluster has no valid join token.
+
+    Raises
+    ------
+    InputError
+        The folder cannot be written.
+    LiveError
+        Omni is unreachable or refuses a call.
+    """
+    found = _join_arguments(topology, target)
+    if found is None:
+        run(plan_media(topology, target))
+        found = _join_arguments(topology, target)
+    if found is None:
+        raise LiveError(f"{topology.name} has no valid Omni join token yet: see `meshlab status`")
+    arguments, expires = found[0].reveal(), found[1]
+    extensions = list(topology.orchestrator.extensions) if topology.orchestrator else []
+    more = {"systemExtensions": {"officialExtensions": extensions}} if extensions else {}
+    schematic = {"customization": {"extraKernelArgs": arguments.split(), **more}}
+    files = {
+        folder / "kernel-arguments": arguments + "\n",
+        folder / "schematic.yaml": yaml_text.dump(schematic),
+    }
+    try:
+        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for path, text in files.items():
+            private_file.write(path, text)
+    except OSError as error:
+        raise InputError.single(
+            folder, f"cannot write: {error.strerror}", "choose another directory"
+        ) from None
+    return BootMedia(tuple(files), topology.versions.talos, expires)
+
+
+def _join_arguments(topology: Topology, target: Target) -> tuple[Secret[str], datetime] | None:
+    with opened(target, topology.name) as context, context.connections.omni() as omni:
+        token = kept_token(context, omni)
+        if token is None or not is_valid(token):
+            return None
+        expires = token.spec.expiration_time.ToDatetime(tzinfo=UTC)
+        return omni.join_arguments(Secret(token.id, name=JOIN_TOKEN)), expires

@@ -1,0 +1,45 @@
+"""Order a bring-up so that nothing is billed until the on-premises machines have passed inspection."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.step import Step
+
+FREE = frozenset(
+    {"aws.vpc", "aws.vpc-dns", "aws.subnet", "aws.gateway", "aws.route-table", "aws.security-group"}
+)
+"""AWS operations that cost nothing and may run meanwhile. Any other is treated as billed."""
+
+
+def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
+    """Return the draft's steps, with AWS waiting for Omni's account and billed steps for the inspections.
+
+    Parameters
+    ----------
+    settled
+        The steps that have completed since the cluster was last destroyed. A machine that is already a member is not
+        awaited: an outage on premises must not block the replacement of a control-plane instance.
+    """
+    omni = draft.mode == "omni"
+    inspected, added = (
+        ("omni/{}-inspected", "omni/{}-joined") if omni else ("talos/{}-waits", "talos/{}-config")
+    )
+    inspections = tuple(
+        inspected.format(machine.name)
+        for machine in draft.topology.machines
+        if machine not in draft.cloud
+        and not ("talos/etcd-voters" in settled and added.format(machine.name) in settled)
+    )
+    account = ("omni/account",) if omni else ()
+
+    def ordered(step: Step) -> Step:
+        if step.system != "aws" or step.operation == "aws.preflight":
+            return step
+        # Direct edges: a step that is found in place completes early, and so holds nothing back.
+        gates = account if step.operation in FREE else (*account, *inspections)
+        return replace(step, needs=tuple(dict.fromkeys((*step.needs, *gates))))
+
+    return [ordered(step) for step in draft.steps]

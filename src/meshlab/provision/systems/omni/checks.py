@@ -1,0 +1,143 @@
+"""Read-only checks of the Omni account and its machines, for ``meshlab doctor`` and the first step of a run."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live.checks import CheckResult, check_version
+from meshlab.live.omni import resources as types
+from meshlab.live.omni.roles import check_role
+from meshlab.provision.cluster.connections import JOIN_TOKEN
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had
+from meshlab.provision.systems.omni.inspection import USE_MEDIA, check_image, disks_of
+from meshlab.provision.systems.omni.joining import JoinToken, kept_token
+from meshlab.provision.systems.outcome import Found, Probe, StepFailed
+from meshlab.provision.systems.talos.disks import check_disks, disk_needs
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+
+_ACCESS = "check `omni_endpoint` in the target file, and that OMNI_SERVICE_ACCOUNT_KEY is set and not expired"
+
+
+def omni_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
+    """Check the account and the on-premises machines of a bring-up. Yields nothing in direct mode."""
+    if draft.mode != "omni":
+        return
+    try:
+        with asking_omni(context, "connecting") as omni:
+            version = _version(omni)
+    except StepFailed as error:
+        transient = error.reaction == "retry" and not error.silent
+        yield CheckResult("omni.access", "unknown" if transient else "fail", str(error), _ACCESS)
+        return
+    yield CheckResult("omni.access", "pass", "Omni accepts the service account key")
+    yield check_version("omni", version)
+    topology = draft.topology
+    with asking_omni(context, "checking the Omni account") as omni:
+        tokens = (JoinToken(step) for step in draft.steps if step.operation == JoinToken.name)
+        yield check_role(omni, "Admin" if any(one.creates(context, omni) for one in tokens) else "Operator")
+        yield _check_releases(omni, topology.versions.talos, topology.versions.kubernetes)
+        if topology.orchestrator and topology.orchestrator.backup_every:
+            yield check_backups(omni)
+        for machine in topology.machines:
+            if machine not in draft.cloud:
+                yield from _check_machine(context, omni, machine.address, disk_needs(draft, machine))
+
+
+def _check_machine(
+    context: Context, omni: OmniClient, address: str, needs: Mapping[str, Any]
+) -> Iterator[CheckResult]:
+    name = needs["hostname"]
+    check = f"talos.reachable/{name}"
+    try:
+        machine = known_as(to_be_had(context, omni), {"address": address}, "")
+    except StepFailed as error:
+        yield CheckResult(check, "fail", str(error), f"leave one machine at {address}")
+        return
+    if machine is None:
+        yield CheckResult(check, "unknown", f"no machine at {address} has joined Omni", USE_MEDIA)
+        return
+    if not machine.spec.connected:
+        yield CheckResult(
+            check, "unknown", f"{name} is disconnected from Omni", "check its power and network"
+        )
+        return
+    yield CheckResult(check, "pass", f"{name} is connected to Omni as {machine.id}")
+    if machine.spec.cluster:
+        return
+    yield check_image(omni, name, machine, kept_token(context, omni))
+    try:
+        yield from check_disks(needs, disks_of(context, omni, machine.id))
+    except StepFailed as error:
+        fix = "check that it is in maintenance mode and that the account is at least an Operator"
+        yield CheckResult(f"disk.install/{name}", "unknown", str(error), fix)
+
+
+def _version(omni: OmniClient) -> str:
+    return str(omni.get(types.SYS_VERSION, "current").spec.backend_version)
+
+
+def _check_releases(omni: OmniClient, talos: str, kubernetes: str) -> CheckResult:
+    offered = omni.find(types.TALOS_VERSION, talos.removeprefix("v"))
+    if offered is None:
+        problem = f"Talos {talos} is not available"
+    elif kubernetes.removeprefix("v") not in offered.spec.compatible_kubernetes_versions:
+        problem = f"Kubernetes {kubernetes} is not available with Talos {talos}"
+    else:
+        return CheckResult("omni.releases", "pass", f"Omni offers Talos {talos} with Kubernetes {kubernetes}")
+    return CheckResult("omni.releases", "fail", problem, "choose `versions` from `omnictl get talosversions`")
+
+
+def check_backups(omni: OmniClient) -> CheckResult:
+    """Check for a backup store. Without one, Omni accepts an interval and takes no backups (``etcdbackup/store``)."""
+    found = omni.find(types.BACKUP_STORE, types.BACKUP_STORE_ID)
+    if found is None or found.spec.configuration_name == "disabled":
+        why = "backup storage is disabled"
+    elif found.spec.configuration_error:
+        why = f"{found.spec.configuration_name}: {found.spec.configuration_error}"
+    else:
+        return CheckResult(
+            "omni.backups", "pass", f"Omni stores etcd backups ({found.spec.configuration_name})"
+        )
+    return CheckResult(
+        "omni.backups",
+        "fail",
+        f"the spec enables etcd backups, but Omni cannot store them ({why})",
+        "configure a bucket in Omni (Settings > Backups), or remove `backup-every` and use `meshlab apply --snapshot"
+        " etcd`",
+    )
+
+
+class Account(Waiting):
+    """Omni accepts our key, the role suffices, and the spec's versions are offered.
+
+    Settings: `talos`, `kubernetes`; `joins` if the plan needs a join token, `backups` if it needs a backup store.
+    """
+
+    name = "omni.account"
+
+    def look(self, context: Context) -> Probe:
+        first = self.settings.get("joins") and JOIN_TOKEN not in context.strongbox
+        with asking_omni(context, self.step.title) as omni:
+            version = _version(omni)
+            results = [
+                check_version("omni", version),
+                check_role(omni, "Admin" if first else "Operator"),
+                _check_releases(omni, self.settings["talos"], self.settings["kubernetes"]),
+            ]
+            if self.settings.get("backups") and omni.find(types.CLUSTER, context.cluster) is None:
+                results.append(check_backups(omni))
+        if failed := [str(result) for result in results if result.status == "fail"]:
+            raise StepFailed(f"Omni {version}: {'; '.join(failed)}")
+        for result in results:
+            if result.status == "unknown":
+                context.say(f"warning: {result}")
+        return Found({"version": version})
+
+
+OPERATIONS = (Account,)

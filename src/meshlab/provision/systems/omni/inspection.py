@@ -1,0 +1,198 @@
+"""Inspect on-premises machines before Omni installs Talos on them.
+
+Omni wipes the install disk as soon as a machine is in a machine set, whatever the disk holds.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live.checks import CheckResult
+from meshlab.live.omni import install_disks, labelled
+from meshlab.live.omni import resources as types
+from meshlab.model.review.versions.known import numbers
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had
+from meshlab.provision.systems.omni.joining import boots_with, installed, is_valid
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+from meshlab.provision.systems.talos.calls import talos_errors
+from meshlab.provision.systems.talos.disks import guard_disks
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+    from meshlab.live.omni.clusters import Change
+    from meshlab.live.talos.disks import BlockDevice
+    from meshlab.live.talos.resources import Resource
+
+USE_MEDIA = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
+
+
+def disks_of(context: Context, omni: OmniClient, uuid: str) -> tuple[BlockDevice, ...]:
+    """Read an unallocated machine's disks through Omni's proxy; ``MachineStatus`` does not have their contents."""
+    from meshlab.live.omni.door import through_omni
+    from meshlab.live.talos.disks import read_disks
+
+    with (
+        talos_errors(f"reading the disks of {uuid}"),
+        through_omni(omni.endpoint, omni.account, "", uuid, timeout_s=context.target.patience.call) as client,
+    ):
+        return read_disks(client)
+
+
+def disks_at(context: Context, address: str) -> tuple[BlockDevice, ...] | None:
+    """Return the disks of the machine at an address, or None if it has not joined or is already in the cluster."""
+    with asking_omni(context, f"reading the disks of {address}") as omni:
+        machine = known_as(to_be_had(context, omni), {"address": address}, "")
+        return None if machine is None or machine.spec.cluster else disks_of(context, omni, machine.id)
+
+
+def check_image(
+    omni: OmniClient, name: str, machine: Resource, renewed: Resource | None = None
+) -> CheckResult:
+    """Check that a machine can reconnect after the reboot that follows its installation.
+
+    From Talos 1.13 it reboots unconfigured, with only the kernel arguments of its schematic (Omni v1.10.4,
+    ``GetSchematicInfo`` and ``talos/lifecycle/decide.go``). `renewed` is a join token that the run will make valid.
+    """
+    check, schematic = f"omni.image/{name}", machine.spec.schematic
+    if machine.id in installed(omni):
+        return CheckResult(check, "pass", f"Talos is already installed on {name}")
+    tokens = [one for one in omni.resources(types.JOIN_TOKEN) if boots_with(machine, one)]
+    if any(not is_valid(one) and (renewed is None or one.id != renewed.id) for one in tokens):
+        detail = (
+            f"the join token in the image of {name} is revoked or expired, but is needed after installation"
+        )
+        return CheckResult(
+            check, "fail", detail, "run `meshlab media`; if the schematic changed, boot its image"
+        )
+    keys = {argument.partition("=")[0] for argument in schematic.kernel_args}
+    if "siderolink.api" in keys or "SideroLinkConfig" in schematic.raw:
+        return CheckResult(check, "pass", f"the image of {name} contains Omni's address")
+    may_have_another_source = (
+        not _schematic_known(machine)
+        or schematic.in_agent_mode
+        or "talos.config" in keys
+        or machine.spec.platform_metadata.platform not in ("", "metal")
+        or numbers(machine.spec.talos_version) < (1, 13)
+    )
+    return CheckResult(
+        check,
+        "unknown" if may_have_another_source else "fail",
+        f"the schematic of {name} has no siderolink.api, and arguments added at boot are lost at installation",
+        USE_MEDIA,
+    )
+
+
+def _schematic_known(machine: Resource) -> bool:
+    schematic = machine.spec.schematic
+    return bool(schematic.full_id or schematic.invalid or schematic.in_agent_mode)
+
+
+def inspect(context: Context, omni: OmniClient, machine: Resource, needs: Mapping[str, Any]) -> str:
+    """Return a description of an unallocated machine's install disk, if Talos may be installed on it.
+
+    Raises
+    ------
+    StepFailed
+        The image or a disk is unsuitable, or the install disk holds data and no approval names it.
+    """
+    if not _schematic_known(machine):
+        raise StepFailed(f"Omni has not read the schematic of {needs['hostname']} yet", "retry")
+    image = check_image(omni, needs["hostname"], machine)
+    if image.status == "fail":
+        raise StepFailed(str(image), "needs-you")
+    if image.status == "unknown":
+        context.say(f"warning: {image}")
+    _refuse_other_disk(context, omni, machine.id, needs)
+    return guard_disks(context, needs, disks_of(context, omni, machine.id))
+
+
+def _refuse_other_disk(context: Context, omni: OmniClient, uuid: str, needs: Mapping[str, Any]) -> None:
+    """Up to Omni 1.10, someone else's patch can override the disk that was inspected."""
+    for patch in [] if install_disks.uses_resources(omni) else omni.resources(types.CONFIG_PATCH):
+        scope = patch.labels.get(types.LABEL_CLUSTER, ""), install_disks.machine_of(patch)
+        applies = scope in ((context.cluster, ""), (context.cluster, uuid), ("", uuid))
+        ours = (
+            patch.id == f"000-cm-{uuid}-install-disk" or patch.labels.get(labelled.CLUSTER) == context.cluster
+        )
+        if applies and not ours and install_disks.selected(patch) not in ("", needs["install_disk"]):
+            raise StepFailed(
+                f"config patch {patch.id} would install {needs['hostname']} on a disk other than"
+                f" {needs['install_disk']}: delete the patch in Omni",
+                "needs-you",
+            )
+
+
+def guard_installation(
+    context: Context, omni: OmniClient, settings: Mapping[str, Any], changes: Sequence[Change]
+) -> None:
+    """Inspect every machine that a sync would have Omni install, by name or through a machine class.
+
+    Disks can change after the inspection steps, and stored plans have no such steps.
+
+    Raises
+    ------
+    StepFailed
+        The sync could wipe a disk without approval.
+    """
+    names = {str(context.result(step)["uuid"]): name for name, step in settings["joined_by"].items()}
+    classes = {f"{context.cluster}-{group}" for group in settings.get("classes", {}).values()}
+    machines, on_disk = {one.id: one for one in omni.machines()}, installed(omni)
+    for uuid, machine in machines.items():
+        if uuid not in names and not machine.spec.cluster and machine.labels.get(labelled.CLASS) in classes:
+            raise StepFailed(
+                f"machine {uuid} is not in the spec, but a machine class of this cluster would take and wipe it:"
+                f" remove its label {labelled.CLASS} in Omni",
+                "needs-you",
+            )
+    nodes = omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: context.cluster})
+    allocated = {node.id for node in nodes}
+    for uuid, name in names.items():
+        disk = settings["nodes"][name]["install_disk"]
+        if not disk:  # EC2 instances boot an installed image
+            continue
+        if uuid in allocated:
+            if uuid not in on_disk and any(_changes_disk(change, uuid) for change in changes):
+                raise StepFailed(
+                    f"{name} is waiting to be installed on another disk, and {disk} cannot be inspected while it is"
+                    f" in the cluster: restore the spec's system disk, or remove {name} from the cluster in Omni",
+                    "needs-you",
+                )
+        elif uuid in machines:
+            context.say(inspect(context, omni, machines[uuid], {"hostname": name, "install_disk": disk}))
+        else:
+            raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {USE_MEDIA}", "needs-you")
+
+
+def _changes_disk(change: Change, uuid: str) -> bool:
+    if change.wanted is None or uuid not in (change.id, install_disks.machine_of(change.wanted)):
+        return False
+    before = install_disks.selected(change.there) if change.there else ""
+    return install_disks.selected(change.wanted) not in ("", before)
+
+
+class Inspected(Waiting):
+    """A machine is in the cluster, or passes `inspect`. Settings: `joined_by`, a step, and `disks`, its needs."""
+
+    name = "omni.inspected"
+
+    def _machine(self, context: Context, omni: OmniClient) -> Resource:
+        return omni.get(types.MACHINE_STATUS, str(context.result(self.settings["joined_by"])["uuid"]))
+
+    def look(self, context: Context) -> Probe:
+        context.result(self.settings["joined_by"])
+        with asking_omni(context, self.step.title) as omni:
+            allocated = self._machine(context, omni).spec.cluster == context.cluster
+        return Found() if allocated else Absent("the machine is not in the cluster yet")
+
+    def perform(self, context: Context) -> Result:
+        with asking_omni(context, self.step.title) as omni:
+            machine = self._machine(context, omni)
+            if machine.spec.cluster == context.cluster:
+                return {}
+            return {"said": inspect(context, omni, machine, self.settings["disks"])}
+
+
+OPERATIONS = (Inspected,)
