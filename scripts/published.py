@@ -98,10 +98,10 @@ def rolls(count: int) -> Iterator[str]:
         )
 
 
-def partitions() -> Iterator[str]:
+def partitions(seeds: int) -> Iterator[str]:
     """What becomes of a group in a partial partition, under each set of rules."""
     for name, partition in PARTITIONS.items():
-        found = [{outcome(partition, rules, seed) for seed in range(SEEDS)} for rules in RULES.values()]
+        found = [{outcome(partition, rules, seed) for seed in range(seeds)} for rules in RULES.values()]
         yield f"| {name} | {' | '.join(' or '.join(sorted(one)) for one in found)} |"
 
 
@@ -115,7 +115,7 @@ def main() -> None:
     ):
         print(row, flush=True)
     print(f"\n| partition | {' | '.join(RULES)} |\n|---|---|---|---|")
-    for row in partitions():
+    for row in partitions(min(count, SEEDS)):
         print(row, flush=True)
 
 

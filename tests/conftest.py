@@ -11,6 +11,8 @@ import signal
 import sys
 import tempfile
 from collections.abc import Iterator
+from dataclasses import replace
+from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -110,6 +112,29 @@ def moto(loop: Loop) -> Iterator[MotoBackend]:
     loop.run(backend.start())
     yield backend
     loop.run(backend.stop())
+
+
+@pytest.fixture(scope="session")
+def simulations() -> list[tuple[object, dict]]:
+    return []
+
+
+@pytest.fixture(scope="module")
+def shared_simulations(simulations: list[tuple[object, dict]]) -> Iterator[None]:
+    """Let `explain` reuse its simulations for an equal topology and parameters. Not for tests of reproducibility."""
+    explain = import_module("meshlab.incident.rank.simulation.explain")
+    staged = explain.staged
+
+    def shared(*arguments: object) -> object:
+        stage = staged(*arguments)
+        inputs = (stage.topology, stage.parameters)
+        if all(inputs != known for known, _ in simulations):
+            simulations.append((inputs, {}))
+        return replace(stage, memory=next(memory for known, memory in simulations if known == inputs))
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(explain, "staged", shared)
+        yield
 
 
 @pytest.hookimpl(trylast=True)

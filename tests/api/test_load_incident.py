@@ -20,6 +20,8 @@ from meshlab.model import InputError, MeshlabError
 from meshlab.model.spec import data_file
 from watching import raw_folder
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 EXAMPLE = data_file("examples/slow-disk")
 ROUTINE = '{"level":"info","ts":"2026-03-10T03:10:04.003Z","caller":"mvcc/index.go:214","msg":"compact tree index"}\n'
 

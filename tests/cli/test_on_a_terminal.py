@@ -19,6 +19,8 @@ from meshlab.model.spec import reference
 from own_time import until
 from watching import raw_folder
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 REFERENCE = "data/reference.yaml"
 HOSTILE = "[/x] [bold]b[/bold] [link=http://evil]l[/link] \x1b[31mRED\x1b]0;own\x07"
 

@@ -15,6 +15,8 @@ from meshlab.incident.report.words import ALL_SILENT, answer_line
 from meshlab.model import Event, InputError, Interval, State, Timeline
 from meshlab.simulate import Fault, Scenario
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 HOUR_S = 3600.0
 SILENT = State.UNREACHABLE
 

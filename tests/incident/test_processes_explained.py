@@ -18,6 +18,8 @@ from meshlab.simulate.scenario.checks import check_scenario
 from meshlab.simulate.scenario.scenario import Scenario
 from watching import UP, asked, master_1_dies, member, written
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 
 @pytest.fixture(scope="module")
 def memory():

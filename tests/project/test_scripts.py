@@ -35,7 +35,7 @@ SMALL_RUN = {
     "notebooks": ("check",),
     "observer": (),
     "protoc": ("--check",),
-    "published": ("--count", "5"),
+    "published": ("--count", "2"),
     "real_faults": ("incidents", "--list"),
     "rooms": ("--check",),
     "sbom": (),

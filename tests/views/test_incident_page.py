@@ -16,6 +16,8 @@ from meshlab.simulate import load_scenario, simulate
 from meshlab.views.incident_page import incident_page
 from meshlab.views.panels.incident import IncidentPanel
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 
 @pytest.fixture(scope="module")
 def panel() -> IncidentPanel:

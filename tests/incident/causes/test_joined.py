@@ -27,6 +27,8 @@ from meshlab.incident.store.events import events
 from meshlab.model import InputError, Topology
 from watching import BEGINS_S, IDS, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 EPOCH = 1_790_000_000.0
 INSTANCE = "i-0123456789abcdef0"
 LOST: Changes = {(probe, "master-2"): SILENT for probe in ("machine", "etcd", "vault", "mesh")}

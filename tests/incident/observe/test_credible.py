@@ -20,6 +20,8 @@ from meshlab.incident.report.words import answer_line, unasked_line
 from meshlab.model import State, Topology
 from watching import BEGINS_S, END_S, MACHINES, MASTERS, REFUSES, SILENT, Changes, kept, situation
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 
 def without_talos(machine: str) -> Changes:
     return {(probe, machine): SILENT for probe in ("machine", "etcd", "mesh")}

@@ -23,7 +23,7 @@ from saved_night import saved
 from watching import raw_folder
 
 matplotlib.use("Agg")
-pytestmark = [pytest.mark.browser, pytest.mark.long]
+pytestmark = [pytest.mark.browser, pytest.mark.long, pytest.mark.usefixtures("shared_simulations")]
 
 WIDTHS = {"A4": 687, "Letter": 710}
 """Pixels between the margins."""

@@ -33,6 +33,8 @@ from meshlab.reporting.blocks import Section, Statement, Table
 from meshlab.views.plots.report_figures import write_report
 from watching import Answer, asked, master_1_dies, raw_folder, written
 
+pytestmark = pytest.mark.usefixtures("shared_simulations")
+
 matplotlib.use("Agg")
 HOSTILE = 'night <script>alert("x")</script> | *bold* [link](http://evil)'
 
