@@ -13,7 +13,7 @@ from meshlab.incident.collect.collection import Outcome, collect
 from meshlab.incident.collect.collectors.interface import Sources
 from meshlab.incident.store.events import rows
 from meshlab.incident.store.ingest import ingest
-from meshlab.live.aws import trail
+from meshlab.live.aws import keys, trail
 from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
 
@@ -53,10 +53,35 @@ def test_of_what_groups_of_instances_did_no_page_too_many_is_asked_for() -> None
 
     class Session:
         def each_row(self, *of: str, **params: Any) -> Iterator[dict[str, Any]]:
+            yield {
+                "ActivityId": "stuck",
+                "StartTime": now - timedelta(days=1),
+                "StatusCode": "MidLifecycleAction",
+            }
             for hours in range(1, 9):
                 given.append(hours)
-                yield {"ActivityId": str(hours), "StartTime": now - timedelta(hours=hours)}
+                yield {
+                    "ActivityId": str(hours),
+                    "StartTime": now - timedelta(hours=hours),
+                    "StatusCode": "Successful",
+                }
 
     found = trail.activities(Session(), now - timedelta(hours=2.5))  # type: ignore[arg-type]
-    assert [one["ActivityId"] for one in found] == ["1", "2"]
+    assert [one["ActivityId"] for one in found] == ["stuck", "1", "2"]
     assert given == [1, 2, 3]
+
+
+def test_iam_and_route53_events_are_collected_from_us_east_1_exactly_once(lab: Lab) -> None:
+    window = datetime.now(UTC) - timedelta(hours=1), datetime.now(UTC) + timedelta(hours=1)
+    virginia, frankfurt = (
+        AwsSession(region, endpoint_url=lab.cloud.endpoint, credentials=lab.cloud.credentials)
+        for region in ("us-east-1", "eu-central-1")
+    )
+    frankfurt.call("route53", "create_hosted_zone", Name="example.net", CallerReference="one")
+    keys.create_role(frankfurt, "role", {"of": "test"})
+    keys.create_key(frankfurt, "regional", {"of": "test"})
+    virginia.call("ec2", "create_internet_gateway")
+    for session, regional in ((frankfurt, "CreateKey"), (virginia, "CreateInternetGateway")):
+        events = [event["EventName"] for event in trail.changes(session, *window)]
+        session.close()
+        assert events == [regional, "CreateRole", "CreateHostedZone"]

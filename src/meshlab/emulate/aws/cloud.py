@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from meshlab.emulate.aws import launch, quotas, signature, tagging, wire
+from meshlab.emulate.aws import launch, quotas, scaling, signature, tagging, wire
 from meshlab.emulate.aws.faults import Faults, LostReply
 from meshlab.emulate.aws.iam.caller import Caller
 from meshlab.emulate.aws.iam.needs import to_encrypt
@@ -158,6 +158,8 @@ class AwsCloud:
         timings = self.settings.timings
         self._world = World(self.settings, self._backend, self._instances, self.faults, self._clock)
         self._visibility = Visibility(self._clock, timings.read_lag_s, self.settings.seed)
+        self._groups = scaling.ScalingGroups(self._world)
+        self._own |= {("autoscaling", name): self._groups.answer for name in scaling.OPERATIONS}
         self._turn = asyncio.Lock()
         application = web.Application(client_max_size=16 * 2**20)
         application.router.add_route("*", "/{path:.*}", self._serve)
@@ -294,10 +296,8 @@ class AwsCloud:
 
     async def _read(self, call: Call) -> Reply:
         own = self._own.get((call.service, call.operation))
-        if own is not None:
-            return await own(call)
-        reply = await self._backend.send(call)
-        if call.service == "ec2" and self._visibility.lists(call.operation) and reply.status < 300:
+        reply = await (own or self._backend.send)(call)
+        if self._visibility.lists(call.operation) and reply.status < 300:
             result = wire.parse_reply(call, reply)
             if self._visibility.leave_out(call.operation, result):
                 return wire.write_result(call, result)
@@ -324,6 +324,7 @@ class AwsCloud:
         self._note(call, result)
         if call.operation in ("AssociateAddress", "DisassociateAddress"):
             await self._instances.readdress()
+        await self._groups.reconcile()
         return reply, True
 
     def _repeated(self, call: Call, result: dict[str, Any]) -> dict[str, Any]:
@@ -340,9 +341,7 @@ class AwsCloud:
 
     def _note(self, call: Call, result: dict[str, Any]) -> None:
         """Remembers what later calls depend on: new objects, and since when EC2 knows an instance profile."""
-        if call.service == "ec2" and call.operation.startswith(("Create", "RunInstances", "Allocate")):
-            named = set(ids(call.params))
-            self._visibility.created([object_id for object_id in ids(result) if object_id not in named])
+        self._visibility.note(call, result)
         if call.service == "ec2" and call.operation == "CreateTags":
             tags = {tag["Key"]: tag["Value"] for tag in call.params.get("Tags", [])}
             for resource in call.params.get("Resources", []):
@@ -415,7 +414,8 @@ class AwsCloud:
 
     async def _lookup_events(self, call: Call) -> Reply:
         return wire.write_result(
-            call, self.log.lookup_events(call.params, lag_s=self.settings.timings.trail_lag_s)
+            call,
+            self.log.lookup_events(call.params, lag_s=self.settings.timings.trail_lag_s, region=call.region),
         )
 
     async def _quota(self, call: Call) -> Reply:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fnmatch
 from dataclasses import dataclass, field
 
-from meshlab.emulate.aws.log import Entry
+from meshlab.emulate.aws.log import ACCOUNT, Entry
 from meshlab.emulate.aws.wire import AwsFault, Call
 from meshlab.emulate.network.weather import Trouble, Weather
 
@@ -118,7 +118,8 @@ class Faults:
                 assert planned.fault is not None
                 raise planned.fault if planned.fault.code else _throttled(call)
         if any(fnmatch.fnmatchcase(call.operation, pattern) for pattern in self._denied):
-            raise refusal(call, call.operation)
+            launched = f" on resource: arn:aws:ec2:{call.region}:{ACCOUNT}:instance/*"
+            raise refusal(call, call.operation + (launched if call.operation == "RunInstances" else ""))
 
     def after(self, call: Call) -> None:
         """Raises what is planned to happen to the reply of a call that was carried out."""

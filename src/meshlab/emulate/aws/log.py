@@ -88,7 +88,7 @@ class RequestLog:
             message,
             call.access_key,
             next((v for k, v in call.headers.items() if k.lower() == "user-agent"), ""),
-            call.region,
+            "us-east-1" if call.service in ("iam", "route53") else call.region,
         )
         self._keep(entry)
 
@@ -118,10 +118,10 @@ class RequestLog:
         """The requests of one operation that changed something (whatever the client was told)."""
         return [entry for entry in self.of(operation) if entry.committed]
 
-    def lookup_events(self, params: Mapping[str, Any], *, lag_s: float) -> dict[str, Any]:
+    def lookup_events(self, params: Mapping[str, Any], *, lag_s: float, region: str) -> dict[str, Any]:
         """What CloudTrail's LookupEvents answers: newest first, at most 50, one attribute to select by.
 
-        Source: CloudTrail API reference, LookupEvents. Data events and the last ``lag_s`` seconds are absent.
+        Source: CloudTrail API reference, LookupEvents. Other regions and the last ``lag_s`` seconds are absent.
         """
         wanted = params.get("LookupAttributes") or []
         if len(wanted) > 1:
@@ -131,7 +131,7 @@ class RequestLog:
             raise AwsFault("InvalidTimeRangeException", "The start time is after the end time.")
         horizon = time.time() - lag_s
         rows = []
-        for entry in reversed(self._entries):
+        for entry in (one for one in reversed(self._entries) if one.region == region):
             at = int(entry.time)
             if entry.time > horizon or (start is not None and at < start) or (end is not None and at > end):
                 continue

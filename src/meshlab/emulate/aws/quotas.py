@@ -1,4 +1,4 @@
-"""Service quotas of EC2, which moto does not know."""
+"""Service quotas of EC2 and VPC, as the settings define them."""
 
 from __future__ import annotations
 
@@ -9,34 +9,48 @@ from meshlab.emulate.aws.log import ACCOUNT
 from meshlab.emulate.aws.settings import STANDARD_VCPU_QUOTA, AwsSettings
 from meshlab.emulate.aws.wire import AwsFault
 
+_SERVICES = {
+    "ec2": "Amazon Elastic Compute Cloud (Amazon EC2)",
+    "vpc": "Amazon Virtual Private Cloud (Amazon VPC)",
+}
 
-def _ec2_quotas(settings: AwsSettings) -> list[dict[str, Any]]:
+
+def _quotas(service: str, settings: AwsSettings) -> list[dict[str, Any]]:
     name = "Running On-Demand Standard (A, C, D, H, I, M, R, T, Z) instances"
     rows = [
-        (STANDARD_VCPU_QUOTA, name, float(settings.standard_vcpus)),
-        ("L-0263D0A3", "EC2-VPC Elastic IPs", float(settings.addresses)),
+        ("ec2", STANDARD_VCPU_QUOTA, name, float(settings.standard_vcpus)),
+        ("ec2", "L-0263D0A3", "EC2-VPC Elastic IPs", float(settings.addresses)),
+        ("vpc", "L-F678F1CE", "VPCs per Region", float(settings.vpcs)),
+        ("vpc", "L-A4707A72", "Internet gateways per Region", float(settings.gateways)),
+        (
+            "vpc",
+            "L-0EA8095F",
+            "Inbound or outbound rules per security group",
+            float(settings.rules_per_group),
+        ),
     ]
     return [
         {
-            "ServiceCode": "ec2",
-            "ServiceName": "Amazon Elastic Compute Cloud (Amazon EC2)",
+            "ServiceCode": service,
+            "ServiceName": _SERVICES[service],
             "QuotaCode": code,
-            "QuotaArn": f"arn:aws:servicequotas:{settings.region}:{ACCOUNT}:ec2/{code}",
+            "QuotaArn": f"arn:aws:servicequotas:{settings.region}:{ACCOUNT}:{service}/{code}",
             "QuotaName": title,
             "Value": value,
             "Unit": "None",
             "Adjustable": True,
             "GlobalQuota": False,
         }
-        for code, title, value in rows
+        for of, code, title, value in rows
+        if of == service
     ]
 
 
 def get_service_quota(params: Mapping[str, Any], settings: AwsSettings) -> dict[str, Any] | None:
     """One quota; None for a service that is left to moto. Source: Service Quotas API reference."""
-    if params.get("ServiceCode") != "ec2":
+    if params.get("ServiceCode") not in _SERVICES:
         return None
-    for row in _ec2_quotas(settings):
+    for row in _quotas(params["ServiceCode"], settings):
         if row["QuotaCode"] == params.get("QuotaCode"):
             return {"Quota": row}
     raise AwsFault(
@@ -45,5 +59,6 @@ def get_service_quota(params: Mapping[str, Any], settings: AwsSettings) -> dict[
 
 
 def list_service_quotas(params: Mapping[str, Any], settings: AwsSettings) -> dict[str, Any] | None:
-    """Every quota of EC2 that is kept here; None for another service."""
-    return {"Quotas": _ec2_quotas(settings)} if params.get("ServiceCode") == "ec2" else None
+    """Every quota of a service that is kept here; None for another service."""
+    service = params.get("ServiceCode", "")
+    return {"Quotas": _quotas(service, settings)} if service in _SERVICES else None

@@ -27,8 +27,8 @@ class AwsTimings:
     stopping_s, shutting_down_s
         From the request to stopped (10-60) and terminated (20-60).
     read_lag_s
-        Each new object is unseen by other calls for a time drawn uniformly between these two (usually under
-        1, at times many).
+        Each new resource, of any service, is invisible to other calls for a time drawn uniformly between these
+        two (usually under 1, at times many).
     profile_lag_s
         Until EC2 knows a new instance profile or its role (2-120).
     trail_lag_s
@@ -82,3 +82,6 @@ class AwsSettings:
         (IPv4Network("10.244.0.0/16"), "Talos' default pod network"),
         (IPv4Network("10.96.0.0/12"), "Talos' default service network"),
     )
+    vpcs: int = 5
+    gateways: int = 5
+    rules_per_group: int = 60

@@ -50,7 +50,39 @@ _LISTED = {
     "DescribeLaunchTemplates": ("LaunchTemplates", "LaunchTemplateId"),
     "DescribeNatGateways": ("NatGateways", "NatGatewayId"),
     "DescribeVpcEndpoints": ("VpcEndpoints", "VpcEndpointId"),
+    "ListKeys": ("Keys", "KeyId"),
+    "ListAliases": ("Aliases", "AliasName"),
+    "ListHostedZones": ("HostedZones", "Id"),
+    "DescribeAutoScalingGroups": ("AutoScalingGroups", "AutoScalingGroupName"),
 }
+
+
+@dataclass(frozen=True)
+class _Kind:
+    """A resource outside EC2: the calls that create it, the fields that name it and the error while it is hidden."""
+
+    service: str
+    creates: tuple[str, ...]
+    fields: tuple[str, ...]
+    code: str
+    status: int = 400
+
+    def names(self, value: dict[str, Any]) -> list[str]:
+        """Return the resources of this kind that a request, a result or a row names, by id or ARN."""
+        found = (str(value[field]) for field in self.fields if field in value)
+        return [
+            f"{self.fields[0]} {re.sub(r'^(?:arn:.*:(?:key/)?|/hostedzone/)', '', name)}" for name in found
+        ]
+
+
+_KINDS = (
+    _Kind("kms", ("CreateKey", "CreateAlias"), ("KeyId", "TargetKeyId", "AliasName"), "NotFoundException"),
+    _Kind("iam", ("CreateRole",), ("RoleName",), "NoSuchEntity", 404),
+    _Kind("iam", ("CreateInstanceProfile",), ("InstanceProfileName",), "NoSuchEntity", 404),
+    _Kind("route53", ("CreateHostedZone",), ("HostedZoneId", "Id"), "NoSuchHostedZone", 404),
+    _Kind("ssm", ("PutParameter",), ("Name",), "ParameterNotFound"),
+    _Kind("autoscaling", ("CreateAutoScalingGroup",), ("AutoScalingGroupName",), "ValidationError"),
+)
 
 
 def texts(value: Any) -> Iterator[str]:
@@ -88,11 +120,17 @@ class Visibility:
         self._random = random.Random(seed)
         self._from: dict[str, float] = {}
 
-    def created(self, object_ids: list[str]) -> None:
-        """Notes that objects have just been created."""
-        now = self._clock()
-        for object_id in object_ids:
-            self._from.setdefault(object_id, now + self._random.uniform(*self._lag_s))
+    def note(self, call: Call, result: dict[str, Any]) -> None:
+        """Start the lag of whatever a successful call created."""
+        new: list[str] = []
+        if call.service == "ec2" and call.operation.startswith(("Create", "RunInstances", "Allocate")):
+            named = ids(call.params)
+            new = [one for one in ids(result) if one not in named and one not in self._from]
+        for kind in _KINDS:
+            if call.operation in kind.creates and not call.params.get("Overwrite"):
+                new = kind.names(result.get("KeyMetadata") or result.get("HostedZone") or call.params)[-1:]
+        for name in new:
+            self._from[name] = self._clock() + self._random.uniform(*self._lag_s)
 
     def hidden(self, object_id: str) -> bool:
         """Whether other calls do not see it yet."""
@@ -108,9 +146,13 @@ class Visibility:
         for object_id in ids(named):
             if self.hidden(object_id):
                 code, message = NOT_FOUND[object_id.partition("-")[0]]
-                raise AwsFault(
-                    "InvalidVPCId" if call.service == "route53" else code, message.format(object_id)
-                )
+                code = {"route53": "InvalidVPCId", "autoscaling": "ValidationError"}.get(call.service, code)
+                raise AwsFault(code, message.format(object_id))
+        for kind in (one for one in _KINDS if one.service == call.service):
+            # A create is checked against the real state, so its own name (the last) is never "not found".
+            for name in kind.names(named)[: -1 if call.operation in kind.creates else None]:
+                if self.hidden(name):
+                    raise AwsFault(kind.code, f"{name} not found", kind.status)
 
     def lists(self, operation: str) -> bool:
         """Whether the operation lists objects that may have to be left out."""
@@ -120,7 +162,8 @@ class Visibility:
         """Takes objects that cannot be seen yet out of a listing; says whether any was taken out."""
         key, id_key = _LISTED[operation]
         rows = result.get(key, [])
-        seen = [row for row in rows if not self.hidden(row.get(id_key, ""))]
+        kind = next((one for one in _KINDS if id_key in one.fields), None)
+        seen = [row for row in rows if not self.hidden(kind.names(row)[-1] if kind else row.get(id_key, ""))]
         result[key] = seen
         return len(seen) < len(rows)
 
@@ -129,6 +172,7 @@ PAST_S = 2.0
 """For how long after a change a read may still show what was; on AWS mostly seconds, at times minutes."""
 _RECALLED = {
     "ec2": ("Describe",),
+    "autoscaling": ("DescribeAutoScalingGroups",),
     "iam": ("Get", "List"),
     "kms": ("Describe", "List"),
     "resourcegroupstaggingapi": ("GetResources",),

@@ -109,7 +109,7 @@ def _by_the_cloud(world: World, machine: Any, word: str, text: str) -> Struck:
     if not instance:
         raise MeshlabError(f"{machine.name} is not an EC2 instance")
     if word == ENDED:
-        world.cloud.log.ended_by_group(instance, world.topology.machine(machine.name).site)
+        world.cloud.log.ended_by_group(instance, world.cloud.settings.region)
         return Struck((machine.name,), text)
     world.cloud.instances.impair(instance)
 

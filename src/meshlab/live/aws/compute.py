@@ -25,10 +25,8 @@ from meshlab.live.secret import Secret
 from meshlab.model.errors import LiveError
 
 TALOS_OWNER = "540036508848"
-STANDARD_VCPU_QUOTA = "L-1216C47A"
-ADDRESS_QUOTA = "L-0263D0A3"
 STANDARD_FAMILIES = "acdhimrtz"
-"""First letters of the instance types that this quota is about, but for the families that have one of their own."""
+"""First letters of the instance types under the standard vCPU quota, except for `OTHER_FAMILIES`."""
 OTHER_FAMILIES = ("dl", "hpc", "inf", "mac", "trn")
 USER_DATA_LIMIT = 16 * 1024
 ROOT_DEVICE = "/dev/xvda"
@@ -71,6 +69,7 @@ class LaunchSpec:
     hop_limit: int = 1
     profile: str | None = None
     termination_protection: bool = True
+    tags: Mapping[str, str] | None = None
 
     def data(self) -> dict[str, Any]:
         """The part of a launch that a launch template holds."""
@@ -89,7 +88,14 @@ class LaunchSpec:
         }
         if self.profile:
             data["IamInstanceProfile"] = {"Name": self.profile}
+        if self.tags:
+            data["TagSpecifications"] = launch_tags(self.tags)
         return data
+
+
+def launch_tags(tags: Mapping[str, str]) -> list[dict[str, Any]]:
+    """Return the TagSpecifications for an instance, its volumes and its network interfaces."""
+    return [{"ResourceType": kind, "Tags": tag_list(tags)} for kind in _TAGGED_AT_LAUNCH]
 
 
 def _mappings(volume: Volume, device: str = ROOT_DEVICE, kms_key: str | None = None) -> list[dict[str, Any]]:
@@ -140,19 +146,15 @@ def zones_offering(aws: AwsSession, instance_type: str) -> tuple[str, ...]:
     return tuple(sorted(row["Location"] for row in rows))
 
 
-def vcpu_quota(aws: AwsSession) -> float:
-    """How many vCPUs of standard on-demand instances the account may run at once."""
-    return _quota(aws, STANDARD_VCPU_QUOTA)
-
-
-def address_quota(aws: AwsSession) -> float:
-    """How many elastic addresses the account may have in the region."""
-    return _quota(aws, ADDRESS_QUOTA)
-
-
-def _quota(aws: AwsSession, code: str) -> float:
-    answer = aws.call("service-quotas", "get_service_quota", ServiceCode="ec2", QuotaCode=code)
+def quota(aws: AwsSession, service: str, code: str) -> float:
+    """Return the account's applied value of a quota, by its Service Quotas codes."""
+    answer = aws.call("service-quotas", "get_service_quota", ServiceCode=service, QuotaCode=code)
     return float(answer["Quota"]["Value"])
+
+
+def is_standard(instance_type: str) -> bool:
+    """Return whether a type counts towards the vCPU quota for standard instances."""
+    return instance_type[:1] in STANDARD_FAMILIES and not instance_type.startswith(OTHER_FAMILIES)
 
 
 def architecture(aws: AwsSession, instance_type: str) -> str:
@@ -167,11 +169,7 @@ def vcpus_in_use(aws: AwsSession, *, but: tuple[str, str]) -> float:
     there = [
         one for one in _instances(aws, Filters=states) if one.on_demand and one.tags.get(but[0]) != but[1]
     ]
-    types = [
-        one.type
-        for one in there
-        if one.type[:1] in STANDARD_FAMILIES and not one.type.startswith(OTHER_FAMILIES)
-    ]
+    types = [one.type for one in there if is_standard(one.type)]
     known = _instance_types(aws, sorted(set(types))) if types else {}
     return float(sum(known[kind]["VCpuInfo"]["DefaultVCpus"] for kind in types))
 
@@ -276,7 +274,7 @@ def run_instance(
         ClientToken=token,
         SubnetId=subnet,
         PrivateIpAddress=private_ip,
-        TagSpecifications=[{"ResourceType": k, "Tags": tag_list(tags)} for k in _TAGGED_AT_LAUNCH],
+        TagSpecifications=launch_tags(tags),
         **params,
     )
     return instance_of(answer["Instances"][0])

@@ -83,12 +83,12 @@ _BY_CODE: dict[str, ErrorKind] = {
         ErrorKind.EXISTS: "InvalidGroup.Duplicate InvalidPermission.Duplicate InvalidSubnet.Conflict "
         "RouteAlreadyExists Resource.AlreadyAssociated InvalidLaunchTemplateName.AlreadyExistsException "
         "EntityAlreadyExists AlreadyExistsException DuplicateLoadBalancerName DuplicateTargetGroupName "
-        "InvalidIPAddress.InUse ConflictingDomainExists",
+        "InvalidIPAddress.InUse ConflictingDomainExists AlreadyExists",
         ErrorKind.NOT_FOUND: "NoSuchEntity NotFoundException ResourceNotFoundException NatGatewayNotFound "
         "InvalidRoute.NotFound InvalidAssociationID.NotFound Gateway.NotAttached LoadBalancerNotFound "
         "NoSuchHostedZone InvalidVPCId",
         ErrorKind.NOT_READY: "IncorrectState IncorrectInstanceState InvalidInstanceID "
-        "KMSInvalidStateException ResourceInUse DependencyTimeoutException",
+        "KMSInvalidStateException ResourceInUse DependencyTimeoutException ScalingActivityInProgress",
         ErrorKind.DENIED: "UnauthorizedOperation AccessDenied AccessDeniedException ExpiredToken "
         "ExpiredTokenException AuthFailure InvalidClientTokenId SignatureDoesNotMatch OptInRequired "
         "MissingAuthenticationToken RequestExpired UnrecognizedClientException InvalidSignatureException",
@@ -107,6 +107,8 @@ _BY_CODE: dict[str, ErrorKind] = {
     for code in codes.split()
 }
 _PROFILE_UNKNOWN = re.compile(r"Invalid IAM Instance Profile name|has no associated IAM Roles")
+_SCALING_UNKNOWN = re.compile(r"not found|does not exist|Invalid Instance ID", re.IGNORECASE)
+"""Auto Scaling has no error code of its own for a missing group, launch template or instance."""
 
 
 def classify(code: str, message: str, status: int) -> ErrorKind:
@@ -114,11 +116,15 @@ def classify(code: str, message: str, status: int) -> ErrorKind:
 
     A NotFound is NOT_FOUND here; the session makes it LAGGING when it knows that the object was just made.
     """
+    if code == "LimitExceeded" and "InstanceSessionsPerInstanceProfile" in message:
+        return ErrorKind.EXISTS  # the profile already has its role, which a stale read did not show
     if code in _BY_CODE:
         return _BY_CODE[code]
     if "NotFound" in code:
         return ErrorKind.NOT_FOUND
-    if code == "InvalidParameterValue" and _PROFILE_UNKNOWN.search(message):
+    if code == "ValidationError" and _SCALING_UNKNOWN.search(message):
+        return ErrorKind.NOT_FOUND
+    if code in ("InvalidParameterValue", "ValidationError") and _PROFILE_UNKNOWN.search(message):
         return ErrorKind.LAGGING  # IAM spreads in seconds to about two minutes
     if status >= 500:
         return ErrorKind.UNKNOWN_OUTCOME

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from typing import Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.aws.session import AwsSession, Identity
@@ -22,32 +23,54 @@ def principal(aws: AwsSession, identity: Identity) -> str:
     return identity.arn if kind == "user" else ""
 
 
-def refused(
-    aws: AwsSession, who: str, actions: Sequence[str], resource: str, context: Mapping[str, Sequence[str]]
-) -> list[str]:
-    """Those of some actions that IAM is sure to refuse on a resource, given these condition keys.
+def simulate(
+    aws: AwsSession, who: str, actions: Sequence[str], resources: Sequence[str], context: Mapping[str, str]
+) -> dict[str, bool | None]:
+    """Return whether each action is allowed on any of the resources, given these condition keys.
 
-    It is not sure where a policy asks for a key that is not given, nor where the organisation refuses: the simulator
-    does not work out the conditions of its policies (IAM user guide, on the policy simulator).
+    The answer is None if a policy needs a key that is not given, or if the organization denies the action: the
+    simulator does not evaluate the conditions of service control policies (IAM user guide, on the policy simulator).
 
     Raises
     ------
     AwsError
-        DENIED where the credentials may not ask.
+        DENIED if the credentials may not use the simulator.
     """
     entries = [
-        {"ContextKeyName": key, "ContextKeyValues": list(values), "ContextKeyType": "string"}
-        for key, values in context.items()
+        {"ContextKeyName": key, "ContextKeyValues": [value], "ContextKeyType": "string"}
+        for key, value in context.items()
     ]
-    asked = {"PolicySourceArn": who, "ActionNames": list(actions), "ResourceArns": [resource]}
-    rows = aws.rows("iam", "simulate_principal_policy", "EvaluationResults", ContextEntries=entries, **asked)
-    return [
-        row["EvalActionName"]
+    answers: dict[str, bool | None] = dict.fromkeys(actions, False)
+    for resource in resources:
+        if pending := [action for action, allowed in answers.items() if not allowed]:
+            found = _decisions(
+                aws, pending, PolicySourceArn=who, ResourceArns=[resource], ContextEntries=entries
+            )
+            answers |= {action: found.get(action) for action in pending if found.get(action) is not False}
+    return answers
+
+
+def _decisions(aws: AwsSession, actions: list[str], **params: Any) -> dict[str, bool]:
+    try:
+        rows = aws.rows(
+            "iam", "simulate_principal_policy", "EvaluationResults", ActionNames=actions, **params
+        )
+    except AwsError as error:
+        if error.code != "InvalidInput":
+            raise
+        # IAM rejects a batch whose actions "require different authorization information".
+        if not (half := len(actions) // 2):
+            return {}
+        return _decisions(aws, actions[:half], **params) | _decisions(aws, actions[half:], **params)
+    return {
+        row["EvalActionName"]: row["EvalDecision"] == "allowed"
         for row in rows
-        if row["EvalDecision"] != "allowed"
-        and not row.get("MissingContextValues")
-        and row.get("OrganizationsDecisionDetail", {}).get("AllowedByOrganizations", True)
-    ]
+        if row["EvalDecision"] == "allowed"
+        or (
+            not row.get("MissingContextValues")
+            and row.get("OrganizationsDecisionDetail", {}).get("AllowedByOrganizations", True)
+        )
+    }
 
 
 def may_not_ask(error: AwsError) -> bool:

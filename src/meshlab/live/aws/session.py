@@ -10,7 +10,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from copy import deepcopy
+from copy import copy, deepcopy
 from dataclasses import dataclass
 from functools import cache
 from ipaddress import ip_address
@@ -29,6 +29,18 @@ from meshlab.once import Once
 _READS = ("describe_", "get_", "list_", "lookup_", "search_", "simulate_")
 _CREATES = ("create_", "run_", "allocate_")
 _EC2_ID = re.compile(r"^[a-z]+(-[a-z]+)*-[0-9a-f]{8,17}$")
+_NAMED_BY = {
+    "create_alias": "AliasName",
+    "create_role": "RoleName",
+    "create_instance_profile": "InstanceProfileName",
+    "create_auto_scaling_group": "AutoScalingGroupName",
+    "put_parameter": "Name",
+}
+"""Calls that create a resource under a name of the caller's choice, and the parameter with that name."""
+_AMBIGUOUS = ("RoleName", "InstanceProfileName")
+"""A role and its instance profile share a name, but are created separately."""
+_SLOW_LAG = 4
+"""IAM, KMS and other services may lag this many times longer than EC2: about two minutes by default."""
 _BOTO_VALUE = re.compile(r"value: .*?, type", re.DOTALL)
 _SESSION_LOCKS: WeakKeyDictionary[Any, threading.Lock] = WeakKeyDictionary()
 """A boto3 Session is not thread-safe, and several `AwsSession` objects may share the user's."""
@@ -158,6 +170,19 @@ class AwsSession:
         """Whether this is the embedded cluster's cloud."""
         return self.endpoint_url is not None
 
+    @property
+    def global_region(self) -> str:
+        """The region that serves IAM and Route 53 and records their CloudTrail events."""
+        if self.region.startswith("cn-"):
+            return self.region
+        return "us-gov-west-1" if self.region.startswith("us-gov-") else "us-east-1"
+
+    def in_region(self, region: str) -> AwsSession:
+        """Return a session with the same credentials for another region. The caller closes it."""
+        other = copy(self)
+        other.region, other._clients, other._fresh, other._reads = region, {}, {}, None
+        return other
+
     def __repr__(self) -> str:
         return f"AwsSession({self.region!r}, {self.endpoint_url or 'AWS'})"
 
@@ -194,7 +219,7 @@ class AwsSession:
                 # A dictionary without "http" keeps botocore from reading the proxies of the environment.
                 common["proxies"] = {"none": ""}
             client = self._boto_session().client(
-                name, endpoint_url=self.endpoint_url, config=Config(**common)
+                name, region_name=self.region, endpoint_url=self.endpoint_url, config=Config(**common)
             )
         client.meta.events.register("before-send", lambda **_: permission.insist())
         return client
@@ -345,8 +370,10 @@ class AwsSession:
                 continue
             metadata = answer.pop("ResponseMetadata", {})
             self._report(f"{service}.{operation}", metadata.get("RequestId", ""), params, "ok", started)
-            if operation.startswith(_CREATES):
-                self.expect(*_new_names(answer))
+            self.expect(*_new_names(operation, params, answer))
+            if service != "ec2" and operation.startswith("delete_"):
+                for name in _names(params):
+                    self._fresh.pop(name, None)
             return dict(answer)
 
     def _patience_for(self, error: AwsError) -> float:
@@ -354,8 +381,8 @@ class AwsSession:
         if error.kind is ErrorKind.THROTTLED:
             return self._patience_s
         if error.kind is ErrorKind.LAGGING:
-            # EC2 hears of a new instance profile within about two minutes, four times the lag of its own objects.
-            return self.settle_s * (1 if "NotFound" in error.code else 4)
+            within_ec2 = error.operation.startswith("ec2.") and "NotFound" in error.code
+            return self.settle_s * (1 if within_ec2 else _SLOW_LAG)
         return 0.0
 
     def _report(
@@ -378,7 +405,7 @@ class AwsSession:
             kind = classify(code, message, int(metadata.get("HTTPStatusCode", 0)))
             # Rights that go by tags are refused on what cannot be seen yet.
             unseen = kind is ErrorKind.NOT_FOUND or code == "UnauthorizedOperation"
-            if unseen and self._names_fresh(params):
+            if unseen and self._names_fresh(operation, params):
                 kind = ErrorKind.LAGGING
             request_id = str(metadata.get("RequestId", ""))
         except exceptions.ParamValidationError as error:
@@ -399,9 +426,9 @@ class AwsSession:
             message = "details may contain credentials; call the boto3 session directly to see the message"
         raise AwsError(kind, code, message, request_id=request_id, operation=operation) from None
 
-    def _names_fresh(self, params: dict[str, Any]) -> bool:
-        horizon = self._clock() - max(self.settle_s, 1.0)
-        return any(self._fresh.get(text, -math.inf) > horizon for text in _texts(params))
+    def _names_fresh(self, operation: str, params: dict[str, Any]) -> bool:
+        lag = max(self.settle_s, 1.0) * (1 if operation.startswith("ec2.") else _SLOW_LAG)
+        return any(self._fresh.get(name, -math.inf) > self._clock() - lag for name in _names(params))
 
 
 @cache
@@ -452,7 +479,17 @@ def _texts(value: Any) -> Iterator[str]:
             yield from _texts(inner)
 
 
-def _new_names(answer: dict[str, Any]) -> list[str]:
-    profile = answer.get("InstanceProfile", {}).get("InstanceProfileName")
-    found = [text for text in _texts(answer) if _EC2_ID.match(text)]
-    return [*found, profile] if profile else found
+def _names(params: dict[str, Any]) -> Iterator[str]:
+    for key, value in params.items():
+        yield from [f"{key}={value}"] if key in _AMBIGUOUS else _texts(value)
+
+
+def _new_names(operation: str, params: dict[str, Any], answer: dict[str, Any]) -> list[str]:
+    """Return the names under which later calls refer to what a successful call created."""
+    if (key := _NAMED_BY.get(operation)) and not params.get("Overwrite"):
+        return list(_names({key: params[key]}))
+    if operation == "create_key":
+        return [answer["KeyMetadata"]["KeyId"], answer["KeyMetadata"]["Arn"]]
+    if operation == "create_hosted_zone":
+        return [answer["HostedZone"]["Id"].rpartition("/")[2]]
+    return [text for text in _texts(answer) if _EC2_ID.match(text)] if operation.startswith(_CREATES) else []

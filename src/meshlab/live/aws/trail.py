@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from contextlib import closing, nullcontext
 from datetime import datetime
 from typing import Any
 
@@ -10,6 +11,8 @@ from meshlab.live.aws.session import AwsSession
 
 FILTER_VALUES = 200
 """Values that one filter of EC2 takes (its API reference, `Filter`)."""
+_GLOBAL_SOURCES = ("iam.amazonaws.com", "route53.amazonaws.com")
+_FINISHED = ("Successful", "Failed", "Cancelled")
 
 
 def reservations(aws: AwsSession, addresses: Iterable[str], tags: dict[str, str]) -> list[dict[str, Any]]:
@@ -45,35 +48,37 @@ def statuses(aws: AwsSession, ids: Iterable[str]) -> list[dict[str, Any]]:
 
 
 def changes(aws: AwsSession, since: datetime, until: datetime) -> Iterator[dict[str, Any]]:
-    """What was changed in the account, by anybody, the newest first; CloudTrail hears of it within about 15 minutes."""
-    return aws.each_row(
-        "cloudtrail",
-        "lookup_events",
-        "Events",
-        LookupAttributes=[{"AttributeKey": "ReadOnly", "AttributeValue": "false"}],
-        StartTime=since,
-        EndTime=until,
-    )
+    """Yield the region's write events, then those of IAM and Route 53; each newest first, about 15 minutes late."""
+    yield from _events(aws, "ReadOnly", "false", StartTime=since, EndTime=until)
+    if aws.region != aws.global_region:
+        with closing(aws.in_region(aws.global_region)) as home:
+            events = _events(home, "ReadOnly", "false", StartTime=since, EndTime=until)
+            yield from (event for event in events if event.get("EventSource") in _GLOBAL_SOURCES)
 
 
-def changes_of(aws: AwsSession, resource: str, since: datetime) -> Iterator[dict[str, Any]]:
-    """What was changed of one resource (its id) since then, the newest first."""
-    events = aws.each_row(
-        "cloudtrail",
-        "lookup_events",
-        "Events",
-        LookupAttributes=[{"AttributeKey": "ResourceName", "AttributeValue": resource}],
-        StartTime=since,
-    )
-    return (event for event in events if event.get("ReadOnly") != "true")
+def changes_of(
+    aws: AwsSession, resource: str, since: datetime, *, is_global: bool = False
+) -> Iterator[dict[str, Any]]:
+    """Yield the write events of one resource, newest first. IAM and Route 53 resources are global."""
+    with closing(aws.in_region(aws.global_region)) if is_global else nullcontext(aws) as session:
+        events = _events(session, "ResourceName", resource, StartTime=since)
+        yield from (event for event in events if event.get("ReadOnly") != "true")
+
+
+def _events(aws: AwsSession, key: str, value: str, **window: datetime) -> Iterator[dict[str, Any]]:
+    selected = [{"AttributeKey": key, "AttributeValue": value}]
+    return aws.each_row("cloudtrail", "lookup_events", "Events", LookupAttributes=selected, **window)
 
 
 def activities(aws: AwsSession, since: datetime) -> Iterator[dict[str, Any]]:
-    """What Auto Scaling groups began since then, the newest first, also those that are deleted."""
+    """Yield the scaling activities that are unfinished or started since then, including those of deleted groups.
+
+    AWS lists unfinished activities first, however old, and then the others, newest first.
+    """
     listed = aws.each_row(
         "autoscaling", "describe_scaling_activities", "Activities", IncludeDeletedGroups=True
     )
     for activity in listed:
-        if activity["StartTime"] < since:
+        if activity["StartTime"] < since and activity["StatusCode"] in _FINISHED:
             return
         yield activity

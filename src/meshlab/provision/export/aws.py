@@ -14,10 +14,11 @@ from functools import partial
 from ipaddress import ip_network
 from typing import Any
 
-from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_OWNER
+from meshlab.live.aws.compute import ROOT_DEVICE, TALOS_OWNER, launch_tags
 from meshlab.live.aws.keys import POLICY, TRUST, unseal_policy
 from meshlab.live.aws.names import TTL_S
 from meshlab.live.aws.network import rule_description
+from meshlab.live.aws.scaling import SUSPENDED
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
@@ -47,7 +48,7 @@ def terraform(plan: Plan, region: str) -> dict[str, Any]:
     region = _literal(region)
     made: Resources = {}
     for step in plan:
-        if write := _WRITERS.get(step.operation):
+        if step.intent != "remove" and (write := _WRITERS.get(step.operation)):
             for of, name, attributes in write(step, plan):
                 if made.setdefault(of, {}).setdefault(name, attributes) != attributes:
                     raise CannotPlan(
@@ -227,6 +228,10 @@ def _template(step: Step, plan: Plan) -> Written:
         "update_default_version": True,
         "tags": _tags(step, plan),
     }
+    if tags := step.settings.get("tags"):
+        said["tag_specifications"] = [
+            {"resource_type": one["ResourceType"], "tags": tags} for one in launch_tags(tags)
+        ]
     return [("aws_launch_template", "template", said)]
 
 
@@ -255,6 +260,23 @@ def _instance(step: Step, plan: Plan) -> Written:
         "depends_on": ["aws_route.default", f"aws_route_table_association.{subnet}"],
     }
     return [("aws_instance", _called(step.id), said)]
+
+
+def _scaling_group(step: Step, plan: Plan) -> Written:
+    """The group starts empty: the provider cannot attach an instance, so `meshlab apply` does."""
+    tags = _tags(step, plan).items()
+    group = {
+        "name": step.settings["name"],
+        "min_size": 0,
+        "max_size": 1,
+        "vpc_zone_identifier": [_id("aws_subnet", _called(step.settings["subnet"]))],
+        "launch_template": {"id": _id("aws_launch_template", "template"), "version": "$Default"},
+        "protect_from_scale_in": True,
+        "suspended_processes": list(SUSPENDED),
+        "tag": [{"key": key, "value": value, "propagate_at_launch": False} for key, value in tags],
+        "lifecycle": {"prevent_destroy": True},
+    }
+    return [("aws_autoscaling_group", _called(step.settings["machine"]), group)]
 
 
 def _address(step: Step, plan: Plan) -> Written:
@@ -311,6 +333,7 @@ _WRITERS: Mapping[str, Callable[[Step, Plan], Written]] = {
     "aws.security-group": _security_group,
     "aws.launch-template": _template,
     "aws.instance": _instance,
+    "aws.scaling-group": _scaling_group,
     "aws.address": _address,
     "aws.endpoint": _endpoint,
     "aws.disk-key": partial(_key, "disks", DiskKey.describes),

@@ -11,7 +11,7 @@ from meshlab.model import Topology
 from meshlab.provision.guard import observed
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run import keepers
-from meshlab.provision.systems.aws.access.policy import Statement
+from meshlab.provision.systems.aws.access.policy import lease_statement, split_policy
 from meshlab.provision.systems.aws.planned import policy as iam
 from meshlab.provision.systems.operations import operation_for
 from meshlab.provision.systems.rights import Right, on_kubernetes
@@ -25,17 +25,19 @@ _PLANNING = on_kubernetes("list", "nodes") | on_kubernetes("list", "persistentvo
 
 
 def policies(plan: Plan, topology: Topology, region: str) -> dict[str, str]:
-    """Gives the policies' texts by the names of their files; none for a system of which the plan asks nothing."""
+    """Return the policies that a plan needs, by file name. A long IAM policy continues in ``iam-2.json``."""
     needed, document = rights(plan, topology), iam(plan, region)
     if keepers.asks_the_account(plan, topology):
-        lease = f"arn:aws:ssm:{region}:*:parameter{keepers.parameter_of(plan.cluster)}"
-        document["Statement"].append(Statement("TakeTheTurn", keepers.ACTIONS, (lease,)).to_dict())
+        document["Statement"].append(lease_statement(plan.cluster, region).to_dict())
     objects = rbac(needed)
     # No Namespace is among the objects: `kubectl delete -f` of this file would take all that is in it.
     spaces = sorted({one["metadata"].get("namespace", "kube-system") for one in objects} - {"kube-system"})
     first = "".join(f"# If the namespace does not exist: kubectl create namespace {one}\n" for one in spaces)
     files = {
-        IAM: json.dumps(document, indent=2) + "\n" if document["Statement"] else "",
+        IAM if number == 1 else f"iam-{number}.json": json.dumps(part, indent=2) + "\n"
+        for number, part in enumerate(split_policy(document), 1)
+    }
+    files |= {
         RBAC: first + yaml_text.dump_all(objects),
         VAULT: "\n".join(vault_paths(needed)),
     }

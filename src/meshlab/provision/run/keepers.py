@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from meshlab.live.target import Target
 from meshlab.model import LiveError, Topology
 from meshlab.provision.plan.plan import Plan
+from meshlab.provision.systems.aws.access.policy import parameter_of
 from meshlab.provision.systems.rights import on_kubernetes
 
 if TYPE_CHECKING:
@@ -30,8 +31,6 @@ RIGHTS = frozenset(
     | on_kubernetes("create", _LEASES, "kube-system")
 )
 """What taking the turn takes; RBAC knows no name of what is still to be created."""
-ACTIONS = ("ssm:DeleteParameter", "ssm:GetParameter", "ssm:PutParameter")
-"""What it takes on AWS."""
 
 
 class Forbidden(LiveError):
@@ -148,11 +147,6 @@ def to_ask(topology: Topology, connections: Connections) -> list[Keeper]:
     if in_a_cloud(topology) and reaches_a_cloud(connections.target):
         keepers.append(InAccount(lambda: connections.aws, topology.name))
     return keepers
-
-
-def parameter_of(cluster: str) -> str:
-    """Gives the name of a cluster's Lease in its account."""
-    return f"/meshlab/{cluster}/turn"
 
 
 def works_on_aws(plan: Plan) -> bool:

@@ -14,12 +14,12 @@ from pathlib import Path
 from zlib import crc32
 
 import pytest
-from test_rights import whole
+from test_rights import grouped, whole
 from test_steps_aws import Account, account, steps
 
 import fake_world
 from meshlab.emulate.network.weather import Weather
-from meshlab.live.aws import keys, names
+from meshlab.live.aws import keys, names, scaling
 from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.target import Target
 from meshlab.model import Topology
@@ -47,6 +47,7 @@ WHOLE = {
     "elastic-ip": 3,
     "key": 2,
     "zone": 1,
+    "group": 3,
 }
 
 
@@ -55,7 +56,11 @@ def counted(account: Account) -> Counter[str]:
     ours = {TAG: "hybrid"}
     with account.looking() as aws:
         serving = [key for key in keys.keys_tagged(aws, ours) if key.state == "Enabled"]
-        others = {"key": serving, "zone": names.private_zones(aws)}
+        others = {
+            "key": serving,
+            "zone": names.private_zones(aws),
+            "group": scaling.groups_tagged(aws, TAG, "hybrid"),
+        }
         return Counter({k: len(others[k] if k in others else find_by_tag(aws, k, ours)) for k in WHOLE})
 
 
@@ -65,7 +70,7 @@ def kills() -> list[tuple[Purpose, str, str]]:
     every = [
         (purpose, step.id, boundary)
         for purpose in purposes
-        for step in steps(whole(reference()), Target.live(), purpose)
+        for step in steps(grouped(whole(reference())), Target.live(), purpose)
         for boundary in BOUNDARIES
         if step.id not in ("aws/preflight", "aws/running", "verify/nothing-left")
     ]
@@ -89,6 +94,7 @@ def carried(account: Account, cluster: Topology, plan: Plan) -> Outcome:
 def patient(account: Account) -> Account:
     """An account whose runners try again for as long as a busy machine may need."""
     account.target = replace(account.target, patience=replace(account.target.patience, retries=PATIENCE_S))
+    account.allow_stale_reads()
     return account
 
 
@@ -103,7 +109,7 @@ def test_a_runner_killed_around_an_effect_leaves_no_orphan_no_double_and_no_ques
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    cluster = whole(cluster)
+    cluster = grouped(whole(cluster))
     if purpose == "destroy":
         assert patient.carry(patient.plan(cluster)) is Outcome.DONE
     patient.cloud.faults.weather = Weather(crc32(f"{step} {boundary}".encode()))

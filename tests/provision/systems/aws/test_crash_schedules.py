@@ -13,13 +13,11 @@ from random import Random
 
 import pytest
 from test_crash_matrix import WHOLE, counted, patient
-from test_rights import whole
+from test_rights import grouped, whole
 from test_steps_aws import Account, account
 
 from meshlab.emulate.network.weather import Weather
-from meshlab.live.aws.session import AwsSession
 from meshlab.model import Topology
-from meshlab.once import Once
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.run.executor import Executor
@@ -70,21 +68,12 @@ def interfere(account: Account, chance: Random) -> None:
             ec2.delete_launch_template(LaunchTemplateId=templates[0].id)
 
 
-@pytest.fixture(autouse=True)
-def clients_are_made_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Making boto3's clients for each runner anew took a quarter of the time; they know nothing of a run."""
-    made, make = Once(), AwsSession._new_client
-    monkeypatch.setattr(
-        AwsSession, "_new_client", lambda own, *which: made.asked(which, lambda: make(own, *which))
-    )
-
-
 @pytest.mark.long
 @pytest.mark.parametrize("seed", SEEDS)
 def test_whatever_comes_between_there_is_one_of_each_in_the_end_and_then_nothing(
     seed: int, patient: Account, cluster: Topology
 ) -> None:
-    chance, cluster = Random(seed), whole(cluster)
+    chance, cluster = Random(seed), grouped(whole(cluster))
     serial = 0
     purposes: tuple[tuple[Purpose, dict[str, int]], ...] = (("bring-up", WHOLE), ("destroy", {}))
     for purpose, wanted in purposes:

@@ -22,6 +22,7 @@ from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.spec import reference
 from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.export.policies import policies
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.systems.aws.planned import OPERATIONS, policy
 from own_time import PATIENCE_S
@@ -44,6 +45,11 @@ def whole(cluster: Topology) -> Topology:
     return kept_in(cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms")))
 
 
+def grouped(cluster: Topology) -> Topology:
+    """Return the cluster with its Auto Scaling groups provisioned."""
+    return cluster.with_component(replace(cluster["control-plane"], provision=True))
+
+
 def policy_of(purpose: Purpose) -> dict[str, Any]:
     made = steps(whole(reference()), Target.live(), purpose)
     return policy(Plan("test", purpose, "hybrid", "live", "direct", made), REGION)
@@ -59,7 +65,7 @@ def under_their_policies(
     """Brings up, looks again and destroys; gives each policy, and all that was asked of it."""
     caller = account.cloud.caller
     for serial, purpose in enumerate(("bring-up", "destroy")):
-        plan = account.plan(whole(cluster), purpose, serial=serial)
+        plan = account.plan(grouped(whole(cluster)), purpose, serial=serial)
         caller.policy, caller.judged = policy(plan, REGION), []
         assert account.carry(plan) is Outcome.DONE, account.said
         account.ours("instance")
@@ -76,7 +82,20 @@ def test_credentials_that_may_do_what_the_plans_policy_says_are_enough_and_none_
             rest = without(document, statement["Sid"])["Statement"]
             idle = set(statement["Action"]) - {one.action for one in used if not allows(rest, one)}
             assert idle <= MENDING | NOT_IN_ONE_GO, statement["Sid"]
-        assert len(json.dumps(document, separators=(",", ":"))) <= LONGEST
+
+
+@pytest.mark.parametrize("region", ["us-east-1", "eu-central-1", "ap-southeast-2"])
+@pytest.mark.parametrize("name", ["a", "production", "x" * 50])
+def test_every_exported_iam_policy_fits_a_managed_policy(
+    cluster: Topology, target: Target, region: str, name: str
+) -> None:
+    cluster = replace(whole(cluster), name=name)
+    plan = Plan("test", "bring-up", name, "live", "direct", steps(cluster, target, "bring-up"))
+    files = policies(plan, cluster, region)
+    parts = [json.loads(text) for file, text in files.items() if file.startswith("iam")]
+    assert "iam.json" in files
+    assert max(len(json.dumps(part, separators=(",", ":"))) for part in parts) <= LONGEST
+    assert [one for part in parts for one in part["Statement"]][:-1] == policy(plan, region)["Statement"]
 
 
 def _needed(purpose: Purpose) -> list[tuple[Purpose, str]]:
@@ -161,8 +180,8 @@ def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
         needs.skip("iam-simulate")
     for document, judged in under_their_policies(account, cluster):
         requests = list({repr(one): one for one in judged}.values())
-        policies = [document, *(without(document, one["Sid"]) for one in document["Statement"])]
-        asked = json.dumps({"policies": policies, "requests": [asdict(one) for one in requests]})
+        variants = [document, *(without(document, one["Sid"]) for one in document["Statement"])]
+        asked = json.dumps({"policies": variants, "requests": [asdict(one) for one in requests]})
         command = [node, Path(__file__).with_name("ask_iam.mjs"), folder]
         said = subprocess.run(
             command, input=asked, capture_output=True, text=True, check=True, timeout=PATIENCE_S
@@ -170,7 +189,7 @@ def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
         answers = json.loads(said.stdout)
         apart = {
             (one.action, one.resource.split(":", 5)[-1].partition("/")[0], str(theirs))
-            for each, row in zip(policies, answers, strict=True)
+            for each, row in zip(variants, answers, strict=True)
             for one, theirs in zip(requests, row, strict=True)
             if theirs != allows(each["Statement"], one)
         }

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -25,6 +27,7 @@ from meshlab.live.aws.sweep import find_by_tag
 from meshlab.live.aws.volumes import Volume, root_volume
 from meshlab.live.target import Patience, Target
 from meshlab.model import Disk, Firewall, FirewallRule, Topology
+from meshlab.once import Once
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.cluster.journal import Fenced, Journal
 from meshlab.provision.cluster.lease import Lease
@@ -77,10 +80,16 @@ class Account:
         with Journal(self.workspace.journal) as journal:
             return journal.runs()[-1].text
 
+    def allow_stale_reads(self, seconds: float = Patience.short().read_lag) -> None:
+        """Make the target outwait the stale reads of injected faults."""
+        self.target = replace(self.target, patience=replace(self.target.patience, read_lag=seconds))
+
     def carry(self, plan: Plan) -> Outcome:
         with self.at_work() as (journal, context):
             if journal.run(plan.run) is None:
                 journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
+                self.workspace.run(plan.run).path.mkdir(parents=True, exist_ok=True)
+                plan.save(self.workspace.run(plan.run).plan)
             return Executor(plan, context, journal).run()
 
     def compared(self, plan: Plan) -> Plan:
@@ -126,20 +135,48 @@ def steps(cluster: Topology, target: Target, purpose: Purpose) -> tuple[Step, ..
     return tuple(draft.steps)
 
 
-@pytest.fixture
-def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
+@contextmanager
+def opened_account(
+    folder: Path, loop: Loop, moto: MotoBackend, clock: Callable[[], float] = time.monotonic, **settings: Any
+) -> Iterator[Account]:
+    """Start an empty account whose target waits only a little longer than its reads lag."""
     loop.run(moto.reset())
     ids = {"us-east-1a": "use1-az1", "us-east-1b": "use1-az2", "us-east-1c": "use1-az6"}
-    cloud = AwsCloud(AwsSettings(zone_ids=ids), backend=moto, state_dir=tmp_path)
+    cloud = AwsCloud(AwsSettings(zone_ids=ids, **settings), backend=moto, state_dir=folder, clock=clock)
     loop.run(cloud.start())
-    (tmp_path / "state").mkdir()
-    cloud.credentials.save(tmp_path / "state")
+    (folder / "state").mkdir()
+    cloud.credentials.save(folder / "state")
+    lag = 0.01 if cloud.settings.timings == INSTANT else 1.0
     # A reply is lost where a test says so, and only there.
-    patience = replace(Patience.short(), call=PATIENCE_S)
-    yield Account(
-        cloud, Target.for_loopback(tmp_path / "state", aws_endpoint=cloud.endpoint, patience=patience)
-    )
-    loop.run(cloud.stop())
+    patience = replace(Patience.short(), call=PATIENCE_S, read_lag=lag, poll=0.1)
+    clients, create = Once(), AwsSession._new_client
+
+    def shared(session: AwsSession, *which: Any) -> Any:
+        """Creating boto3 clients for every run would take a quarter of the time."""
+        key = session._credentials.access_key if session._credentials else session
+        same = (key, session.region, session.endpoint_url, session._attempts, *which)
+        return clients.asked(same, lambda: create(session, *which))
+
+    try:
+        with patch.object(AwsSession, "_new_client", shared):
+            yield Account(
+                cloud, Target.for_loopback(folder / "state", aws_endpoint=cloud.endpoint, patience=patience)
+            )
+    finally:
+        loop.run(cloud.stop())
+
+
+@pytest.fixture
+def account(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
+    with opened_account(tmp_path, loop, moto) as opened:
+        yield opened
+
+
+@pytest.fixture
+def instant(tmp_path: Path, loop: Loop, moto: MotoBackend) -> Iterator[Account]:
+    """An account without delays, for tests that are not about timing."""
+    with opened_account(tmp_path, loop, moto, timings=INSTANT) as opened:
+        yield opened
 
 
 def test_from_nothing_to_three_machines_and_back_to_nothing(account: Account, cluster: Topology) -> None:
@@ -348,6 +385,7 @@ def test_what_a_killed_run_had_just_begun_is_destroyed_too(
     slow = AwsCloud(AwsSettings(timings=replace(INSTANT, read_lag_s=(1.0, 1.0))), backend=moto, clock=clock)
     loop.run(slow.start())
     slow.credentials.save(tmp_path / "state")
+    account.allow_stale_reads()
     there = Account(slow, replace(account.target, aws_endpoint=slow.endpoint))
     try:
         with Lease(there.workspace) as journal:
@@ -418,6 +456,7 @@ def test_what_was_just_destroyed_is_not_built_upon_although_aws_still_shows_it(
     account: Account, cluster: Topology
 ) -> None:
     """A bring-up at once after a destroy took the old VPC for its own, and no run of that plan could ever end."""
+    account.allow_stale_reads()
     account.cloud.faults.weather = LATE
     only = replace(account.plan(cluster), steps=_first(account, cluster))
     assert account.carry(only) is Outcome.DONE
@@ -496,6 +535,7 @@ def test_a_change_of_type_or_disk_in_the_spec_is_a_plan_and_is_carried_out(
         *["- volume size (GiB): 100", "+ volume size (GiB): 200"],
     ]
     assert set(changed) == {"aws/launch-template", "aws/master-1", "aws/master-2", "aws/master-3"}
+    account.allow_stale_reads()
     account.cloud.faults.weather = LATE  # machines that were started are shown as stopped for a while
     assert account.carry(plan) is Outcome.DONE
     machines = account.ours("instance")

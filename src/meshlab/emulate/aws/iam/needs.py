@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import Any
 
-from meshlab.emulate.aws import launch
+from meshlab.emulate.aws import launch, scaling
 from meshlab.emulate.aws.faults import action
 from meshlab.emulate.aws.iam.policies import Request
 from meshlab.emulate.aws.log import ACCOUNT
@@ -51,6 +51,8 @@ async def needs(call: Call, world: World, hidden: Hidden) -> list[Request]:
     """Gives all that must be allowed for a call; an object that is gone, or cannot be seen yet, has no tags."""
     if call.service == "ec2":
         found = await _of_ec2(call, world, hidden)
+    elif call.service == "autoscaling" and call.mutating:
+        found = await _of_groups(call, world)
     elif call.service == "kms":
         found = await _of_kms(call, world)
     else:
@@ -63,6 +65,20 @@ def to_encrypt(key: str, region: str) -> list[Request]:
     """Gives what EC2 asks of KMS in the caller's name when an instance starts whose disk has this key."""
     through = {"kms:ViaService": [f"ec2.{region}.amazonaws.com"], "aws:RequestedRegion": [region]}
     return [Request(f"kms:{name}", key, through) for name in (*_OF_A_DISK, "DescribeKey")]
+
+
+async def _of_groups(call: Call, world: World) -> list[Request]:
+    """Using a launch template needs ec2:RunInstances (Auto Scaling user guide, "Launch template support")."""
+    group = scaling.group_arn(call.region, call.params.get("AutoScalingGroupName", ""))
+    found = [Request(action(call), group)]
+    if call.operation == "CreateAutoScalingGroup":
+        service = "autoscaling.amazonaws.com"
+        role = f"arn:aws:iam::{ACCOUNT}:role/aws-service-role/{service}/AWSServiceRoleForAutoScaling"
+        found.append(Request("iam:CreateServiceLinkedRole", role, {"iam:AWSServiceName": [service]}))
+        found += [Request("autoscaling:CreateOrUpdateTags", group)] if call.params.get("Tags") else []
+    if "LaunchTemplate" in call.params:
+        found += await _of_ec2(scaling.launch_call(call.params, call.region), world, lambda _: False)
+    return found
 
 
 def _of_ssm(call: Call) -> list[Request]:

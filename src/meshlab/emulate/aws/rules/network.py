@@ -37,6 +37,20 @@ async def vpc_range_is_usable(call: Call, world: World) -> None:
             )
 
 
+async def vpcs_are_within_the_quota(call: Call, world: World) -> None:
+    """The default VPC counts too. Source: EC2 API errors, VpcLimitExceeded."""
+    if len(await world.listed("DescribeVpcs", "Vpcs")) >= world.settings.vpcs:
+        raise AwsFault("VpcLimitExceeded", "The maximum number of VPCs has been reached.")
+
+
+async def gateways_are_within_the_quota(call: Call, world: World) -> None:
+    """Source: EC2 API errors, InternetGatewayLimitExceeded."""
+    if len(await world.listed("DescribeInternetGateways", "InternetGateways")) >= world.settings.gateways:
+        raise AwsFault(
+            "InternetGatewayLimitExceeded", "The maximum number of internet gateways has been reached."
+        )
+
+
 async def subnet_in_use_stays(call: Call, world: World) -> None:
     """A subnet with a network interface in it is not deleted. Source: EC2 API errors, DependencyViolation."""
     subnet = call.params.get("SubnetId", "")
@@ -284,7 +298,8 @@ async def attached_volume_stays(call: Call, world: World) -> None:
 
 
 NETWORK_RULES: Rules = {
-    "CreateVpc": (vpc_range_is_usable,),
+    "CreateVpc": (vpc_range_is_usable, vpcs_are_within_the_quota),
+    "CreateInternetGateway": (gateways_are_within_the_quota,),
     "DeleteVpc": (vpc_in_use_stays,),
     "DeleteSubnet": (subnet_in_use_stays,),
     "AuthorizeSecurityGroupIngress": (rule_is_well_formed,),

@@ -20,6 +20,20 @@ def look(topology: Topology) -> Iterator[Finding]:
         voters = [v for raft in etcd_groups(topology) for v in raft.voters if v in group.machines]
         if group.technology != "autoscaling-group" or not voters:
             continue
+        if group.provision:
+            yield Finding(
+                "asg-around-etcd",
+                "warning",
+                (group.name, *voters),
+                f"the suspended Auto Scaling groups of {group.name} do not replace or recover {names(voters)}",
+                "With scaling and health checks suspended, a group cannot terminate a voter, but it repairs nothing "
+                "either, and EC2's simplified automatic recovery does not apply to members of a group. Availability "
+                "estimates use only each machine's `repair` time.",
+                f"groups {group.name}: provision true; raft-groups etcd: voters {names(voters)}",
+                "Alert on failed status checks, and set `repair` to the time it takes an operator to restart the "
+                "instance or replace it with `meshlab apply`.",
+            )
+            continue
         yield Finding(
             "asg-around-etcd",
             "error",
@@ -30,6 +44,6 @@ def look(topology: Topology) -> Iterator[Finding]:
             "refresh ignores etcd health. Dead members stay registered, so two replacements in a row lose quorum.",
             f"groups {group.name}: technology autoscaling-group; raft-groups etcd: voters {names(voters)}",
             "Use three standalone instances from a launch template, with termination protection and fixed private "
-            "addresses. If you need ASGs, use one per zone with min = max = 1, suspend AZRebalance, ReplaceUnhealthy "
-            "and Terminate, and remove the etcd member in a termination hook.",
+            "addresses. If you need ASGs, use one per voter and suspend AZRebalance, ReplaceUnhealthy and Terminate; "
+            "`provision: true` on the group makes meshlab create them that way.",
         )

@@ -24,8 +24,9 @@ def last_change(context: Context, step: str) -> str:
         return ""
     ours = {one for row in rows for one in str(row.data.get("request_id", "")).split()}
     since = datetime.fromtimestamp(int(last.time), UTC)  # the trail has whole seconds
+    is_global = step in ("aws/endpoint", "aws/vault-role")
     try:
-        for event in changes_of(context.connections.aws, str(last.data["id"]), since):
+        for event in changes_of(context.connections.aws, str(last.data["id"]), since, is_global=is_global):
             record = json.loads(event.get("CloudTrailEvent") or "{}")
             # Of a call whose reply was lost we never heard the id; it has our client token.
             repeated = bool(last.token) and last.token in (record.get("requestParameters") or {}).values()

@@ -82,6 +82,18 @@ def ours(context: Context, kind: str) -> list[Any]:
     return find_by_tag(context.connections.aws, kind, {TAG: context.cluster})
 
 
+def expect_recent(context: Context) -> None:
+    """Tell the session what an earlier runner has just created, so that "not found" is treated as read lag."""
+    for row in context.journal.records() if context.journal else ():
+        if (
+            row.kind in SETTLED
+            and row.step.startswith("aws/")
+            and "id" in row.data
+            and _lag_left(context, row.time)
+        ):
+            context.connections.aws.expect(str(row.data["id"]))
+
+
 class AwsLook(Waiting):
     """A look at the account; `looks` are the IAM actions that it takes, `makes` those whose right it asks for."""
 
@@ -237,6 +249,7 @@ class AwsOperation(Operation):
 
     def perform(self, context: Context) -> Result:
         with aws_errors(self.step.title):
+            expect_recent(context)
             result = self.make(context, context.connections.aws)
         return result | {"request_id": context.connections.request_ids()}
 

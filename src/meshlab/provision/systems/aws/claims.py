@@ -35,7 +35,8 @@ def not_public(context: Context, subject: Subject) -> Iterator[Claim]:
 
 
 def instances(context: Context, subject: Subject) -> Iterator[Claim]:
-    """Machines on AWS are standalone instances in their specified zones, with encrypted disks."""
+    """Machines on AWS are in their specified zones and in no active Auto Scaling group, with encrypted disks."""
+    from meshlab.live.aws.scaling import GROUP_TAG, groups_tagged
     from meshlab.live.aws.sweep import find_by_tag
 
     if not subject.parts["aws"]:
@@ -44,12 +45,15 @@ def instances(context: Context, subject: Subject) -> Iterator[Claim]:
     with aws_errors("reading the instances"):
         found = find_by_tag(aws, "instance", tags)
         volumes = find_by_tag(aws, "volume", tags)
-    grouped = [i.id for i in found if any(key.startswith("aws:autoscaling") for key in i.tags)]
+        grouped = [i.tags[GROUP_TAG] for i in found if GROUP_TAG in i.tags]
+        if any(name.startswith(f"{context.cluster}/") for name in grouped):
+            suspended = {group.id for group in groups_tagged(aws, TAG, context.cluster) if not group.active}
+            grouped = [name for name in grouped if name not in suspended]
     zones, wanted = sorted(i.zone for i in found), subject.places(subject.parts["aws"])
     spread = "in a separate zone" if len(set(wanted)) == len(wanted) else "in its specified zone"
     yield Claim(
-        f"no etcd voter is in an Auto Scaling group, and each is {spread}",
-        f"{len(found)} instances in {len(set(zones))} zones, {len(grouped)} in an Auto Scaling group",
+        f"no etcd voter is in an active Auto Scaling group, and each is {spread}",
+        f"{len(found)} instances in {len(set(zones))} zones, {len(grouped)} in an active Auto Scaling group",
         zones == wanted and not grouped,
     )
     clear = [v["VolumeId"] for v in volumes if not v.get("Encrypted")]

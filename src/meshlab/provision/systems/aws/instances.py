@@ -9,7 +9,17 @@ from meshlab.provision.cluster.connections import JOIN_CONFIG
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.aws.access.keys import DISK_KEY
 from meshlab.provision.systems.aws.addresses import zones_of
-from meshlab.provision.systems.aws.calls import MACHINE, PART, TAG, AwsLook, AwsOperation, aws_errors, ours
+from meshlab.provision.systems.aws.calls import (
+    MACHINE,
+    PART,
+    TAG,
+    AwsLook,
+    AwsOperation,
+    aws_errors,
+    expect_recent,
+    ours,
+)
+from meshlab.provision.systems.aws.scaling import suspend_group_of
 from meshlab.provision.systems.aws.volume import volume_of
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
@@ -85,6 +95,8 @@ class LaunchTemplate(AwsOperation):
         wanted = self._spec(image, group, key).data()
         unknown = [name for name, known in (("ImageId", image), ("SecurityGroupIds", group)) if not known]
         there = template_data(context.connections.aws, thing.id)
+        if "tags" in self.settings and not there.get("TagSpecifications"):
+            yield Edit("launch tags", None, TAG, "launched instances would not be tagged")
         yield from _apart({name: value for name, value in wanted.items() if name not in unknown}, there)
 
     def _spec(self, image: str, group: str, key: str | None) -> LaunchSpec:
@@ -98,6 +110,7 @@ class LaunchTemplate(AwsOperation):
             kms_key=key,
             hop_limit=int(self.settings["hop_limit"]),
             profile=self.settings["profile"],
+            tags=self.settings.get("tags"),
         )
 
     def make(self, context: Context, aws: AwsSession) -> Result:
@@ -226,6 +239,7 @@ class Instance(AwsOperation):
         wanted = str(self.settings["instance_type"])
         if thing.type != wanted:
             if thing.state not in ("stopping", "stopped"):
+                suspend_group_of(thing, context)
                 stop(aws, thing.id)
             context.wait_until(off, context.target.patience.instance_running, self.step.title)
             change_type(aws, thing.id, wanted)
@@ -264,6 +278,7 @@ class InstancesRunning(AwsLook):
 
         addresses: Result = {}
         with aws_errors(self.step.title):
+            expect_recent(context)
             listed = {one.id: one for one in ours(context, Instance.kind)}
         for step in self.settings["instances"]:
             launched = context.result(step)["id"]
@@ -343,7 +358,8 @@ class NothingLeft(AwsLook):
             )
             return self.lasting(context, StepFailed(text, "needs-you"))
         said = "no AWS resource with the cluster's tag or in its journal remains"
-        return Found({"holds": True, "said": f"{said}, except KMS key {kept.arn}" if kept else said})
+        result = {"holds": True, "said": f"{said}, except KMS key {kept.arn}" if kept else said}
+        return Found(result | ({"remains": self.settings["remains"]} if "remains" in self.settings else {}))
 
 
 _DISK = {

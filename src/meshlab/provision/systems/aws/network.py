@@ -13,7 +13,7 @@ from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
 if TYPE_CHECKING:
     from meshlab.live.aws.objects import GroupRule
     from meshlab.live.aws.session import AwsSession
-from meshlab.provision.systems.aws.calls import AwsOperation, aws_errors, gone
+from meshlab.provision.systems.aws.calls import AwsOperation, aws_errors, expect_recent, gone
 from meshlab.provision.systems.aws.firewall import EVERYTHING
 
 
@@ -59,6 +59,7 @@ class VpcDns(AwsOperation):
     def probe(self, context: Context) -> Probe:
         vpc, aws = context.result("aws/vpc")["id"], context.connections.aws
         with aws_errors(self.step.title):
+            expect_recent(context)
             off = [
                 Edit(name, there=False, wanted=True)
                 for name, attribute in (

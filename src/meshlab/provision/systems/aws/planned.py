@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -13,19 +14,19 @@ from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Cost, Effect, Step
-from meshlab.provision.systems.aws import addresses, instances, network, preflight
+from meshlab.provision.systems.aws import addresses, instances, network, preflight, scaling
 from meshlab.provision.systems.aws.access import keys, sealing
 from meshlab.provision.systems.aws.access.keys import DAYS, DISK_KEY, disk_key_step
 from meshlab.provision.systems.aws.access.policy import document, rights, statements
 from meshlab.provision.systems.aws.access.sealing import seal_name, seal_steps
 from meshlab.provision.systems.aws.addresses import ENDPOINT, address_step, endpoint_step, own_name
-from meshlab.provision.systems.aws.calls import CALL, REMOVE
+from meshlab.provision.systems.aws.calls import CALL, REMOVE, TAG
 from meshlab.provision.systems.aws.firewall import egress_rules, rules_are_assumed, security_rules
 from meshlab.provision.systems.aws.volume import monthly, system_volume, volume_of
 
 OPERATIONS = {
     kind.name: kind
-    for part in (preflight, network, keys, sealing, instances, addresses)
+    for part in (preflight, network, keys, sealing, instances, addresses, scaling)
     for kind in part.OPERATIONS
 }
 INSTANCES = Takes(25.0, 0.4, 1.0)
@@ -34,6 +35,9 @@ TERMINATE = Takes(45.0, 0.4, 1.0)
 _ASSUMED_RULES = (
     "The imported design has no firewall, so default rules are assumed for the emulator."
     " A real target needs `firewalls` in the spec."
+)
+_ATTACHED = (
+    "Launches the instance with its fixed address; a later step attaches it to its Auto Scaling group."
 )
 _NOT_A_GROUP = (
     "Uses a standalone instance: an Auto Scaling group terminates before replacing, may terminate a healthy voter to"
@@ -49,6 +53,7 @@ def aws_steps(draft: Draft) -> None:
     first = len(draft.steps)
     _network(draft, _preflight(draft))
     _machines(draft)
+    scaling.group_steps(draft)
     # The first step asks for the rights of all.
     asks = list(rights(draft.steps[first:], OPERATIONS, mending=False))
     draft.steps[first] = replace(draft.steps[first], settings={**draft.steps[first].settings, "rights": asks})
@@ -178,6 +183,7 @@ def _machines(draft: Draft) -> None:
     key = disk_key_step(draft, checked)
     volumes = {machine.name: system_volume(machine) for machine in machines}
     sealed = seal_steps(draft, checked)
+    grouped = scaling.grouped_machines(draft.topology)
     template = draft.add(
         "aws/launch-template",
         "aws.launch-template",
@@ -197,6 +203,8 @@ def _machines(draft: Draft) -> None:
             # With a role to use, Vault's pods must reach the metadata service: one hop further than the machine.
             "hop_limit": 2 if sealed else 1,
             "profile": seal_name(draft) if sealed else None,
+            # Creating a group checks ec2:RunInstances on the bare template, which the IAM policy allows only if tagged.
+            **({"tags": {TAG: draft.topology.name}} if grouped else {}),
         },
         natural_key="client token; template name",
     )
@@ -205,7 +213,7 @@ def _machines(draft: Draft) -> None:
             f"aws/{m.name}",
             "aws.instance",
             f"Launch {m.name} in {m.zone}",
-            _NOT_A_GROUP,
+            _ATTACHED if m.name in grouped else _NOT_A_GROUP,
             CALL,
             template,
             key,
@@ -271,7 +279,14 @@ def aws_removal(draft: Draft) -> None:
         by_id.pop("aws/vault-key", None)
     before = [step.id for step in draft.steps]
     subnets = [step for step in by_id if step.startswith("aws/subnet-")]
-    last = [_remove(draft, by_id[f"aws/{m.name}"], TERMINATE, *before) for m in draft.cloud]
+    groups = scaling.group_removals(draft, *before)
+    last = [
+        _remove(
+            draft, by_id[f"aws/{m.name}"], TERMINATE, *([groups.pop(m.name)] if m.name in groups else before)
+        )
+        for m in draft.cloud
+    ]
+    last += groups.values()
     for group in (
         [*(f"aws/address-{m.name}" for m in draft.cloud), ENDPOINT, "aws/launch-template"],
         ["aws/vault-role"],
@@ -288,12 +303,13 @@ def aws_removal(draft: Draft) -> None:
 def remove_instance(draft: Draft, machine: Machine, *needs: str) -> str:
     """Adds the steps that terminate one machine's instance and give its address back; gives the last one's id."""
     by_id = _what_may_be_there(draft)
-    ended = _remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs)
+    group = scaling.group_removals(draft, *needs, only=machine.name).values()
+    ended = _remove(draft, by_id[f"aws/{machine.name}"], TERMINATE, *needs, *group)
     return _remove(draft, by_id[f"aws/address-{machine.name}"], CALL, ended) if machine.elastic_ip else ended
 
 
-def aws_gone(draft: Draft) -> None:
-    """Adds the proof that nothing is left."""
+def aws_gone(draft: Draft, remains: Sequence[str] = ()) -> None:
+    """Add the check that nothing is left on AWS. `remains` is what an AWS-only destroy leaves elsewhere."""
     if not draft.cloud:
         return
     key = _what_may_be_there(draft).get("aws/vault-key") if draft.copies else None
@@ -313,7 +329,8 @@ def aws_gone(draft: Draft) -> None:
         *draft.ends,
         system="verify",
         intent="check",
-        settings={"kept": key.settings["alias"]} if key else {},
+        settings=({"kept": key.settings["alias"]} if key else {})
+        | ({"remains": list(remains)} if remains else {}),
         caution=kept,
     )
 

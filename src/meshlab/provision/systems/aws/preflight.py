@@ -1,29 +1,75 @@
-"""The first look at an account: what would stop a bring-up half-way is said before anything is made, all at once."""
+"""Read-only checks of an AWS account, shared by ``meshlab doctor`` and the first step of a bring-up."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from functools import cached_property, partial
+from typing import TYPE_CHECKING, Any
 
+from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.live.checks import CheckResult
 from meshlab.provision.cluster.records import SETTLED
-from meshlab.provision.systems.aws.access.policy import statements
-from meshlab.provision.systems.aws.calls import TAG, AwsLook, aws_errors, ours
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.systems.aws.access.permissions import check_permissions
+from meshlab.provision.systems.aws.access.policy import Statement, lease_statement, statements
+from meshlab.provision.systems.aws.calls import SIGN_IN, TAG, AwsLook, aws_errors, ours
+from meshlab.provision.systems.aws.volume import volume_of
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 
 if TYPE_CHECKING:
+    from meshlab.live.aws.objects import Image
     from meshlab.live.aws.session import AwsSession, Identity
 
-MAKES = {
-    "ec2:CreateVpc": ("create_vpc", "vpc", {"CidrBlock": "10.0.0.0/16"}),
-    "ec2:CreateInternetGateway": ("create_internet_gateway", "internet-gateway", {}),
+_QUOTAS = {
+    "vcpus": ("ec2", "L-1216C47A", "standard vCPUs"),
+    "addresses": ("ec2", "L-0263D0A3", "Elastic IPs"),
+    "vpcs": ("vpc", "L-F678F1CE", "VPCs"),
+    "gateways": ("vpc", "L-A4707A72", "internet gateways"),
+    "rules": ("vpc", "L-0EA8095F", "security group rules"),
 }
-"""Calls whose right can be asked for by a dry run while nothing exists yet: who may only read fails at each."""
-_NO_DRY_RUN = ("iam:", "kms:", "route53:")
+"""Service code, quota code and name of each quota that a bring-up can exhaust."""
+
+
+def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
+    """Check identity, zones, image, quotas and permissions for the bring-up in `draft`, changing nothing.
+
+    Yields nothing without EC2 machines, and only ``aws.identity`` if that does not pass.
+    """
+    settings = {step.operation: step.settings for step in draft.steps}
+    if Preflight.name not in settings:
+        return
+    account = _Account(context, settings[Preflight.name])
+    try:
+        who = account.identity
+    except AwsError as error:
+        if error.code in SIGN_IN:
+            problem, _, fix = SIGN_IN[error.code].partition(": ")
+            yield CheckResult("aws.identity", "fail", problem, fix or "correct the profile in the target")
+        else:
+            sure = error.kind in (ErrorKind.DENIED, ErrorKind.UNREACHABLE)
+            fix = "check the AWS credentials and the network path to AWS"
+            yield CheckResult("aws.identity", "fail" if sure else "unknown", str(error), fix)
+        return
+    yield CheckResult("aws.identity", "pass", f"{who.arn} in {account.aws.region}")
+    lease = lease_statement(context.cluster, account.aws.region)
+    checks = account.checks() | {
+        "aws.quota.rules": partial(account.rules, settings["aws.security-group"]),
+        "aws.rights": partial(account.rights, [lease], settings["aws.launch-template"]),
+    }
+    for name, check in checks.items():
+        try:
+            yield check()
+        except AwsError as error:
+            if error.kind is ErrorKind.DENIED:
+                yield CheckResult(name, "fail", str(error), "attach the policy from `meshlab plan --policy`")
+            else:
+                yield CheckResult(name, "unknown", str(error), "run the check again")
 
 
 class Preflight(AwsLook):
-    """Whose account it is, and whether the zones, the type, its image, the quotas and the rights are there."""
+    """Stop a bring-up before it creates anything if an account check fails, and resolve the AMI."""
 
     name = "aws.preflight"
     looks = (
@@ -34,111 +80,159 @@ class Preflight(AwsLook):
         "ec2:DescribeInstances",
         "ec2:DescribeImages",
         "ec2:DescribeAddresses",
+        "ec2:DescribeVpcs",
+        "ec2:DescribeInternetGateways",
     )
 
     def look(self, context: Context) -> Probe:
+        if context.journal and any(
+            "remains" in row.data for row in context.journal.ever("verify/nothing-left")
+        ):
+            raise StepFailed(
+                f"only the AWS side of {context.cluster} was destroyed, and new instances cannot rejoin the rest:"
+                " run a full `meshlab destroy` first"
+            )
+        account = _Account(context, self.settings)
+        with aws_errors(self.step.title):
+            number = account.identity.account
+            results = [check() for check in account.checks().values()]
+            if not _completed(context, "aws/vpc"):  # afterwards, read-only credentials can plan
+                results.append(account.rights())
+        if failed := [f"{one.detail} ({one.fix})" for one in results if one.status == "fail"]:
+            raise StepFailed(f"AWS account {number}: {'; '.join(failed)}")
+        return Found({"account": number, "image": account.ami.id, "image_name": account.ami.name})
+
+
+@dataclass
+class _Account:
+    """The checks for the settings of one preflight step. Each may raise `AwsError`."""
+
+    context: Context
+    settings: Mapping[str, Any]
+
+    @property
+    def aws(self) -> AwsSession:
+        return self.context.connections.aws
+
+    @cached_property
+    def identity(self) -> Identity:
+        return self.aws.identity()
+
+    @cached_property
+    def ami(self) -> Image:
         from meshlab.live.aws import compute
 
-        aws, kind = context.connections.aws, str(self.settings["instance_type"])
-        with aws_errors(self.step.title):
-            identity = aws.identity()
-            launches = self._launches(context)
-            wrong = [*self._zones(aws, kind, launches, context), *self._addresses(aws, context)]
-            if launches:
-                wrong += self._cores(aws, context)
-            if not _completed(context, "aws/vpc"):  # creating the VPC proved the permissions
-                wrong += self._rights(aws, identity, context)
-            if wrong:
-                raise StepFailed(f"AWS account {identity.account}: {'; '.join(wrong)}")
-            architecture = compute.architecture(aws, kind)
-            image = compute.talos_image(aws, str(self.settings["talos"]), architecture)
-        return Found({"account": identity.account, "image": image.id, "image_name": image.name})
+        architecture = compute.architecture(self.aws, self.settings["instance_type"])
+        return compute.talos_image(self.aws, self.settings["talos"], architecture)
 
-    def _launches(self, context: Context) -> bool:
-        """Whether a machine is still to be launched or started: else its type and its cores are there already."""
-        there = [one for one in ours(context, "instance") if one.state in ("pending", "running")]
-        alike = [one for one in there if one.type == self.settings["instance_type"]]
+    @cached_property
+    def launches(self) -> bool:
+        """Whether an instance still has to be launched or started."""
+        running = [one for one in ours(self.context, "instance") if one.state in ("pending", "running")]
+        alike = [one for one in running if one.type == self.settings["instance_type"]]
         return len(alike) != self.settings.get("machines")
 
-    def _zones(self, aws: AwsSession, kind: str, launches: bool, context: Context) -> Iterator[str]:
-        """Zones go by their id: a name means another place in another account.
+    def checks(self) -> dict[str, Callable[[], CheckResult]]:
+        addresses = int(self.settings.get("addresses", 0))
+        return {
+            "aws.zones": self.zones,
+            "aws.image": self.image,
+            "aws.quota.vcpus": self.vcpus,
+            "aws.quota.addresses": partial(self.count, "addresses", "elastic-ip", addresses),
+            "aws.quota.vpcs": partial(self.count, "vpcs", "vpc", 1),
+            "aws.quota.gateways": partial(self.count, "gateways", "internet-gateway", 1),
+        }
 
-        A zone that already holds our subnet is accepted: the first release created subnets without this check.
-        """
+    def zones(self) -> CheckResult:
+        """A zone that already holds our subnet is accepted: the first release did not compare zone ids."""
         from meshlab.live.aws import compute, network
 
-        here = {zone.name: zone.id for zone in network.zones(aws)}
-        offering = compute.zones_offering(aws, kind) if launches else tuple(here)
-        for name, wanted in dict(self.settings["zones"]).items():
+        kind, problems = self.settings["instance_type"], {}
+        here = {zone.name: zone.id for zone in network.zones(self.aws)}
+        offering = compute.zones_offering(self.aws, kind) if self.launches else tuple(here)
+        for name, wanted in self.settings["zones"].items():
             if name not in here:
-                yield f"zone {name} does not exist in {aws.region}"
-            elif wanted and here[name] != wanted and not _completed(context, f"aws/subnet-{name}"):
+                problems[f"zone {name} does not exist in {self.aws.region}"] = f"use one of {', '.join(here)}"
+            elif wanted and here[name] != wanted and not _completed(self.context, f"aws/subnet-{name}"):
                 called = next((one for one, place in here.items() if place == wanted), "not available")
-                yield (
-                    f"{name} has zone ID {here[name]}, but the spec has {wanted}, which is {called} in this account."
-                    " Zone names differ between accounts: correct the name or remove `zone-id`"
-                )
+                moved = f"{name} has zone ID {here[name]}, but the spec has {wanted}, which is {called} here"
+                problems[moved] = "zone names differ between accounts: correct the name or remove `zone-id`"
             elif name not in offering:
-                yield f"{kind} is not offered in {name}; choose another instance type or zone"
+                problems[f"{kind} is not offered in {name}"] = "choose another instance type or zone"
+        if problems:
+            fixes = "; ".join(dict.fromkeys(problems.values()))
+            return CheckResult("aws.zones", "fail", "; ".join(problems), fixes)
+        return CheckResult("aws.zones", "pass", f"{kind} in {', '.join(self.settings['zones'])}")
 
-    def _cores(self, aws: AwsSession, context: Context) -> Iterator[str]:
+    def image(self) -> CheckResult:
+        try:
+            return CheckResult("aws.image", "pass", f"{self.ami.name} is {self.ami.id}")
+        except AwsError as error:
+            if error.kind not in (ErrorKind.NOT_FOUND, ErrorKind.INVALID):
+                raise
+            fix = "choose a Talos version and instance type with an official AMI in this region"
+            return CheckResult("aws.image", "fail", error.message, fix)
+
+    def vcpus(self) -> CheckResult:
         from meshlab.live.aws import compute
 
-        quota, need = compute.vcpu_quota(aws), float(self.settings["cores"])
-        used = compute.vcpus_in_use(aws, but=(TAG, context.cluster))
-        if quota < used + need:
-            yield (
-                f"{need:.0f} standard vCPUs are needed, but other instances use {used:.0f} of the {quota:.0f}"
-                " allowed: raise the quota L-1216C47A"
-            )
+        if not self.launches:
+            return self._quota("vcpus", 0, 0)
+        if not compute.is_standard(kind := self.settings["instance_type"]):
+            detail = f"{kind} does not count towards the quota for standard instances"
+            return CheckResult("aws.quota.vcpus", "unknown", detail, "check its family in Service Quotas")
+        used = compute.vcpus_in_use(self.aws, but=(TAG, self.context.cluster))
+        return self._quota("vcpus", self.settings["cores"], used)
 
-    def _addresses(self, aws: AwsSession, context: Context) -> Iterator[str]:
-        from meshlab.live.aws import compute, sweep
+    def count(self, quota: str, kind: str, wanted: int) -> CheckResult:
+        from meshlab.live.aws.sweep import find_by
 
-        wanted = int(self.settings.get("addresses", 0))
-        if not wanted or len(ours(context, "elastic-ip")) >= wanted:
-            return
-        # Counted in one answer: of two, one may be older than the other, and ours would count twice.
-        there, quota = sweep.find_by(aws, "elastic-ip"), compute.address_quota(aws)
-        need = wanted - sum(one.tags.get(TAG) == context.cluster for one in there)
-        if need > 0 and quota < len(there) + need:
-            yield (
-                f"{need} more Elastic IPs are needed, but {len(there)} of {quota:.0f} are in use: raise the quota"
-                f" {compute.ADDRESS_QUOTA}, or set `elastic-ip: false` in the spec"
-            )
+        if not wanted or len(ours(self.context, kind)) >= wanted:
+            return self._quota(quota, 0, 0)
+        # Both counts come from one listing: a second one could be staler and count our resources twice.
+        existing = find_by(self.aws, kind)
+        own = sum(one.tags.get(TAG) == self.context.cluster for one in existing)
+        return self._quota(quota, wanted - own, len(existing))
 
-    def _rights(self, aws: AwsSession, identity: Identity, context: Context) -> Iterator[str]:
-        from meshlab.live.aws.objects import tagged
+    def rules(self, group: Mapping[str, Any]) -> CheckResult:
+        """The quota applies separately to each direction and IP version; a group reference counts for both."""
+        counts = []
+        for rules in (group["rules"], group.get("egress", ())):
+            single = {(r["protocol"], r["first"], r["last"], peer) for r in rules for peer in r["peers"]}
+            counts += [sum(other not in peer for *_, peer in single) for other in ":."]
+        return self._quota("rules", max(counts), 0)
 
-        tags = {TAG: context.cluster}
-        lacking = [
-            right
-            for right, (call, made, given) in MAKES.items()
-            if not aws.allowed("ec2", call, TagSpecifications=tagged(made, tags), **given)
-        ]
-        lacking += self._simulated(aws, identity, context)
-        if lacking:
-            yield f"missing IAM permissions: {', '.join(dict.fromkeys(lacking))} (see `meshlab plan --policy`)"
+    def _quota(self, name: str, needed: float, used: float) -> CheckResult:
+        from meshlab.live.aws import compute, rights
 
-    def _simulated(self, aws: AwsSession, identity: Identity, context: Context) -> list[str]:
-        """Gives the rights without a dry run that are sure to lack; none where IAM does not tell these credentials."""
-        from meshlab.live.aws import rights
-        from meshlab.live.aws.errors import AwsError
-
-        actions = [one for one in self.settings.get("rights", ()) if one.startswith(_NO_DRY_RUN)]
-        lacking: list[str] = []
+        check, (service, code, what) = f"aws.quota.{name}", _QUOTAS[name]
+        if needed <= 0:
+            return CheckResult(check, "pass", f"no more {what} are needed")
         try:
-            who = rights.principal(aws, identity)
-            for one in (
-                statements(actions, context.cluster, aws.region, self.settings.get("name", "")) if who else ()
-            ):
-                resource = one.resources[0].replace(":*:", f":{identity.account}:")
-                given = {"aws:RequestedRegion": (aws.region,), **one.conditions}
-                lacking += rights.refused(aws, who, one.actions, resource, given)
+            limit = compute.quota(self.aws, service, code)
         except AwsError as error:
             if not rights.may_not_ask(error):
                 raise
-        return lacking
+            detail = f"{what}: {needed:g} needed, {used:g} in use, quota not readable ({error.code})"
+            return CheckResult(check, "unknown", detail, f"check {code} in the Service Quotas console")
+        detail = f"{what}: {needed:g} needed, {used:g} of {limit:g} in use"
+        if used + needed <= limit:
+            return CheckResult(check, "pass", detail)
+        otherwise = ", or set `elastic-ip: false` in the spec" if name == "addresses" else ""
+        return CheckResult(check, "fail", detail, f"raise the quota {code}{otherwise}")
+
+    def rights(
+        self, more: Sequence[Statement] = (), template: Mapping[str, Any] | None = None
+    ) -> CheckResult:
+        """Check the plan's permissions; a launch is dry-run only with the `template` step's settings."""
+        from meshlab.live.aws.compute import LaunchSpec
+
+        cluster, settings, launch = self.context.cluster, self.settings, None
+        needed = statements(settings.get("rights", ()), cluster, self.aws.region, settings.get("name", ""))
+        if template and self.image().status == "pass":
+            kind, hops = template["instance_type"], template["hop_limit"]
+            launch = LaunchSpec(self.ami.id, kind, (), volume_of(template), hop_limit=hops)
+        return check_permissions(self.aws, self.identity, cluster, [*needed, *more], launch)
 
 
 def _completed(context: Context, step: str) -> bool:

@@ -14,7 +14,7 @@ def insist_on_what_is_made(draft: Draft) -> None:
     Raises
     ------
     CannotPlan
-        Its instances are behind a NAT gateway, or in an Auto Scaling group for each zone; says what to write.
+        Its instances are behind a NAT gateway, or its Auto Scaling groups cannot be created; says what to write.
     """
     if hidden := [machine.name for machine in draft.cloud if not machine.public_address]:
         raise CannotPlan(
@@ -24,12 +24,22 @@ def insist_on_what_is_made(draft: Draft) -> None:
         )
     if len(groups := scaling_groups(draft.topology)) > 1:
         raise CannotPlan(
-            f"per-zone Auto Scaling groups ({names(groups)}) cannot be provisioned: they replace an instance on EC2"
-            " health checks, losing its disk and address. Remove them from the spec (see `meshlab review`); `meshlab"
-            " apply` replaces lost instances"
+            f"per-zone Auto Scaling groups ({names(groups)}) would replace an instance on EC2 health checks, losing"
+            " its disk and address. Set `provision: true` to create them with replacement suspended, or remove them"
+            " from the spec; `meshlab apply` replaces lost instances"
         )
+    for group in (one for one in draft.topology.of(MachineGroup) if one.provision):
+        if group.technology != "autoscaling-group":
+            raise CannotPlan(
+                f"group {group.name}: `provision: true` requires `technology: autoscaling-group`"
+            )
+        if others := [name for name in group.machines if draft.topology.machine(name) not in draft.cloud]:
+            raise CannotPlan(
+                f"Auto Scaling group {group.name} can hold only EC2 instances: remove {names(others)}"
+            )
 
 
-def scaling_groups(topology: Topology) -> list[str]:
-    """Gives the Auto Scaling groups of a design. For one, a plan makes single instances, and says so."""
-    return [group.name for group in topology.of(MachineGroup) if group.technology == "autoscaling-group"]
+def scaling_groups(topology: Topology, *, provisioned: bool = False) -> list[str]:
+    """Return the Auto Scaling groups that are only modelled, or those that a bring-up creates."""
+    groups = (group for group in topology.of(MachineGroup) if group.technology == "autoscaling-group")
+    return [group.name for group in groups if group.provision == provisioned]

@@ -5,6 +5,7 @@ Which resources and condition keys an action has: AWS, "Service Authorization Re
 
 from __future__ import annotations
 
+import json
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -15,6 +16,8 @@ from meshlab.provision.systems.aws import calls
 from meshlab.provision.systems.aws.access.keys import alias_of
 from meshlab.provision.systems.aws.calls import TAG, AwsLook, AwsOperation
 
+MANAGED_POLICY_LIMIT = 6144
+"""Characters in a managed policy, without white space (IAM user guide, "IAM and AWS STS quotas")."""
 _MADE = {
     "ec2:CreateSubnet": ("subnet",),
     "ec2:CreateInternetGateway": ("internet-gateway",),
@@ -34,12 +37,14 @@ _FROM_NOTHING = [
     "ec2:CreateTags",
 ]
 _LISTINGS = [
+    "autoscaling:Describe*",
     "ec2:Describe*s",
     "ec2:DescribeInstanceStatus",
     "kms:ListKeys",
     "kms:ListAliases",
     "servicequotas:*",
 ]
+_LINKED_ROLE = "iam:CreateServiceLinkedRole"
 _THROUGH_EC2 = ["kms:CreateGrant", "kms:GenerateDataKeyWithoutPlaintext", "kms:Decrypt", "kms:ReEncrypt*"]
 
 
@@ -89,6 +94,28 @@ def document(statements: Iterable[Statement]) -> dict[str, Any]:
     return {"Version": "2012-10-17", "Statement": [one.to_dict() for one in statements]}
 
 
+def split_policy(policy: Mapping[str, Any]) -> list[dict[str, Any]]:
+    """Split a policy, in statement order, into documents that each fit a managed policy."""
+    parts: list[list[Any]] = []
+    for statement in policy["Statement"]:
+        longer = {**policy, "Statement": [*(parts[-1] if parts else ()), statement]}
+        if not parts or len(json.dumps(longer, separators=(",", ":"))) > MANAGED_POLICY_LIMIT:
+            parts.append([])
+        parts[-1].append(statement)
+    return [{**policy, "Statement": part} for part in parts]
+
+
+def parameter_of(cluster: str) -> str:
+    """Return the name of the SSM parameter that holds a cluster's run lease."""
+    return f"/meshlab/{cluster}/turn"
+
+
+def lease_statement(cluster: str, region: str) -> Statement:
+    """Return the statement that allows taking a cluster's run lease."""
+    actions = ("ssm:DeleteParameter", "ssm:GetParameter", "ssm:PutParameter")
+    return Statement("TakeTheTurn", actions, (f"arn:aws:ssm:{region}:*:parameter{parameter_of(cluster)}",))
+
+
 def statements(actions: Collection[str], cluster: str, region: str, name: str = "") -> list[Statement]:
     """Gives the statements that allow these actions on what is the cluster's, as far as AWS can tell that.
 
@@ -100,6 +127,7 @@ def statements(actions: Collection[str], cluster: str, region: str, name: str = 
     every = (
         *_of_ec2(actions, cluster, region),
         *_of_keys(actions, cluster, region),
+        *_of_groups(actions, cluster, region),
         *_global(actions, cluster, name),
     )
     return [one for one in every if one.actions]
@@ -149,10 +177,22 @@ def _of_keys(actions: Collection[str], cluster: str, region: str) -> Iterator[St
     yield Statement("DecideOnOurKeys", _among(actions, *old), keys, {f"aws:ResourceTag/{TAG}": (cluster,)})
 
 
+def _of_groups(actions: Collection[str], cluster: str, region: str) -> Iterator[Statement]:
+    """An account's first group also creates the service-linked role of Auto Scaling."""
+    service = "autoscaling.amazonaws.com"
+    groups = f"arn:aws:autoscaling:{region}:*:autoScalingGroup:*:autoScalingGroupName/{cluster}/*"
+    changes = tuple(one for one in _among(actions, "autoscaling:*") if ":Describe" not in one)
+    yield Statement("ScalingGroups", changes, (groups,))
+    role = f"arn:aws:iam::*:role/aws-service-role/{service}/AWSServiceRoleForAutoScaling"
+    yield Statement("ScalingRole", _among(actions, _LINKED_ROLE), (role,), {"iam:AWSServiceName": (service,)})
+
+
 def _global(actions: Collection[str], cluster: str, name: str) -> Iterator[Statement]:
     role, profile = (f"arn:aws:iam::*:{kind}/{cluster}-vault" for kind in ("role", "instance-profile"))
     of_profile, passing = _among(actions, "iam:*InstanceProfile"), _among(actions, "iam:PassRole")
-    of_role = tuple(one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing))
+    of_role = tuple(
+        one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing, _LINKED_ROLE)
+    )
     yield Statement("VaultRole", of_role, (role,))
     yield Statement("VaultProfile", of_profile, (profile,))
     yield Statement("PassVaultRole", passing, (role,), {"iam:PassedToService": ("ec2.amazonaws.com",)})

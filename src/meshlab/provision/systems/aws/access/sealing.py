@@ -144,7 +144,7 @@ class SealRole(AwsOperation):
         from meshlab.live.aws import keys
 
         name, tags = str(self.settings["name"]), self.tags(context)
-        if not keys.role_exists(aws, name):
+        if self.find(context) is None:
             keys.create_role(aws, name, tags)
         keys.allow_unseal(aws, name, context.result("aws/vault-key")["arn"])
         held = keys.roles_in_profile(aws, name)

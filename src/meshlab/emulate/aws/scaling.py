@@ -1,0 +1,164 @@
+"""Auto Scaling groups that honor suspended processes, which moto's do not.
+
+Sources: the Auto Scaling API reference, and its user guide, "Suspend and resume a process". A group acts at once,
+after every call that changes the account, so an unsafe order of calls always loses or duplicates an instance.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from typing import Any
+
+from meshlab.emulate.aws import launch, wire
+from meshlab.emulate.aws.log import ACCOUNT
+from meshlab.emulate.aws.rules.world import World
+from meshlab.emulate.aws.wire import AwsFault, Call, Reply
+from meshlab.live.aws.scaling import GROUP_TAG, SUSPENDED
+
+OPERATIONS = (
+    "AttachInstances",
+    "CreateAutoScalingGroup",
+    "DeleteAutoScalingGroup",
+    "DescribeAutoScalingGroups",
+    "DetachInstances",
+    "ResumeProcesses",
+    "SuspendProcesses",
+    "UpdateAutoScalingGroup",
+)
+
+
+def group_arn(region: str, name: str) -> str:
+    """Return the ARN of a group."""
+    return f"arn:aws:autoscaling:{region}:{ACCOUNT}:autoScalingGroup:0:autoScalingGroupName/{name}"
+
+
+def launch_call(settings: dict[str, Any], region: str) -> Call:
+    """Return the RunInstances call of a group with these settings."""
+    subnet = settings.get("VPCZoneIdentifier", "").partition(",")[0]
+    params = {"MinCount": 1, "MaxCount": 1, "LaunchTemplate": settings["LaunchTemplate"]}
+    return wire.write_call("ec2", "RunInstances", params | ({"SubnetId": subnet} if subnet else {}), region)
+
+
+def _require(condition: object, message: str) -> None:
+    if not condition:
+        raise AwsFault("ValidationError", message)
+
+
+@dataclass
+class _Group:
+    settings: dict[str, Any] = field(default_factory=dict)
+    members: list[str] = field(default_factory=list)
+    suspended: set[str] = field(default_factory=set)
+
+    def configure(self, changes: dict[str, Any]) -> None:
+        new = self.settings | changes
+        _require(
+            new["MinSize"] <= new["DesiredCapacity"] <= new["MaxSize"], "Desired capacity is out of bounds."
+        )
+        self.settings = new
+
+    def resize(self, by: int) -> None:
+        self.configure({"DesiredCapacity": self.settings["DesiredCapacity"] + by})
+
+
+class ScalingGroups:
+    """The groups of one account."""
+
+    def __init__(self, world: World) -> None:
+        self._world = world
+        self._groups: dict[str, _Group] = {}
+
+    async def answer(self, call: Call) -> Reply:
+        """Carry out one of `OPERATIONS`."""
+        if call.operation == "DescribeAutoScalingGroups":
+            return wire.write_result(call, {"AutoScalingGroups": self._describe(call.params)})
+        name = call.params["AutoScalingGroupName"]
+        if call.operation == "CreateAutoScalingGroup":
+            self._create(name, call.params)
+        else:
+            _require(name in self._groups, f"AutoScalingGroup name not found - {name}")
+            await self._change(call.operation, name, call.params)
+        return wire.write_result(call, {})
+
+    async def reconcile(self) -> None:
+        """Replace stopped or terminated members and converge on the desired capacity, unless that is suspended."""
+        instances = self._world.instances
+        for name, group in self._groups.items():
+            desired, kept = group.settings["DesiredCapacity"], group.members
+            if group.suspended.isdisjoint({"HealthCheck", "ReplaceUnhealthy", "Terminate"}):
+                kept = [one for one in kept if instances.state(one) in ("pending", "running")]
+            if "Terminate" not in group.suspended and not group.settings.get(
+                "NewInstancesProtectedFromScaleIn"
+            ):
+                kept = kept[:desired]
+            await self._terminate([one for one in group.members if one not in kept])
+            group.members = kept
+            for _ in range(0 if "Launch" in group.suspended else desired - len(kept)):
+                call = launch_call(group.settings, self._world.settings.region)
+                await launch.merge_template(call, self._world)
+                result = wire.parse_reply(call, await launch.launch(call, self._world))
+                await self._add(name, [row["InstanceId"] for row in result["Instances"]])
+
+    def _create(self, name: str, params: dict[str, Any]) -> None:
+        if name in self._groups:
+            raise AwsFault("AlreadyExists", f"AutoScalingGroup by this name already exists - {name}")
+        _require("LaunchTemplate" in params, "The AWS emulator supports only groups with a launch template.")
+        group, arn = _Group(), group_arn(self._world.settings.region, name)
+        defaults = {"DesiredCapacity": params["MinSize"], "HealthCheckType": "EC2", "DefaultCooldown": 300}
+        group.configure(defaults | params | {"AutoScalingGroupARN": arn, "CreatedTime": datetime.now(UTC)})
+        self._groups[name] = group
+
+    async def _change(self, operation: str, name: str, params: dict[str, Any]) -> None:
+        group, ids = self._groups[name], params.get("InstanceIds", [])
+        processes = set(params.get("ScalingProcesses") or (*SUSPENDED, "AddToLoadBalancer"))
+        match operation:
+            case "UpdateAutoScalingGroup":
+                group.configure(params)
+            case "SuspendProcesses":
+                group.suspended |= processes
+            case "ResumeProcesses":
+                group.suspended -= processes
+            case "AttachInstances":
+                _require(
+                    "Launch" not in group.suspended, "Cannot attach instances while Launch is suspended."
+                )
+                for one in ids:
+                    _require(self._world.instances.state(one) == "running", f"Instance {one} is not running.")
+                    taken = any(one in other.members for other in self._groups.values())
+                    _require(not taken, f"The instance {one} is already part of a group.")
+                group.resize(len(ids))
+                await self._add(name, ids)
+            case "DetachInstances":
+                _require(set(ids) <= set(group.members), f"The instance is not part of the group {name}.")
+                group.resize(-len(ids) if params["ShouldDecrementDesiredCapacity"] else 0)
+                group.members = [one for one in group.members if one not in ids]
+                await self._world.backend.ask("ec2", "DeleteTags", Resources=ids, Tags=[{"Key": GROUP_TAG}])
+            case "DeleteAutoScalingGroup":
+                if group.members and not params.get("ForceDelete"):
+                    raise AwsFault("ResourceInUse", "You cannot delete a group that still has instances.")
+                await self._terminate(self._groups.pop(name).members)
+
+    async def _add(self, name: str, ids: list[str]) -> None:
+        self._groups[name].members += ids
+        await self._world.backend.ask(
+            "ec2", "CreateTags", Resources=ids, Tags=[{"Key": GROUP_TAG, "Value": name}]
+        )
+
+    async def _terminate(self, ids: list[str]) -> None:
+        """Termination protection does not apply to Auto Scaling."""
+        for one in ids:
+            unprotected = {"InstanceId": one, "DisableApiTermination": {"Value": False}}
+            await self._world.backend.ask("ec2", "ModifyInstanceAttribute", **unprotected)
+        self._world.instances.terminate(ids)
+
+    def _describe(self, params: dict[str, Any]) -> list[dict[str, Any]]:
+        rows = []
+        for name, group in self._groups.items():
+            tags = {f"tag:{tag['Key']}": tag.get("Value") for tag in group.settings.get("Tags", ())}
+            selected = all(tags.get(one["Name"]) in one["Values"] for one in params.get("Filters") or ())
+            if selected and name in (params.get("AutoScalingGroupNames") or [name]):
+                members = [{"InstanceId": one, "LifecycleState": "InService"} for one in group.members]
+                suspended = [{"ProcessName": one} for one in sorted(group.suspended)]
+                rows.append(group.settings | {"Instances": members, "SuspendedProcesses": suspended})
+        return rows

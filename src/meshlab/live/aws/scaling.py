@@ -1,0 +1,117 @@
+"""Auto Scaling groups that hold at most one instance, which the caller launches and attaches."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.live.aws.objects import tag_list, tags_of
+from meshlab.live.aws.session import AwsSession
+
+SUSPENDED = (
+    "AZRebalance",
+    "AlarmNotification",
+    "HealthCheck",
+    "InstanceRefresh",
+    "Launch",
+    "ReplaceUnhealthy",
+    "ScheduledActions",
+    "Terminate",
+)
+"""Every scaling process except AddToLoadBalancer."""
+GROUP_TAG = "aws:autoscaling:groupName"
+
+
+@dataclass(frozen=True)
+class ScalingGroup:
+    """A group. `id` is its name, and `members` maps instance ids to lifecycle states."""
+
+    id: str
+    minimum: int
+    maximum: int
+    desired: int
+    template: str
+    subnets: str
+    suspended: frozenset[str]
+    members: Mapping[str, str]
+    deleting: bool
+    tags: Mapping[str, str]
+
+    @property
+    def active(self) -> list[str]:
+        """The processes of `SUSPENDED` that are running."""
+        return [process for process in SUSPENDED if process not in self.suspended]
+
+
+def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
+    """Return the groups that have a tag."""
+    filters = [{"Name": f"tag:{key}", "Values": [value]}]
+    return [
+        ScalingGroup(
+            id=row["AutoScalingGroupName"],
+            minimum=row["MinSize"],
+            maximum=row["MaxSize"],
+            desired=row["DesiredCapacity"],
+            template=row.get("LaunchTemplate", {}).get("LaunchTemplateId", ""),
+            subnets=row.get("VPCZoneIdentifier", ""),
+            suspended=frozenset(one["ProcessName"] for one in row.get("SuspendedProcesses", ())),
+            members={one["InstanceId"]: one["LifecycleState"] for one in row.get("Instances", ())},
+            deleting=bool(row.get("Status")),
+            tags=tags_of(row),
+        )
+        for row in aws.rows(
+            "autoscaling", "describe_auto_scaling_groups", "AutoScalingGroups", Filters=filters
+        )
+    ]
+
+
+def create(aws: AwsSession, name: str, template: str, subnet: str, tags: Mapping[str, str]) -> None:
+    """Create an empty group. The name is a natural key (EXISTS)."""
+    own = [{**tag, "PropagateAtLaunch": False} for tag in tag_list(tags)]
+    aws.call("autoscaling", "create_auto_scaling_group", Tags=own, **_settings(name, template, subnet, 0))
+
+
+def update(aws: AwsSession, name: str, template: str, subnet: str, desired: int) -> None:
+    """Restore a group's settings and set its desired capacity."""
+    aws.call("autoscaling", "update_auto_scaling_group", **_settings(name, template, subnet, desired))
+
+
+def _settings(name: str, template: str, subnet: str, desired: int) -> dict[str, Any]:
+    return {
+        "AutoScalingGroupName": name,
+        "LaunchTemplate": {"LaunchTemplateId": template, "Version": "$Default"},
+        "VPCZoneIdentifier": subnet,
+        "MinSize": 0,
+        "MaxSize": 1,
+        "DesiredCapacity": desired,
+        "NewInstancesProtectedFromScaleIn": True,
+    }
+
+
+def suspend(aws: AwsSession, name: str, processes: Iterable[str] = SUSPENDED) -> None:
+    """Suspend scaling processes; may be repeated."""
+    aws.call("autoscaling", "suspend_processes", AutoScalingGroupName=name, ScalingProcesses=list(processes))
+
+
+def attach(aws: AwsSession, name: str, instance: str) -> None:
+    """Attach a running instance. AWS requires the Launch process for this, so the desired capacity must be 0."""
+    aws.call("autoscaling", "resume_processes", AutoScalingGroupName=name, ScalingProcesses=["Launch"])
+    aws.call("autoscaling", "attach_instances", AutoScalingGroupName=name, InstanceIds=[instance])
+
+
+def detach(aws: AwsSession, group: ScalingGroup, instances: Iterable[str]) -> None:
+    """Detach instances without terminating them. Launch must be suspended."""
+    ids = sorted(instances)
+    aws.call(
+        "autoscaling",
+        "detach_instances",
+        AutoScalingGroupName=group.id,
+        InstanceIds=ids,
+        ShouldDecrementDesiredCapacity=group.desired - len(ids) >= group.minimum,
+    )
+
+
+def delete(aws: AwsSession, name: str, *, force: bool) -> None:
+    """Delete a group. `force` terminates its members, even protected ones."""
+    aws.call("autoscaling", "delete_auto_scaling_group", AutoScalingGroupName=name, ForceDelete=force)

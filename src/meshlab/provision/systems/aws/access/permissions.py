@@ -1,0 +1,97 @@
+"""Check IAM permissions without changing anything: EC2 dry runs and the IAM policy simulator."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from meshlab.live.checks import CheckResult
+from meshlab.provision.systems.aws.access.policy import Statement
+from meshlab.provision.systems.aws.calls import TAG
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.compute import LaunchSpec
+    from meshlab.live.aws.session import AwsSession, Identity
+
+_DRY_RUNS = {
+    "ec2:CreateVpc": ("create_vpc", "vpc", {"CidrBlock": "10.0.0.0/16"}),
+    "ec2:CreateInternetGateway": ("create_internet_gateway", "internet-gateway", {}),
+    "ec2:AllocateAddress": ("allocate_address", "elastic-ip", {"Domain": "vpc"}),
+}
+"""Calls that can be dry-run before any resource exists."""
+_LAUNCH = "ec2:RunInstances"
+_NOT_NETWORK = re.compile(r"on resource: \S+:(?:instance|volume|image)/")
+_MAX_NAMED = 5
+
+
+def check_permissions(
+    aws: AwsSession, identity: Identity, cluster: str, needed: Sequence[Statement], launch: LaunchSpec | None
+) -> CheckResult:
+    """Return the ``aws.rights`` check. A dry run overrules the simulator, which ignores SCP conditions."""
+    from meshlab.live.aws.objects import tagged
+
+    actions = {action for statement in needed for action in statement.actions}
+    decided = {
+        action: aws.allowed("ec2", call, TagSpecifications=tagged(kind, {TAG: cluster}), **params)
+        for action, (call, kind, params) in _DRY_RUNS.items()
+        if action in actions
+    }
+    if launch and _LAUNCH in actions and (allowed := _may_launch(aws, cluster, launch)) is not None:
+        decided[_LAUNCH] = allowed
+    simulated = _simulate(aws, identity, needed)
+    decided |= {action: allowed for action, allowed in (simulated or {}).items() if action not in decided}
+    if denied := [action for action, allowed in decided.items() if not allowed]:
+        detail = f"missing IAM permissions: {', '.join(denied)}"
+        return CheckResult("aws.rights", "fail", detail, "attach the policy from `meshlab plan --policy`")
+    if undecided := sorted(actions - set(decided)):
+        named = ", ".join(undecided[:_MAX_NAMED]) + (", ..." if len(undecided) > _MAX_NAMED else "")
+        fix = (
+            "use an IAM user or role that is allowed iam:SimulatePrincipalPolicy and iam:GetRole on itself"
+            if simulated is None
+            else "compare your policy conditions and service control policies with `meshlab plan --policy`"
+        )
+        detail = f"{len(undecided)} of {len(actions)} IAM permissions could not be checked ({named})"
+        return CheckResult("aws.rights", "unknown", detail, fix)
+    return CheckResult(
+        "aws.rights", "pass", f"dry runs and the IAM simulator allow all {len(actions)} actions"
+    )
+
+
+def _may_launch(aws: AwsSession, cluster: str, launch: LaunchSpec) -> bool | None:
+    """Dry-run a launch. It goes to the default VPC, so errors that may concern the network decide nothing."""
+    from meshlab.live.aws.compute import launch_tags
+    from meshlab.live.aws.errors import AwsError
+
+    params = launch.data() | {"TagSpecifications": launch_tags({TAG: cluster})}
+    try:
+        aws.call("ec2", "run_instances", DryRun=True, MinCount=1, MaxCount=1, **params)
+    except AwsError as error:
+        if error.code == "DryRunOperation":
+            return True
+        if error.code == "UnauthorizedOperation" and _NOT_NETWORK.search(error.message):
+            return False
+    return None
+
+
+def _simulate(aws: AwsSession, identity: Identity, needed: Sequence[Statement]) -> dict[str, bool] | None:
+    """Return the actions that the simulator can decide; None if these credentials cannot use it."""
+    from meshlab.live.aws import rights
+    from meshlab.live.aws.errors import AwsError
+
+    answers: dict[str, list[bool | None]] = {}
+    try:
+        if not (who := rights.principal(aws, identity)):
+            return None
+        for statement in needed:
+            resources = [arn.replace(":*:", f":{identity.account}:", 1) for arn in statement.resources]
+            is_global = statement.actions[0].startswith(("iam:", "route53:"))
+            keys = {key: values[0] for key, values in statement.conditions.items()}
+            keys["aws:RequestedRegion"] = aws.global_region if is_global else aws.region
+            for action, allowed in rights.simulate(aws, who, statement.actions, resources, keys).items():
+                answers.setdefault(action, []).append(allowed)
+    except AwsError as error:
+        if rights.may_not_ask(error):
+            return None
+        raise
+    return {action: all(each) for action, each in answers.items() if False in each or all(each)}

@@ -1,0 +1,239 @@
+"""Opt-in Auto Scaling groups that cannot cost the quorum: one per machine, with scaling suspended.
+
+A group cannot give a replacement its fixed address, configure Talos or remove the old etcd member, and its health
+checks terminate an instance that is merely stopped. So meshlab launches each instance itself and attaches it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+from meshlab.live.aws import scaling
+from meshlab.live.aws.errors import AwsError, ErrorKind
+from meshlab.model import MachineGroup, Topology
+from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.records import SETTLED
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.edit import Edit
+from meshlab.provision.systems.aws.calls import (
+    CALL,
+    MACHINE,
+    PART,
+    REMOVE,
+    TAG,
+    AwsOperation,
+    aws_errors,
+    gone,
+    ours,
+)
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
+
+if TYPE_CHECKING:
+    from meshlab.live.aws.objects import Instance
+    from meshlab.live.aws.session import AwsSession
+
+_STEP = "aws/group/"
+_TEMPLATE = "aws/launch-template"
+
+
+def grouped_machines(topology: Topology) -> list[str]:
+    """Return the machines for which the spec requests an Auto Scaling group."""
+    members = {name for group in topology.of(MachineGroup) if group.provision for name in group.machines}
+    return [machine.name for machine in topology.machines if machine.name in members]
+
+
+def _recorded_groups(draft: Draft) -> dict[str, bool]:
+    """Return the machines that got a group since the last destroy, and whether that group may still exist."""
+    path = Workspace(draft.target.cluster_directory(draft.topology.name)).journal
+    if not path.exists():
+        return {}
+    with Journal(path) as journal:
+        life = journal.life()
+        return {
+            row.step.rpartition("/")[2]: not (row.step.startswith(REMOVE) and row.kind in SETTLED)
+            for row in journal.records()
+            if row.life == life and row.step.removeprefix(REMOVE).startswith(_STEP)
+        }
+
+
+def group_steps(draft: Draft) -> None:
+    """Add a group for each machine that requests one, and remove the groups that the spec no longer requests."""
+    wanted = grouped_machines(draft.topology)
+    for machine in (one for one in draft.cloud if one.name in wanted):
+        subnet = f"aws/subnet-{machine.zone}"
+        used = (f"aws/{machine.name}", _TEMPLATE, subnet)
+        draft.add(
+            _STEP + machine.name,
+            AutoScalingGroup.name,
+            f"Create the Auto Scaling group of {machine.name}",
+            "Holds this one instance with scaling, health checks and rebalancing suspended, so it never terminates"
+            " a voter.",
+            CALL,
+            *draft.started(machine),
+            *used,
+            reads=used,
+            settings={**_settings(draft, machine.name), "subnet": subnet},
+            natural_key="group name",
+        )
+    for name, exists in _recorded_groups(draft).items():
+        if exists and name not in wanted:
+            _removal(draft, name, "aws/preflight")
+
+
+def group_removals(draft: Draft, *needs: str, only: str = "") -> dict[str, str]:
+    """Add the removal of every group in the spec or the journal, and return the step ids by machine."""
+    machines = dict.fromkeys([*grouped_machines(draft.topology), *_recorded_groups(draft)])
+    return {name: _removal(draft, name, *needs) for name in machines if only in ("", name)}
+
+
+def _removal(draft: Draft, machine: str, *needs: str) -> str:
+    return draft.add(
+        REMOVE + _STEP + machine,
+        AutoScalingGroup.name,
+        f"Delete the Auto Scaling group of {machine}",
+        "Detaches the instance first, so deleting the group does not terminate it.",
+        CALL,
+        *needs,
+        system="aws",
+        intent="remove",
+        settings=_settings(draft, machine),
+        natural_key="group name",
+    )
+
+
+def _settings(draft: Draft, machine: str) -> dict[str, str]:
+    return {"part": f"group-{machine}", "machine": machine, "name": f"{draft.topology.name}/{machine}"}
+
+
+def suspend_group_of(instance: Instance, context: Context) -> None:
+    """Suspend an instance's group, if it has one of ours: with resumed health checks, a stop would terminate it."""
+    if (name := instance.tags.get(scaling.GROUP_TAG, "")).startswith(f"{context.cluster}/"):
+        gone(lambda: scaling.suspend(context.connections.aws, name))
+
+
+class AutoScalingGroup(AwsOperation):
+    """The group of one machine. After every single call, the group neither launches nor terminates anything."""
+
+    name = "aws.scaling-group"
+    repeatable = True
+    looks = ("autoscaling:DescribeAutoScalingGroups", "ec2:DescribeInstances")
+    makes = (
+        "autoscaling:AttachInstances",
+        "autoscaling:CreateAutoScalingGroup",
+        "autoscaling:CreateOrUpdateTags",
+        "autoscaling:ResumeProcesses",
+        "autoscaling:SuspendProcesses",
+        "autoscaling:UpdateAutoScalingGroup",
+        "iam:CreateServiceLinkedRole",
+    )
+    mends = ("autoscaling:DetachInstances",)
+    removes = (
+        "autoscaling:DeleteAutoScalingGroup",
+        "autoscaling:DetachInstances",
+        "autoscaling:SuspendProcesses",
+    )
+
+    def find_all(self, context: Context) -> list[Any]:
+        groups = scaling.groups_tagged(context.connections.aws, TAG, context.cluster)
+        return [group for group in groups if group.tags.get(PART) == self.settings["part"]]
+
+    def differences(self, thing: Any, context: Context) -> Iterator[Edit]:
+        if active := ", ".join(thing.active):
+            yield Edit("active processes", active, None, f"scaling processes are not suspended: {active}")
+        machine = self.settings["machine"]
+        instance = context.known(f"aws/{machine}", "id")
+        if list(thing.members) != [instance]:
+            yield Edit("instances", ", ".join(thing.members) or None, instance or machine)
+        if (size := f"{thing.minimum}/{thing.desired}/{thing.maximum}") != "0/1/1":
+            yield Edit("minimum/desired/maximum size", size, "0/1/1")
+        for what, actual, step in (
+            ("launch template", thing.template, _TEMPLATE),
+            ("subnet", thing.subnets, self.settings["subnet"]),
+        ):
+            if actual != (wanted := context.known(step, "id")):
+                yield Edit(what, actual or None, wanted or step)
+
+    def make(self, context: Context, aws: AwsSession) -> Result:
+        name = self.settings["name"]
+        steps = (f"aws/{self.settings['machine']}", _TEMPLATE, self.settings["subnet"])
+        instance, template, subnet = (context.result(step)["id"] for step in steps)
+        group = self.find(context)
+        if group is None:
+            scaling.create(aws, name, template, subnet, self.tags(context))
+        members = group.members if group else {}
+        attaching = members.get(instance, "").startswith("Pending")
+        scaling.suspend(aws, name, (one for one in scaling.SUSPENDED if one != "Launch" or not attaching))
+        if others := set(members) - {instance}:
+            self._refuse_unknown(context, others)
+            self._detach(context, group, others)
+        scaling.update(aws, name, template, subnet, desired=int(instance in members))
+        if instance not in members:
+            with self._retry_if_stale():
+                scaling.attach(aws, name, instance)
+        self._until(
+            context,
+            lambda groups: any(not g.members.get(instance, "Pending").startswith("Pending") for g in groups),
+            f"{instance} is not attached yet",
+        )
+        scaling.suspend(aws, name)
+        return {"id": name}
+
+    def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
+        from meshlab.live.aws.sweep import existing
+
+        if not thing.deleting:
+            scaling.suspend(aws, thing.id)
+            self._refuse_unknown(context, thing.members)
+            if alive := existing(aws, thing.members):
+                self._detach(context, thing, alive)
+            # A forced deletion terminates all members, so it is used only for those that are already terminated.
+            scaling.delete(aws, thing.id, force=len(alive) < len(thing.members))
+        self._until(context, lambda groups: not groups, f"{thing.id} is being deleted")
+
+    def _refuse_unknown(self, context: Context, members: Collection[str]) -> None:
+        """Detaching an instance that meshlab did not launch would leave it running and billed."""
+        from meshlab.live.aws.sweep import existing
+
+        own = {one.id for one in ours(context, "instance") if MACHINE in one.tags}
+        if unknown := existing(context.connections.aws, set(members) - own):
+            raise StepFailed(
+                f"Auto Scaling group {self.settings['name']} contains {', '.join(unknown)}, which meshlab did not"
+                " launch: terminate or detach it, then resume",
+                "needs-you",
+            )
+
+    def _detach(self, context: Context, group: scaling.ScalingGroup, ids: Collection[str]) -> None:
+        if attached := [one for one in ids if not group.members[one].startswith(("Detach", "Terminat"))]:
+            with self._retry_if_stale():
+                scaling.detach(context.connections.aws, group, attached)
+        self._until(
+            context,
+            lambda groups: all(set(ids).isdisjoint(one.members) for one in groups),
+            f"{', '.join(sorted(ids))} is not detached yet",
+        )
+
+    @contextmanager
+    def _retry_if_stale(self) -> Iterator[None]:
+        """AWS rejects a repeated attach or detach, which a stale listing can cause."""
+        try:
+            yield
+        except AwsError as error:
+            if error.kind not in (ErrorKind.INVALID, ErrorKind.NOT_FOUND):
+                raise
+            raise StepFailed(f"{self.step.title}: {error}", "retry", error.request_id) from None
+
+    def _until(
+        self, context: Context, holds: Callable[[list[scaling.ScalingGroup]], bool], status: str
+    ) -> None:
+        def look() -> Probe:
+            with aws_errors(self.step.title):
+                return Found() if holds(self.find_all(context)) else Absent(status)
+
+        context.wait_until(look, context.target.patience.deletion, self.step.title)
+
+
+OPERATIONS = (AutoScalingGroup,)

@@ -1,0 +1,100 @@
+"""The read-only account checks find each planted problem and change nothing."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from test_rights import grouped, in_region, organisation, whole, without
+from test_steps_aws import Account, instant, opened_account
+
+from awslab import Loop
+from meshlab.emulate.aws.moto.backend import MotoBackend
+from meshlab.emulate.aws.wire import AwsFault
+from meshlab.live.checks import CheckResult
+from meshlab.model import Topology
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.systems.aws.access.policy import lease_statement
+from meshlab.provision.systems.aws.planned import policy
+from meshlab.provision.systems.aws.preflight import aws_checks
+
+__all__ = ["instant"]
+SIMULATE = {"Sid": "Simulate", "Effect": "Allow", "Action": "iam:SimulatePrincipalPolicy", "Resource": "*"}
+
+
+def problems(account: Account, cluster: Topology) -> dict[tuple[str, str], CheckResult]:
+    """Return the checks that do not pass, by id and status."""
+    with account.at_work() as (_, context):
+        results = list(aws_checks(context, Draft(cluster, account.target, list(account.plan(cluster)))))
+    assert results and all(one.fix for one in results if one.status != "pass")
+    assert all(entry.dry_run for entry in account.cloud.log if entry.mutating)
+    return {(one.id, one.status): one for one in results if one.status != "pass"}
+
+
+def least_privilege(account: Account, cluster: Topology) -> dict[str, Any]:
+    needed = policy(account.plan(cluster), "us-east-1")["Statement"]
+    return {"Statement": [*needed, lease_statement("hybrid", "us-east-1").to_dict(), SIMULATE]}
+
+
+def test_all_quota_zone_and_image_problems_are_reported_together(
+    tmp_path: Path, loop: Loop, moto: MotoBackend, cluster: Topology
+) -> None:
+    cluster = cluster.with_component(replace(cluster.zones[0], zone_id="use1-az6"))
+    cluster = replace(cluster, versions=replace(cluster.versions, talos="v1.13.99"))
+    limits = {"standard_vcpus": 11, "addresses": 2, "vpcs": 1, "gateways": 0, "rules_per_group": 2}
+    with opened_account(tmp_path, loop, moto, **limits) as account:
+        quotas = [f"aws.quota.{name}" for name in ("vcpus", "addresses", "vpcs", "gateways", "rules")]
+        assert list(problems(account, cluster)) == [
+            (id, "fail") for id in ("aws.zones", "aws.image", *quotas)
+        ]
+        assert account.carry(account.plan(cluster)) is Outcome.FAILED
+        assert "L-F678F1CE" in account.said
+        assert not any(entry.committed for entry in account.cloud.log)
+
+
+def test_the_plans_own_policy_and_exact_quotas_pass(
+    tmp_path: Path, loop: Loop, moto: MotoBackend, cluster: Topology
+) -> None:
+    cluster = grouped(whole(cluster))
+    with opened_account(tmp_path, loop, moto, standard_vcpus=12, addresses=3, vpcs=2) as account:
+        account.cloud.caller.policy = least_privilege(account, cluster)
+        assert not problems(account, cluster)
+
+
+def test_missing_permissions_are_named_even_if_the_simulator_rejects_batches(
+    instant: Account, cluster: Topology, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cluster, caller = grouped(whole(cluster)), instant.cloud.caller
+    missing = {"ec2:CreateRoute", "kms:CreateGrant", "ssm:PutParameter", "autoscaling:AttachInstances"}
+    caller.policy = least_privilege(instant, cluster)
+    caller.policy["Statement"].append({"Effect": "Deny", "Action": sorted(missing), "Resource": "*"})
+    simulate = caller.simulate
+
+    def strict(params: dict[str, Any]) -> dict[str, Any]:
+        if "kms:CreateGrant" in params["ActionNames"] and len(params["ActionNames"]) > 1:
+            raise AwsFault("InvalidInput", "The actions require different authorization information.")
+        return simulate(params)
+
+    monkeypatch.setattr(caller, "simulate", strict)
+    detail = problems(instant, cluster)["aws.rights", "fail"].detail
+    assert set(detail.partition(": ")[2].split(", ")) == missing
+
+
+def test_without_the_simulator_rights_are_unknown_but_a_denied_launch_fails(
+    instant: Account, cluster: Topology
+) -> None:
+    instant.cloud.caller.policy = without(least_privilege(instant, cluster), "Simulate")
+    instant.cloud.faults.deny("GetServiceQuota")
+    found = problems(instant, cluster)
+    assert {("aws.quota.vcpus", "unknown"), ("aws.rights", "unknown")} < set(found)
+    assert {status for _, status in found} == {"unknown"}
+    instant.cloud.caller.organisation = organisation("ec2:RunInstances", Condition=in_region("us-east-1"))
+    assert "ec2:RunInstances" in problems(instant, cluster)["aws.rights", "fail"].detail
+
+
+def test_rejected_credentials_are_the_only_result(instant: Account, cluster: Topology) -> None:
+    instant.cloud.faults.deny("*")
+    assert list(problems(instant, cluster)) == [("aws.identity", "fail")]

@@ -1,0 +1,176 @@
+"""Opt-in Auto Scaling groups never launch or terminate an instance, whatever happens around them."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+from test_crash_schedules import carried, killed_after
+from test_rights import grouped
+from test_steps_aws import Account, instant
+
+from meshlab.live.aws import compute, scaling
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.model.spec import dump, parse
+from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.cluster.records import Kind, Outcome
+from meshlab.provision.export.aws import terraform
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.systems.aws import claims
+from meshlab.provision.systems.aws.calls import MACHINE, TAG
+from meshlab.provision.systems.aws.planned import remove_instance
+from own_time import until
+
+__all__ = ["instant"]
+GROUP, STEP = "hybrid/master-1", "aws/group/master-1"
+
+
+def members(account: Account) -> dict[str, list[str]]:
+    with account.looking() as aws:
+        groups = scaling.groups_tagged(aws, TAG, "hybrid")
+    assert not any(group.active for group in groups)
+    return {group.id: list(group.members) for group in groups}
+
+
+def instances(account: Account) -> dict[str, list[str]]:
+    return {f"hybrid/{one.tags[MACHINE]}": [one.id] for one in account.ours("instance")}
+
+
+def terminate(account: Account, instance: str) -> None:
+    with account.looking() as aws:
+        compute.set_termination_protection(aws, instance, False)
+        compute.terminate(aws, instance)
+    until(lambda: account.cloud.instances.state(instance) == "terminated", "the instance to terminate")
+
+
+def applied(account: Account, cluster: Topology, serial: int) -> set[str]:
+    plan = account.compared(account.plan(cluster, serial=serial))
+    assert account.carry(plan) is Outcome.DONE, account.said
+    return {step.id for step in plan.changes}
+
+
+def verified(account: Account, cluster: Topology) -> bool:
+    zones = {machine.name: machine.zone for machine in cluster.control_plane}
+    subject = SimpleNamespace(parts={"aws": list(zones)}, places=lambda _: sorted(zones.values()))
+    with account.at_work() as (_, context):
+        return all(claim.holds for claim in claims.instances(context, subject))
+
+
+def test_groups_are_opt_in(cluster: Topology, target: Target) -> None:
+    assert "provision" not in dump(cluster)
+    for make in (plan_bringup, destroy):
+        for spec, wanted in ((cluster, 0), (parse(dump(grouped(cluster))), 3)):
+            assert sum(s.operation == "aws.scaling-group" for s in make(spec, target, looked=False)) == wanted
+
+
+@pytest.mark.parametrize(("technology", "named"), [("pool", "technology"), ("autoscaling-group", "worker-1")])
+def test_only_ec2_scaling_groups_can_be_provisioned(
+    cluster: Topology, target: Target, technology: str, named: str
+) -> None:
+    wrong = cluster.with_component(replace(cluster["workers"], technology=technology, provision=True))
+    with pytest.raises(CannotPlan, match=named):
+        plan_bringup(wrong, target, looked=False)
+
+
+def test_a_retired_machine_loses_its_group_before_its_instance(cluster: Topology, target: Target) -> None:
+    draft = Draft(grouped(cluster), target)
+    remove_instance(draft, cluster.machine("master-1"))
+    assert [(step.id, step.needs) for step in draft.steps[:2]] == [
+        (f"remove/{STEP}", ()),
+        ("remove/aws/master-1", (f"remove/{STEP}",)),
+    ]
+
+
+def test_exported_groups_are_empty_and_suspended(cluster: Topology, target: Target) -> None:
+    resources = terraform(plan_bringup(grouped(cluster), target, looked=False), "us-east-1")["resource"]
+    assert resources["aws_autoscaling_group"].keys() == resources["aws_instance"].keys()
+    for group in resources["aws_autoscaling_group"].values():
+        assert (group["min_size"], group["max_size"], "desired_capacity" in group) == (0, 1, False)
+        assert {"Launch", "Terminate", "ReplaceUnhealthy", "AZRebalance"} <= set(group["suspended_processes"])
+
+
+@pytest.mark.long
+def test_groups_are_added_repaired_and_removed_without_losing_an_instance(
+    instant: Account, cluster: Topology
+) -> None:
+    assert instant.carry(instant.plan(cluster)) is Outcome.DONE
+    before, steps = instances(instant), {f"aws/group/master-{n}" for n in (1, 2, 3)}
+    assert applied(instant, grouped(cluster), 1) == {"aws/launch-template", *steps}
+    assert members(instant) == before and verified(instant, cluster)
+
+    with instant.looking() as aws:
+        compute.stop(aws, before["hybrid/master-2"][0])
+        aws.call("autoscaling", "resume_processes", AutoScalingGroupName="hybrid/master-3")
+    for machine in cluster.control_plane:  # a new type stops master-3 while its group is resumed
+        cluster = cluster.with_component(replace(machine, instance_type="m6i.2xlarge"))
+    assert not verified(instant, cluster)
+    terminate(instant, before[GROUP][0])
+    assert applied(instant, grouped(cluster), 2) & steps == {STEP, "aws/group/master-3"}
+    after = instances(instant)
+    assert members(instant) == after and [name for name in before if before[name] != after[name]] == [GROUP]
+
+    assert applied(instant, cluster, 3) == {f"remove/{step}" for step in steps}
+    assert (members(instant), instances(instant), len(instant.cloud.instances.all())) == ({}, after, 4)
+    assert not any(step.intent == "remove" for step in instant.plan(cluster))
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_a_resumed_group_replaces_a_stopped_voter_and_destroy_names_the_stray(
+    instant: Account, cluster: Topology
+) -> None:
+    assert instant.carry(instant.plan(grouped(cluster))) is Outcome.DONE
+    (voter,) = instances(instant)[GROUP]
+    with instant.looking() as aws:
+        aws.call("autoscaling", "resume_processes", AutoScalingGroupName=GROUP)
+        compute.stop(aws, voter)
+    until(lambda: instant.cloud.instances.state(voter) == "terminated", "the group to terminate the voter")
+    stray = instant.cloud.instances.all()[3].id
+
+    plan = instant.plan(cluster, "destroy", serial=1)  # the spec no longer has the option
+    assert instant.carry(plan) is Outcome.NEEDS_YOU and stray in instant.said
+    terminate(instant, stray)
+    assert instant.carry(plan) is Outcome.DONE, instant.said
+    assert members(instant) == instances(instant) == {}
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_a_runner_killed_before_any_request_of_a_group_step_loses_and_duplicates_nothing(
+    instant: Account, cluster: Topology
+) -> None:
+    base, serials = instant.plan(grouped(cluster), only=STEP), count(1)
+    assert instant.carry(replace(base, steps=base.steps[:-1])) is Outcome.DONE
+    with instant.at_work() as (journal, _):
+        results = dict(journal.settled(journal.runs()[0].run))
+    removal = replace(base, steps=(instant.plan(grouped(cluster), "destroy")[f"remove/{STEP}"],))
+
+    def survives(plan: Plan, step: str, chances: int) -> bool:
+        """Run one step, kill its runner and resume. Return whether it finished before the kill."""
+        plan = replace(plan, steps=tuple(s for s in plan if s.id in (step, *results)), serial=next(serials))
+        with instant.at_work() as (journal, _):
+            for other in (one.id for one in plan if one.id != step):
+                journal.add(plan.run, other, Kind.ADOPTED, data=results[other])
+        first = carried(instant, plan, killed_after(chances))
+        assert instant.carry(plan) is Outcome.DONE, instant.said
+        return first is not None
+
+    for chances in count():
+        created = survives(base, STEP, chances)
+        assert members(instant) == {GROUP: instances(instant)[GROUP]}
+        terminate(instant, instances(instant)[GROUP][0])
+        survives(base, "aws/master-1", 1000)
+        alive = instances(instant)
+        results["aws/master-1"] = {"id": alive[GROUP][0]}
+        replaced = survives(base, STEP, chances)
+        assert members(instant) == {GROUP: alive[GROUP]}
+        removed = survives(removal, f"remove/{STEP}", chances)
+        assert (members(instant), instances(instant)) == ({}, alive)
+        assert len(instant.cloud.instances.all()) == 4 + chances
+        if created and replaced and removed:
+            break
+    assert chances > 10
