@@ -36,7 +36,12 @@ def test_an_open_run_is_held_and_released(
         journal.begin(plan.run, plan.hash, plan.purpose, plan.serial)
         hold(data_file("reference.yaml"), where, as_json=True)
         assert journal.held
-        assert json.loads(capsys.readouterr().out) == {"run": plan.run, "held": True, "runner_alive": False}
+        assert json.loads(capsys.readouterr().out) == {
+            "run": plan.run,
+            "held": True,
+            "runner_alive": False,
+            "billing": None,
+        }
         hold(data_file("reference.yaml"), where, release=True)
         assert not journal.held
         assert "repeat the command" in capsys.readouterr().out

@@ -40,10 +40,10 @@ TargetName = Annotated[
 
 def complain(error: MeshlabError) -> None:
     """Says what is wrong on stderr; with ``--json`` also as a document on stdout."""
-    say(str(error))
+    say("\n".join([str(error), *getattr(error, "__notes__", ())]))
     if "--json" not in sys.argv:
         return
-    document: dict[str, Any] = {"error": str(error), "exit_code": error.exit_code}
+    document: dict[str, Any] = {"error": str(error), "exit_code": error.exit_code, **error.details}
     if isinstance(error, InputError):
         document["problems"] = [
             {"file": p.file, "line": p.line, "column": p.column, "message": p.message, "hint": p.hint}

@@ -2,18 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
+from types import MappingProxyType
 
 
 class MeshlabError(Exception):
     """Base class of all meshlab errors.
 
     ``exit_code`` is the CLI's exit code: 1 for a failed check, 2 for invalid input, 3 for a failed live operation.
+    ``details`` holds additional keys for its JSON error document.
     """
 
     exit_code = 2
+    details: Mapping[str, object] = MappingProxyType({})
 
 
 @dataclass(frozen=True, order=True)

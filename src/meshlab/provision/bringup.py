@@ -67,6 +67,7 @@ def plan_bringup(
     revoke_root: bool = False,
     fresh: bool = False,
     looked: bool = True,
+    for_export: bool = False,
 ) -> Plan:
     """Gives the plan that makes the target be what the topology says; of an adopted cluster, one that only looks.
 
@@ -83,6 +84,8 @@ def plan_bringup(
         Make a new plan although one is open.
     looked
         Whether to compare with the live systems; without it no action is known (a preview without any access).
+    for_export
+        The plan is only written to files. An Omni template has no addresses, so assumed ones are accepted.
     """
     ours = not adopted(topology, target)
 
@@ -91,7 +94,8 @@ def plan_bringup(
             return check_only(draft) if situation.context.connections.foreign else look_after(draft)
         draft.revoke_root = revoke_root
         _need_ways(topology)
-        _need_addresses(draft)
+        if not (for_export and draft.mode == "omni"):
+            _need_addresses(draft)
         insist_on_what_is_made(draft)
         for system in (*SYSTEMS, verify.SYSTEM):
             system.bring_up(draft)
@@ -170,9 +174,10 @@ def destroy(
 def _destroy_aws(draft: Draft) -> None:
     if not draft.cloud:
         raise CannotPlan(f"{draft.topology.name} has no machines on AWS: omit --aws-only")
-    remains = left_in_omni(draft) if draft.mode == "omni" else []
-    if others := [machine.name for machine in draft.topology.machines if machine not in draft.cloud]:
-        remains.append(f"any cluster keys, data and running workloads on {', '.join(others)}")
+    remains = left_in_omni(draft)
+    others = ", ".join(machine.name for machine in draft.topology.machines if machine not in draft.cloud)
+    if others and draft.mode == "direct":
+        remains.append(f"the machine config and cluster keys on {others}")
     aws_removal(draft)
     aws_gone(draft, [*remains, "the cluster's secret store and journal on this computer"])
 

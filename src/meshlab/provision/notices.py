@@ -15,11 +15,28 @@ NO_STATE = (
     "meshlab has no state for the bound cluster. If meshlab created or imported it, pass its target or state_dir= to"
     " bind(). To import it, run `meshlab import --live TALOSCONFIG`. To create a new cluster, bind only aws= and omni="
 )
+AWS_ONLY_HINT = "to delete them and stop their charges without Omni, use --aws-only"
+
+
+def remaining(plan: Plan) -> list[str]:
+    """Return what an AWS-only destroy leaves and how to remove it; nothing for other plans."""
+    if not plan.aws_only:
+        return []
+    return [
+        *(f"not removed: {item}" for item in plan.remains),
+        "run a full destroy to remove the rest; until then, the cluster cannot be brought up again",
+    ]
 
 
 def left_out(made: Plan, names: Sequence[str]) -> list[str]:
     """Says which machines a destroy does not wipe, and which dead ones it would wait for."""
-    lines = []
+    lines = remaining(made)
+    if any(step.system == "omni" for step in made.unseen) and any(
+        s.id.startswith("remove/aws/") for s in made.changes
+    ):
+        lines.append(
+            f"Omni is unreachable, and AWS resources are deleted only after it responds; {AWS_ONLY_HINT}"
+        )
     if names:
         lines.append(f"not wiped, so cluster secrets remain on their disks: {', '.join(names)}")
     wiped = "remove/talos/"
@@ -83,8 +100,14 @@ def passed_over(plan: Plan, topology: Topology) -> list[str]:
     if topology.workloads and not topology.versions.keeps_policies:
         lines.append(f"no NetworkPolicies are created: {topology.versions.without_policies}")
     lines += [
-        f"{name} will be standalone instances: an Auto Scaling group could terminate voters at any time"
+        f"{name} will be standalone instances: an Auto Scaling group could terminate voters at any time."
+        " Set `provision: true` on it for suspended groups"
         for name in scaling_groups(topology)
+    ]
+    lines += [
+        f"{name} will be one suspended Auto Scaling group per machine. AWS neither replaces nor automatically recovers"
+        " these instances: run `meshlab apply` after a loss, and include that delay in each machine's `repair` time"
+        for name in scaling_groups(topology, provisioned=True)
     ]
     return [*lines, *unapplied_settings(topology), *begun_anew(plan, topology)]
 

@@ -27,7 +27,7 @@ OPTION_NAMES = {
     "make_room": "wipe_ephemeral",
 }
 """The option for each field of `Asked` that is named differently."""
-_MODIFIERS = ("lost", "snapshot", "leave_out")
+_MODIFIERS = ("lost", "snapshot", "leave_out", "aws_only")
 
 
 def _flag(field: str) -> str:
@@ -70,6 +70,8 @@ class Asked:
         The machine whose full system volume is emptied.
     destroy, leave_out
         Whether to take everything away, and the dead machines that this does not wait for.
+    aws_only
+        Whether a destroy removes only the AWS resources, without contacting Omni or any machine.
     """
 
     reboot: tuple[str, ...] = ()
@@ -89,6 +91,7 @@ class Asked:
     make_room: str = ""
     destroy: bool = False
     leave_out: tuple[str, ...] = ()
+    aws_only: bool = False
 
     def __post_init__(self) -> None:
         if not (self.recover or self.save) and str(self.snapshot) in get_args(Recovered):
@@ -100,9 +103,12 @@ class Asked:
             raise InputError.single(
                 given[0], f"cannot be combined with {given[1]}", "run one operation at a time"
             )
-        if self.leave_out and not self.destroy:
+        if (self.leave_out or self.aws_only) and not self.destroy:
+            flag = "--aws-only" if self.aws_only else "--leave-out"
+            raise InputError.single(flag, "applies only when destroying the cluster", "add --destroy")
+        if self.leave_out and self.aws_only:
             raise InputError.single(
-                "--leave-out", "applies only when destroying the cluster", "add --destroy"
+                "--aws-only", "already skips every machine outside AWS", "remove --leave-out"
             )
         if self.lost and not (self.recover == "etcd" or self.retire):
             raise InputError.single(
@@ -132,6 +138,8 @@ class Asked:
         from meshlab.provision.maintenance.recovery import etcd, vault_copy
         from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
 
+        if plan.aws_only:
+            return cls(destroy=True, aws_only=True)
         if plan.purpose == "destroy":
             return cls(destroy=True, leave_out=tuple(left_out(plan, topology)))
         if plan.purpose == "recovery":
@@ -188,7 +196,9 @@ class Asked:
         from meshlab.provision.maintenance.rotation import authority, jwt, seal, shares
 
         if self.destroy:
-            return destroy(topology, target, mode, leave_out=self.leave_out, looked=looked)
+            return destroy(
+                topology, target, mode, leave_out=self.leave_out, aws_only=self.aws_only, looked=looked
+            )
         if self.reboot:
             return reboot.plan_reboot(topology, target, self.reboot)
         if self.retire:

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from meshlab.api.arguments import Duration, extras_named, seconds
 from meshlab.api.result import Result, Table, frame_of, plotted
 from meshlab.model import LiveError, Timeline
 from meshlab.provision.cluster.records import SETTLED, Kind
+from meshlab.provision.notices import remaining
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.run.attach import Attached
 from meshlab.provision.run.drive import watch
@@ -78,6 +79,16 @@ class Run(Result):
         """The id of the first unfinished step; None once the run is done."""
         step = self._attached.next_step
         return step.id if step else None
+
+    @property
+    def billing(self) -> dict[str, Any] | None:
+        """What AWS bills while a bring-up or destroy is paused, failed or interrupted; otherwise None.
+
+        The keys are ``usd_per_hour``, ``usd_per_month``, ``resources``, ``how_to_stop`` and ``emulated``. Rates are
+        list prices for the resources in the journal, without data transfer.
+        """
+        billing = self._attached.standing().billing
+        return billing.to_dict() if billing else None
 
     def step(self, *, wait: bool = True) -> Run:
         """Run the next step, or retry the one that failed, and pause. A time-critical sequence counts as one step.
@@ -247,7 +258,11 @@ class Run(Result):
     def notes(self) -> Sequence[str]:
         """The next step and warnings of a paused run, or why it stopped."""
         now = self._attached.standing()
-        notes = [*now.pause_notes(), *([now.text] if now.outcome.final and now.text else [])]
+        notes = [
+            *([now.text] if now.outcome.final and now.text else []),
+            *now.pause_notes(),
+            *remaining(now.plan),
+        ]
         if now.open and now.in_process:
             notes.append(
                 "The plan runs in this process and stops if Python exits. To continue after a restart, "

@@ -26,7 +26,6 @@ def hold(
     A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--stop` interrupts it.
     """
     from meshlab.provision.cluster.journal import Journal
-    from meshlab.provision.cluster.lease import runner_alive
     from meshlab.provision.cluster.workspace import Workspace
     from meshlab.provision.run.attach import attach, open_runs
 
@@ -45,10 +44,17 @@ def hold(
     if end:
         with working(f"stopping run {runs[-1]}"):
             attach(where, topology.name, runs[-1]).end()
-    alive = runner_alive(workspace)
+    now = attach(where, topology.name, runs[-1]).standing()
+    alive = now.alive
     said = f"{runs[-1]}: " + ("resumed" if release else "paused: active steps finish, and no new steps start")
-    if release and alive and attach(where, topology.name, runs[-1]).paused:
+    if release and alive and now.paused:
         said += "; still paused at its stop point: `meshlab status` shows how to continue"
     if not alive:
         said += "; no runner process is active: to continue, repeat the command that started the run"
-    answer({"run": runs[-1], "held": not release, "runner_alive": alive}, as_json, said)
+    document = {
+        "run": runs[-1],
+        "held": not release,
+        "runner_alive": alive,
+        "billing": now.to_dict()["billing"],
+    }
+    answer(document, as_json, "\n".join([said, *now.billing_notes()]))

@@ -110,6 +110,17 @@ class Plan:
     def __len__(self) -> int:
         return len(self.steps)
 
+    @property
+    def remains(self) -> tuple[str, ...]:
+        """What an AWS-only destroy leaves outside AWS; empty for every other plan."""
+        check = self._by_id.get("verify/nothing-left")
+        return tuple(check.settings.get("remains", ())) if check else ()
+
+    @property
+    def aws_only(self) -> bool:
+        """Whether this is a destroy that removes only the AWS resources."""
+        return bool(self.remains)
+
     @cached_property
     def _by_id(self) -> dict[str, Step]:
         return {step.id: step for step in self.steps}

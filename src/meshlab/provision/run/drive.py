@@ -7,7 +7,7 @@ from contextlib import nullcontext
 from dataclasses import dataclass
 
 from meshlab.live.target import Target
-from meshlab.model import CheckFailed, LiveError, Topology
+from meshlab.model import CheckFailed, LiveError, MeshlabError, Topology
 from meshlab.provision.cluster.approval import approve, consume, phrase
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
@@ -17,7 +17,7 @@ from meshlab.provision.guard.rule import Refused, Verdict
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import Attached, attach, open_runs, start_or_attach
-from meshlab.provision.run.standing import SETTLED_WORDS, stands
+from meshlab.provision.run.standing import SETTLED_WORDS, Standing, stands
 from meshlab.provision.run.stops import check_stop
 from meshlab.provision.run.telling import PhaseTelling, Telling
 
@@ -178,15 +178,25 @@ def watch(
             attached.pause()
             telling.flush()
             say(f"pausing at {telling.place.strip()}: steps in progress finish first; {how_to_continue}")
+            for line in attached.standing().billing_notes():
+                say(line)
         raise
     telling.flush()
     now = attached.standing()
+    if error := _failure(now, attached.target, how_to_continue):
+        if now.billing:
+            error.details = {"billing": now.billing.to_dict()}
+            error.add_note("\n".join(now.billing.lines()))
+        raise error
+
+
+def _failure(now: Standing, target: Target, how_to_continue: str) -> MeshlabError | None:
+    plan = now.plan
     if now.outcome is Outcome.CHECK_FAILED:
-        raise CheckFailed(now.text or "verification failed")
+        return CheckFailed(now.text or "verification failed")
     if now.outcome is Outcome.REFUSED:
-        raise Refused(f"{now.text}\nphrase to override the safety check: {phrase(plan, 'override')}")
+        return Refused(f"{now.text}\nphrase to override the safety check: {phrase(plan, 'override')}")
     if now.state == "interrupted":
-        log = Workspace.of(attached.target, plan.cluster).run(plan.run).log
-        raise LiveError(f"the run was interrupted (see {log}); {how_to_continue}")
-    if now.outcome.final and now.outcome is not Outcome.DONE:
-        raise LiveError(now.text)
+        log = Workspace.of(target, plan.cluster).run(plan.run).log
+        return LiveError(f"the run was interrupted (see {log}); {how_to_continue}")
+    return LiveError(now.text) if now.outcome.final and now.outcome is not Outcome.DONE else None

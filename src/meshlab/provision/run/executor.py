@@ -105,7 +105,7 @@ class Executor:
             except BaseException:
                 self._context.stop.set()
                 raise
-        if self._outcome is Outcome.DONE and self._plan.purpose == "destroy":
+        if self._outcome is Outcome.DONE and self._plan.purpose == "destroy" and not self._plan.aws_only:
             self._journal.end_life()
         if len(self._failed) > 1:
             self._text += f"; also failed: {', '.join(self._failed[1:])}"

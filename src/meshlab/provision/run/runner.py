@@ -158,6 +158,7 @@ def _turns(
         return []  # taking the Lease would be this plan's only write
     # Without etcd's quorum every API server would be waited for in vain, while people wait for the recovery.
     no_api = any(step.operation == "talos.recover-etcd" for step in plan)
+    no_api |= plan.aws_only and plan.mode == "omni"  # the Kubernetes API is behind Omni
     keepers: list[Keeper] = [] if no_api else [InCluster(lambda: connections.kubernetes)]
     if asks_the_account(plan, topology) and reaches_a_cloud(connections.target):
         needed, last = works_on_aws(plan), plan.purpose == "destroy"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
+from functools import cache, cached_property
 from typing import Any
 
 from meshlab.live.target import Target
@@ -13,6 +14,7 @@ from meshlab.provision.cluster.records import Kind, Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.run.billing import Billing, billing_of
 from meshlab.provision.run.stops import Stops, is_irreversible, next_steps, pause_warnings
 
 CLOSED = (Outcome.DONE, Outcome.SUPERSEDED)
@@ -58,6 +60,7 @@ class Standing:
     held_by: str
     stops: Stops = field(default_factory=Stops)
     in_process: bool = False
+    workspace: Workspace | None = field(default=None, compare=False, repr=False)
 
     @classmethod
     def read(cls, workspace: Workspace, plan: Plan) -> Standing:
@@ -69,7 +72,9 @@ class Standing:
             steps = stands(plan, journal.records(plan.run))
             run = journal.run(plan.run)
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
-        return cls(plan, outcome, steps, text, alive, held, held_by, stops, directory.in_process.exists())
+        return cls(
+            plan, outcome, steps, text, alive, held, held_by, stops, directory.in_process.exists(), workspace
+        )
 
     @property
     def next_step(self) -> Step | None:
@@ -108,16 +113,38 @@ class Standing:
         """What stays degraded or exposed during the current pause."""
         return pause_warnings(self.plan, self.settled) if self.paused else []
 
+    @cached_property
+    def billing(self) -> Billing | None:
+        """What AWS bills while a bring-up or destroy is unfinished and not running; None for any other run."""
+        plan, workspace = self.plan, self.workspace
+        on_aws = plan.purpose in ("bring-up", "destroy") and any(step.system == "aws" for step in plan)
+        if workspace is None or not on_aws or not self.open or self.state == "running":
+            return None
+
+        @cache
+        def plan_of(run: str) -> Plan:
+            path = workspace.run(run).plan
+            return Plan.load(path) if run != plan.run and path.exists() else plan
+
+        with Journal(workspace.journal) as journal:
+            return billing_of(
+                plan, journal.records(), plan_of, runner_alive=self.alive and not self.outcome.final
+            )
+
+    def billing_notes(self) -> list[str]:
+        """Describe `billing`, one line each."""
+        return self.billing.lines() if self.billing else []
+
     def pause_notes(self) -> list[str]:
-        """Describe the next step and the warnings of a paused run, one line each."""
+        """Describe the next step and the warnings of a paused run, and what any stopped run leaves billed."""
         if not self.paused:
-            return []
+            return self.billing_notes()
         first, *rest = next_steps(self.plan, self.settled)
         irreversible = is_irreversible(self.plan, first)
         line = f"next step: {first.id} ({first.title})" + (", irreversible" if irreversible else "")
         if rest:
             line += f"; time-critical, continues without a pause through {rest[-1].id}"
-        return [line, *(f"warning: {text}" for text in self.warnings)]
+        return [line, *(f"warning: {text}" for text in self.warnings), *self.billing_notes()]
 
     @property
     def open(self) -> bool:
@@ -169,6 +196,8 @@ class Standing:
             "until": self.stops.until,
             "next_step": self.next_step.id if self.next_step else None,
             "warnings": self.warnings,
+            "billing": self.billing.to_dict() if self.billing else None,
+            "remains": list(self.plan.remains),
         }
 
 

@@ -6,6 +6,7 @@ from collections.abc import Collection, Sequence
 from html import escape
 
 from meshlab.provision.cluster.records import Kind, Record
+from meshlab.provision.notices import remaining
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import seconds
 from meshlab.provision.run.histories import left
@@ -48,16 +49,21 @@ def status_lines(now: Standing) -> list[str]:
         headline = "Paused before an irreversible step"
     headline += f"; {now.place} steps"
     if now.state in ("running", "pausing"):
-        if (remaining := left(now.plan, now.settled)) >= 1:
-            headline += f", about {seconds(remaining)} left"
+        if (left_s := left(now.plan, now.settled)) >= 1:
+            headline += f", about {seconds(left_s)} left"
         titles = [now.plan[name].title for name, state in now.steps.items() if state == "working"]
         more = f" (and {len(titles) - 1} more)" if len(titles) > 1 else ""
         return [headline, f"Now: {titles[0]}{more}"] if titles else [headline]
     if now.state in FAILURES:
-        return [headline, now.text, "Next step or Run all retries from here."]
+        return [headline, now.text, "Next step or Run all retries from here.", *now.billing_notes()]
     if not now.open:
-        return [headline]
-    return [headline, *next_lines(now.plan, now.settled), *(f"Warning: {text}" for text in now.warnings)]
+        return [headline, *remaining(now.plan)] if now.state == "done" else [headline]
+    return [
+        headline,
+        *next_lines(now.plan, now.settled),
+        *(f"Warning: {text}" for text in now.warnings),
+        *now.billing_notes(),
+    ]
 
 
 def next_lines(plan: Plan, settled: Collection[str]) -> list[str]:

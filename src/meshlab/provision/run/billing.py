@@ -1,0 +1,138 @@
+"""What an unfinished run leaves running on AWS, and what that costs. Read from the journal, so it works offline."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from dataclasses import asdict, dataclass
+from typing import Any
+
+from meshlab.planning.tables import prices
+from meshlab.provision.cluster.records import SETTLED, Kind, Record, open_intent
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.plan.preview import money
+from meshlab.provision.plan.step import Cost, Step
+
+_HOURS_PER_MONTH = Cost(per_hour=1.0).monthly
+_RESOURCES = {
+    "aws.instance": "instance {machine} ({instance_type}, with volume and public IP)",
+    "aws.address": "Elastic IP of {machine}",
+    "aws.disk-key": "KMS key {alias}",
+    "aws.seal-key": "KMS key {alias}",
+    "aws.endpoint": "hosted zone {name}",
+}
+
+
+@dataclass(frozen=True)
+class Charge:
+    """One billed resource. It is not `confirmed` if its creation or removal started and has no recorded result."""
+
+    step: str
+    resource: str
+    id: str
+    usd_per_month: float
+    confirmed: bool
+    unpriced: str
+
+
+@dataclass(frozen=True)
+class Billing:
+    """The billed resources of a cluster at list prices, without data transfer, and how to stop the charges."""
+
+    charges: tuple[Charge, ...]
+    emulated: bool
+    how_to_stop: str
+
+    @property
+    def usd_per_month(self) -> float:
+        """The total, including unconfirmed resources."""
+        return sum(charge.usd_per_month for charge in self.charges)
+
+    def lines(self) -> list[str]:
+        """Return the rate, the resources and how to stop the charges."""
+        if not self.charges:
+            return ["No billed AWS resources are recorded for this cluster."]
+        monthly = money(self.usd_per_month, dict.fromkeys(c.unpriced for c in self.charges if c.unpriced), "")
+        subject = "Real AWS would be billing" if self.emulated else "AWS is billing"
+        return [
+            f"{subject} about {self.usd_per_month / _HOURS_PER_MONTH:.3f} USD per hour ({monthly}) at list prices:",
+            *(
+                f"  {c.resource}{f', {c.id}' if c.id else ''}: {c.usd_per_month:,.2f} USD per month"
+                + ("" if c.confirmed else ", if it exists")
+                for c in self.charges
+            ),
+            self.how_to_stop,
+        ]
+
+    def to_dict(self) -> dict[str, Any]:
+        """Return the same information as JSON values."""
+        return {
+            "usd_per_hour": self.usd_per_month / _HOURS_PER_MONTH,
+            "usd_per_month": self.usd_per_month,
+            "emulated": self.emulated,
+            "resources": [asdict(charge) for charge in self.charges],
+            "how_to_stop": self.how_to_stop if self.charges else None,
+        }
+
+
+def billing_of(
+    plan: Plan, records: Iterable[Record], plan_of: Callable[[str], Plan], *, runner_alive: bool
+) -> Billing:
+    """Return what is billed after the journal `records` of all runs; `plan_of` loads the plan of a run."""
+    history = _history(records)
+    steps = {step.id.removeprefix("remove/"): step for step in plan}
+    charges = {}
+    for name in dict.fromkeys([*steps, *history]):
+        rows = history.get(name, [])
+        last = next((row for row in reversed(rows) if row.kind in SETTLED), None)
+        pending = open_intent(rows)
+        exists = last is not None and last.step == name and "of_others" not in last.data
+        if name in steps and steps[name].id not in plan.unlooked and (last is None or last.run != plan.run):
+            exists = _seen_by(plan, steps[name], exists)
+        if not (exists or pending):
+            continue
+        # An earlier plan has the price of what exists, if this one changes it or no longer includes it.
+        made = plan_of(last.run) if last else plan
+        step = next((one for one in made if one.id == name), steps.get(name))
+        if step is not None and step.operation in _RESOURCES:
+            cost = Cost(prices()["public-ipv4"].mid) if step.operation == "aws.address" else step.cost
+            resource = _RESOURCES[step.operation].format(**step.settings)
+            known = str(last.data.get("id", "")) if last and exists else ""
+            confirmed = exists and (pending is None or pending.step == name)
+            charges[name] = Charge(name, resource, known, cost.monthly, confirmed, cost.missing)
+    included = {name.replace("aws/", "aws/address-", 1) for name in charges}  # priced with their instances
+    billed = tuple(charge for name, charge in charges.items() if name not in included)
+    return Billing(billed, plan.target == "embedded", _how_to_stop(plan, runner_alive))
+
+
+def _history(records: Iterable[Record]) -> dict[str, list[Record]]:
+    """Group the creations and removals since the last verified destroy by the creating step."""
+    history: dict[str, list[Record]] = {}
+    for row in records:
+        if row.step == "verify/nothing-left" and row.kind is Kind.RESULT:
+            history = {name: rows for name, rows in history.items() if name == "aws/vault-key"}  # may be kept
+        elif (name := row.step.removeprefix("remove/")).startswith("aws/"):
+            history.setdefault(name, []).append(row)
+    return history
+
+
+def _seen_by(plan: Plan, step: Step, otherwise: bool) -> bool:
+    """Return whether a resource existed when the plan was compared with AWS."""
+    action = plan.actions.get(step.id, Action.UNREACHABLE)
+    if action is Action.UNREACHABLE:
+        return otherwise
+    return action is Action.DELETE if step.intent == "remove" else action is not Action.CREATE
+
+
+def _how_to_stop(plan: Plan, runner_alive: bool) -> str:
+    if plan.aws_only:
+        return "To stop the charges, continue this destroy."
+    first = "`meshlab pause --stop`, then " if runner_alive else ""
+    if plan.purpose == "destroy":
+        return (
+            f"To stop the charges, continue this destroy. If Omni or a machine blocks it, run {first}`meshlab destroy"
+            " --aws-only` with the same spec and target (Python: plan(destroy=True, aws_only=True))."
+        )
+    return (
+        f"To stop the charges and delete the cluster with its data, run {first}`meshlab destroy` with the same spec"
+        " and target (Python: plan(destroy=True)); add --aws-only if Omni or a machine is unreachable."
+    )

@@ -1,0 +1,162 @@
+"""A stopped run reports what AWS bills, and an AWS-only destroy ends those charges without Omni."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+from test_steps_aws import Account, instant, steps
+
+from meshlab import cli
+from meshlab.api.provisioning.options import request_from
+from meshlab.api.provisioning.runs import Run
+from meshlab.commands.output import complain
+from meshlab.live.omni.reach import KEY_FILE
+from meshlab.live.omni.signature import ServiceAccount
+from meshlab.live.target import Target
+from meshlab.model import InputError, LiveError, Topology
+from meshlab.provision.bringup import destroy
+from meshlab.provision.cluster.lease import Lease
+from meshlab.provision.cluster.records import Kind, Outcome
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.plan.plan import Plan, Purpose
+from meshlab.provision.request import Asked
+from meshlab.provision.run.attach import Attached
+from meshlab.provision.run.drive import watch
+from meshlab.provision.systems.outcome import StepFailed
+from meshlab.views.panels.parts.run_words import status_lines
+from omni_site import Joined, joined
+from talos_site import call
+
+__all__ = ["instant"]
+MASTER = 0.192 * 730 + 0.005 * 730 + 100 * 0.08
+"""USD per month for an m6i.xlarge, a public IPv4 address and 100 GiB of gp3 in us-east-1."""
+
+
+def stopped(
+    cluster: Topology, target: Target, rows: dict[str, Kind], outcome: Outcome, purpose: Purpose = "bring-up"
+) -> Attached:
+    """Record a run that stopped after these journal rows."""
+    with Lease(Workspace.of(target, "hybrid")) as journal:
+        made = steps(cluster, target, purpose)
+        plan = Plan("test", purpose, "hybrid", "live", "direct", made, serial=journal.next_serial())
+        journal.begin(plan.run, plan.hash, purpose, plan.serial)
+        for step, kind in rows.items():
+            journal.add(plan.run, step, kind, data={"id": f"id-of-{step}"})
+        journal.set_outcome(plan.run, outcome, "stopped")
+    return Attached(plan, cluster, target)
+
+
+def billed(run: Attached) -> dict[str, tuple[float, bool]]:
+    resources = Run(run).billing["resources"]
+    return {one["step"]: (round(one["usd_per_month"], 2), one["confirmed"]) for one in resources}
+
+
+@pytest.mark.parametrize("outcome", [Outcome.FAILED, Outcome.RUNNING, Outcome.NEEDS_YOU])
+def test_a_stopped_run_reports_its_charges_in_errors_json_and_notebooks(
+    cluster: Topology,
+    target: Target,
+    outcome: Outcome,
+    capsys: pytest.CaptureFixture[str],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    done = dict.fromkeys(("aws/vpc", "aws/disk-key", "aws/master-1", "aws/address-master-1"), Kind.RESULT)
+    run = stopped(cluster, target, done | {"aws/master-2": Kind.INTENT}, outcome)
+    assert billed(run) == {
+        "aws/disk-key": (1.0, True),
+        "aws/master-1": (151.81, True),
+        "aws/master-2": (151.81, False),
+    }
+
+    with pytest.raises(LiveError) as caught:
+        Run(run, progress=False).wait()
+    monkeypatch.setattr(sys, "argv", ["meshlab", "--json"])
+    complain(caught.value)
+    out, err = capsys.readouterr()
+    assert json.loads(out)["billing"] == run.standing().to_dict()["billing"]
+    assert json.loads(out)["billing"]["usd_per_hour"] == pytest.approx((2 * MASTER + 1) / 730)
+    for text in (err, " ".join(Run(run).notes), " ".join(status_lines(run.standing()))):
+        assert all(value in text for value in ("304.62", "id-of-aws/master-1", "meshlab destroy"))
+
+
+def test_ctrl_c_reports_the_charges(cluster: Topology, target: Target) -> None:
+    def interrupt() -> None:
+        raise KeyboardInterrupt
+
+    lines: list[str] = []
+    with pytest.raises(KeyboardInterrupt):
+        watch(
+            stopped(cluster, target, {"aws/master-1": Kind.RESULT}, Outcome.RUNNING),
+            lines.append,
+            interrupt,
+            "",
+        )
+    assert "151.81" in " ".join(lines)
+
+
+def test_charges_span_runs_and_end_with_each_removal(cluster: Topology, target: Target) -> None:
+    assert billed(stopped(cluster, target, {"aws/vpc": Kind.RESULT}, Outcome.FAILED)) == {}
+    made = dict.fromkeys(("aws/master-1", "aws/address-master-1", "aws/master-2"), Kind.RESULT)
+    assert Run(stopped(cluster, target, made, Outcome.DONE)).billing is None
+    partial = stopped(cluster, target, {"remove/aws/master-1": Kind.RESULT}, Outcome.FAILED, "destroy")
+    assert billed(partial) == {"aws/master-2": (151.81, True), "aws/address-master-1": (3.65, True)}
+    stopped(cluster, target, {"verify/nothing-left": Kind.RESULT}, Outcome.DONE, "destroy")
+    assert billed(stopped(cluster, target, {}, Outcome.FAILED)) == {}
+
+
+@pytest.mark.parametrize("options", [{}, {"destroy": True, "leave_out": "worker-1"}])
+def test_aws_only_needs_a_plain_destroy(cluster: Topology, options: dict[str, Any]) -> None:
+    with pytest.raises(InputError, match="aws_only"):
+        request_from(cluster, {"aws_only": True, **options})
+
+
+@pytest.mark.long
+def test_aws_is_destroyed_although_omni_rejects_the_key_and_a_full_destroy_follows(
+    instant: Account, cluster: Topology, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    assert instant.carry(instant.plan(cluster)) is Outcome.DONE
+
+    def story(here: Joined) -> None:
+        instant.target = target = replace(here.led_to(instant.target), mode="omni")
+        (target.directory / KEY_FILE).write_text(
+            ServiceAccount.generate("expired").environment_value().reveal()
+        )
+        with pytest.raises(StepFailed, match="--aws-only"):
+            destroy(cluster, target)
+        preview = destroy(cluster, target, aws_only=True, looked=False)
+        assert Asked.of(preview, cluster).command("spec") == "meshlab destroy spec --aws-only"
+
+        target.save(tmp_path / "target.json")
+        arguments = [
+            "destroy",
+            "reference",
+            "--target",
+            str(tmp_path / "target.json"),
+            "--aws-only",
+            "--yes",
+            "--json",
+        ]
+        cli.app(arguments, standalone_mode=False)
+
+        result = json.loads(capsys.readouterr().out)
+        assert (result["outcome"], result["billing"]) == ("done", None)
+        assert all(name in " ".join(result["remains"]) for name in ("Omni", "worker-1", "worker-3"))
+        assert not any(instant.ours(kind) for kind in ("instance", "elastic-ip", "volume", "vpc"))
+        with pytest.raises(StepFailed, match="meshlab destroy"):
+            instant.compared(instant.plan(cluster, only="aws/preflight"))
+
+        here.led_to(target)
+        assert instant.carry(destroy(cluster, target)) is Outcome.DONE, instant.said
+        assert instant.compared(instant.plan(cluster, only="aws/preflight")).empty
+
+    async def beside_omni() -> None:
+        async with joined(tmp_path / "site", 187) as here:
+            await call(story, here)
+
+    (tmp_path / "site").mkdir()
+    asyncio.run(beside_omni())
