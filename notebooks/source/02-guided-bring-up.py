@@ -27,35 +27,22 @@ TARGET = None  # None: the embedded cluster. For real infrastructure, the path o
 MODE = None  # "omni" or "direct" to override the default
 
 # %% [markdown]
-# ## Preview the steps
+# ## Connect and check
 #
-# This preview is computed from the spec alone. Durations and costs are estimates for real infrastructure.
+# `emulate()` starts the embedded cluster, or reuses the one that is running. `doctor()` checks accounts, quotas,
+# machines, disks and images, and changes nothing. A failed check stops a new bring-up; an unknown one only warns.
 
-# %%
+# %% tags=["varies"]
 from pathlib import Path
 
 import meshlab
 
 cluster = meshlab.load(SPEC) if SPEC else meshlab.reference()
-outline = cluster.plan(mode=MODE)
-outline
-
-# %%
-outline.plot()
+live = cluster.bind(TARGET) if TARGET else cluster.emulate(mode=MODE)
+live.doctor(mode=MODE)
 
 # %% [markdown]
-# Every step has a preview. This is the first step that cannot be undone:
-
-# %%
-outline.preview(outline.to_frame()["irreversible"].idxmax())
-
-# %% [markdown]
-# ## Connect and plan
-#
-# `emulate()` starts the embedded cluster, or reuses the one that is running. Planning compares the spec with what
-# already exists and changes nothing.
-#
-# To use **your own clients**, replace the first line of the next cell with:
+# To use **your own clients**, bind them instead:
 #
 # ```python
 # import os
@@ -71,8 +58,30 @@ outline.preview(outline.to_frame()["irreversible"].idxmax())
 # `kubernetes=kubernetes.config.new_client_from_config()` and `vault=hvac.Client(...)`. With your own clients the run
 # executes inside this kernel, so it stops when the kernel does; continue it from the panel afterwards.
 
+# %% [markdown]
+# ## Preview the steps
+#
+# This preview is computed from the spec alone. Durations and costs are estimates for real infrastructure.
+
+# %%
+outline = cluster.plan(mode=MODE)
+outline
+
+# %%
+outline.plot()
+
+# %% [markdown]
+# Every step has a preview. This is the first step that cannot be undone:
+
+# %%
+outline.preview(outline.to_frame()["irreversible"].idxmax())
+
+# %% [markdown]
+# ## Plan
+#
+# Planning compares the spec with what already exists and changes nothing.
+
 # %% tags=["varies"]
-live = cluster.bind(TARGET) if TARGET else cluster.emulate(mode=MODE)
 plan = live.plan(mode=MODE)
 plan
 

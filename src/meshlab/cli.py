@@ -19,7 +19,7 @@ from meshlab import __version__
 from meshlab.commands import ctrl_c, design, init, road
 from meshlab.commands import emulate as emulation
 from meshlab.commands.bringup import credentials as secrets
-from meshlab.commands.bringup import export, holding, journals, media
+from meshlab.commands.bringup import doctor, export, holding, journals, media
 from meshlab.commands.bringup import plans as bringup
 from meshlab.commands.bringup import status as standing
 from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
@@ -60,6 +60,7 @@ COMMANDS: dict[str, dict[str, Callable[..., None]]] = {
         "site": site.site,
     },
     "Bring-up": {
+        "doctor": doctor.doctor,
         "plan": bringup.plan,
         "apply": bringup.apply,
         "destroy": bringup.destroy,

@@ -29,7 +29,7 @@ from meshlab.live.aws.objects import (
     Vpc,
 )
 from meshlab.live.kubernetes import KubernetesError
-from meshlab.live.talos import pki
+from meshlab.live.talos import pki, resources
 from meshlab.live.talos.errors import TalosError
 from meshlab.live.vault import Autopilot, Health, Seal, VaultError
 from meshlab.model import Topology
@@ -200,6 +200,20 @@ class _Machine:
 
     def list(self, kind: Any) -> list[Any]:
         cluster = self.cluster
+        if kind is resources.MACHINE_STATUS:
+            return [SimpleNamespace(data={"stage": "running"})]
+        if kind is resources.VOLUME_STATUS:
+            names = ["STATE", *(f"u-{name}" for w in cluster.topology.workloads for name in w.volumes)]
+            return [SimpleNamespace(id=name, data={"phase": "ready"}) for name in names]
+        if kind in (resources.DISK, resources.DISCOVERED_VOLUME, resources.SYSTEM_DISK):
+            return [
+                SimpleNamespace(spec=kind.spec_class(dev_path=f"/dev/{disk.name}", **more))
+                for disk in cluster.topology.machine(self.name).disks
+                for more in [
+                    {"size": int(disk.size), "transport": disk.medium} if kind is resources.DISK else {}
+                ]
+                if disk.system or kind is not resources.SYSTEM_DISK
+            ]
         others = [m.name for m in cluster.topology.machines if m.name != self.name]
         return [SimpleNamespace(data={"state": "up"}, spec=None) for other in others if not self._lost(other)]
 

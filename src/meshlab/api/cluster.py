@@ -17,9 +17,11 @@ if TYPE_CHECKING:
     from meshlab.api.live.binding import Binding, Observed
     from meshlab.api.live.drift import DriftReport
     from meshlab.api.live.status import Status
+    from meshlab.api.provisioning.doctor import DoctorReport
     from meshlab.api.provisioning.plans import ClusterPlan
     from meshlab.live.target import Target
     from meshlab.model.exchange.stated import Question
+    from meshlab.provision.media import BootMedia
     from meshlab.provision.plan.draft import Mode
 
 
@@ -250,6 +252,32 @@ class Cluster(Analyses):
         name = arguments.name(name)
         return self.binding.machine(self.topology, name) if self.binding else super().machine(name)
 
+    def doctor(self, *, mode: Mode | None = None) -> DoctorReport:
+        """Check accounts, machines, disks and images before a bring-up. Nothing is changed.
+
+        Parameters
+        ----------
+        mode
+            ``"omni"`` or ``"direct"``, as for `plan`.
+
+        Raises
+        ------
+        NotBound
+            Call `bind` first.
+        CannotPlan
+            The cluster was not created by meshlab, or was created in the other mode.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().emulate().doctor().ok  # doctest: +SKIP
+        True
+        """
+        with extras_named():
+            from meshlab.api.provisioning.doctor import doctor
+
+            return doctor(self._valid, self._bound("doctor").target, mode)
+
     def plan(self, **options: Any) -> ClusterPlan:
         """Plan the steps that make the live systems match the design. Nothing changes until it is approved.
 
@@ -277,6 +305,31 @@ class Cluster(Analyses):
             from meshlab.api.provisioning.plans import plan
 
             return plan(self._valid, self.binding.target if self.binding else None, **options)
+
+    def media(self, output: str | Path = "media", *, approve: str | None = None) -> BootMedia:
+        """Write the Image Factory schematic with which bare-metal machines join Omni. It contains the join token.
+
+        Parameters
+        ----------
+        output
+            The directory for ``schematic.yaml`` and ``kernel-arguments``.
+        approve
+            The phrase that approves creating a join token. Not needed while the cluster has a valid one.
+
+        Raises
+        ------
+        MeshlabError
+            The cluster is not bound, Omni refuses, or an approval is needed; the message then has the phrase.
+
+        Examples
+        --------
+        >>> import meshlab
+        >>> meshlab.reference().emulate(mode="omni").media(approve="apply 1a2b3c4d")  # doctest: +SKIP
+        """
+        with extras_named():
+            from meshlab.api.provisioning.media import media
+
+            return media(self._valid, self._bound("media").target, output, approve)
 
     def drill(self, **options: Any) -> Any:
         """Return a panel that injects a fault into the embedded cluster and records the incident.

@@ -38,8 +38,8 @@ from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
 from meshlab.live.target import DialRule, Patience, ReachRule, Target
+from meshlab.model import Disk, Topology
 from meshlab.model import Machine as Planned
-from meshlab.model import Topology
 from meshlab.model.components import Networks
 
 Progress = Callable[[str], None]
@@ -388,9 +388,19 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
     digest = hashlib.sha256(itself.encode()).digest()
     site = next(s for s in topology.sites if s.name == planned.site)
     zone = next((z for z in topology.zones if z.name == planned.zone), None)
+    # A disk of unstated size is the default EBS volume, or on bare metal large enough for the workloads.
+    stored = sum(sum(w.volumes.values()) for w in topology.workloads if planned.name in w.machines)
+    default_size = 50 * 2**30 if instance else 100e9 + stored
+    system = next((disk for disk in planned.disks if disk.system), Disk("xvda", 0))
     disks = tuple(
-        DiskSpec(disk.name, int(disk.size), {"nvme": "nvme", "ssd": "sata"}.get(disk.medium, "nvme"))
-        for disk in sorted(planned.disks, key=lambda d: not d.system)
+        DiskSpec(
+            disk.name,
+            int(disk.size or default_size),
+            "sata" if disk.medium in ("ssd", "hdd") and not instance else "nvme",
+            serial=f"EMU{digest[21:24].hex().upper()}{number}",
+            rotational=disk.medium == "hdd",
+        )
+        for number, disk in enumerate((system, *(disk for disk in planned.disks if disk is not system)))
     )
     return Hardware(
         name=planned.name,
@@ -407,7 +417,7 @@ def _hardware(topology: Topology, planned: Planned, instance: Instance | None) -
         instance_id=instance.id if instance else "",
         installed=instance is not None,
         talos=(instance and instance.talos) or topology.versions.talos,
-        disks=disks or (DiskSpec("xvda", 100 * 10**9),),  # where a plan installs if the spec has no disks
+        disks=disks,
         memory_bytes=_size(topology, planned)[1],
     )
 

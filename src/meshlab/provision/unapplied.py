@@ -1,4 +1,4 @@
-"""Scheduling settings that the analyses use but a bring-up does not apply."""
+"""Settings in the spec that a bring-up does not apply."""
 
 from __future__ import annotations
 
@@ -6,9 +6,10 @@ from collections.abc import Iterator
 from dataclasses import fields
 
 from meshlab.model import Topology
+from meshlab.provision.systems.talos.node_metadata import applied_labels, applied_taints
 
 _FIELDS = {
-    "machine": "labels taints unschedulable reserved_cores reserved_memory max_pods",
+    "machine": "unschedulable reserved_cores reserved_memory max_pods",
     "workload": "ephemeral_storage extended_resources controller namespace labels node_selector node_affinity "
     "tolerations affinity anti_affinity spread host_ports priority preempts disruption_budget extra_volumes "
     "eviction_delay",
@@ -29,5 +30,39 @@ def unapplied_settings(topology: Topology) -> Iterator[str]:
             components.setdefault(", ".join(stated).replace("_", "-"), []).append(component.name)
     for keys, names in components.items():
         yield f"this plan does not apply these settings of {first_few(names)}: {keys}"
+    yield from _node_notices(topology)
+    if notice := unencrypted_volumes(topology):
+        yield notice
     if topology.applications:
         yield f"this plan omits workloads without a role: {first_few([w.name for w in topology.applications])}"
+
+
+def _node_notices(topology: Topology) -> Iterator[str]:
+    from meshlab.model.scheduling.redundancy import first_few
+
+    notices: dict[str, list[str]] = {}
+    for machine in topology.machines:
+        taints, found = applied_taints(machine, topology), []
+        if labels := sorted(dict(machine.labels).keys() - applied_labels(machine).keys()):
+            found.append(
+                f"this plan does not apply the reserved labels {', '.join(labels)}; use `kubectl label`"
+            )
+        if omitted := [taint for taint in machine.taints if taint not in taints]:
+            found.append(
+                f"this plan does not apply the taints {', '.join(omitted)}, which are reserved, repeat a key or would"
+                " repel its own pods"
+            )
+        if taints and machine.role == "worker":
+            found.append("a worker gets its taints only when it first joins; later, use `kubectl taint`")
+        for notice in found:
+            notices.setdefault(notice, []).append(machine.name)
+    for notice, names in notices.items():
+        yield f"{first_few(names)}: {notice}"
+
+
+def unencrypted_volumes(topology: Topology) -> str:
+    """Return a notice naming the user volumes that ``disk-encryption: true`` does not cover, if there are any."""
+    names = sorted({name for w in topology.workloads if w.volume == "local" for name in w.volumes})
+    if not (names and topology.orchestrator and topology.orchestrator.disk_encryption):
+        return ""
+    return f"`disk-encryption` covers only STATE and EPHEMERAL; these user volumes stay unencrypted: {', '.join(names)}"

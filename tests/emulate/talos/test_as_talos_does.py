@@ -27,6 +27,12 @@ from own_time import PATIENCE_S
 from talos_site import Cluster, call, cluster, following, shared_bundle, until
 
 pb: Any = machine_pb2
+EPHEMERAL_CAP = {
+    "apiVersion": "v1alpha1",
+    "kind": "VolumeConfig",
+    "name": "EPHEMERAL",
+    "provisioning": {"maxSize": "50GB"},
+}
 
 
 async def worker(site: Cluster, **settings: Any) -> Machine:
@@ -128,7 +134,10 @@ def test_without_configuration_talos_1_12_says_its_version_as_a_resource_only(tm
                 with pytest.raises(TalosError) as caught:
                     await call(refused)
                 assert caught.value.code == "UNIMPLEMENTED"
-            assert [disk.name for disk in await call(site.insecure(21).disks)] == ["nvme0n1"]
+            assert [disk.device_name for disk in await call(site.insecure(21).disks)] == [
+                "/dev/loop0",
+                "/dev/nvme0n1",
+            ]
             later = site.config("older", "worker")
             with pytest.raises(TalosError, match="KubeSpanConfig"):
                 await call(site.insecure(21).apply_configuration, later)
@@ -213,7 +222,7 @@ def test_a_machine_shows_its_volumes_files_and_processes(tmp_path: Path) -> None
     async def story() -> None:
         async with cluster(tmp_path, shared_bundle(), 68) as site:
             volume = UserVolume("chain", disk_match="system_disk", min_size="10GB", max_size="10GB")
-            machine = await worker(site, user_volumes=(volume,))
+            machine = await worker(site, user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
             calls, reader = MachineCalls(machine), Caller(frozenset({"os:reader"}))
 
             async def files(root: str) -> list[str]:
@@ -263,7 +272,7 @@ def test_a_machine_that_was_just_configured_has_its_new_name_and_volumes(tmp_pat
             await machine.power_on()
             await machine.wait_for("maintenance", PATIENCE_S)
             volume = UserVolume("vault", disk_match="system_disk", min_size="10GB", max_size="10GB")
-            config = site.config("master-1", user_volumes=(volume,))
+            config = site.config("master-1", user_volumes=(volume,), extra_documents=(EPHEMERAL_CAP,))
             await call(site.insecure(11).apply_configuration, config)
             await until(lambda: machine.services.get("etcd"), "it goes on with its configuration")
             assert machine.boots == 1

@@ -37,7 +37,7 @@ def test_bare_metal_goes_from_maintenance_over_install_to_a_worker(
             await worker.wait_for("maintenance", PATIENCE_S)
             insecure = site.insecure(21)
             assert (await call(insecure.version)).version.tag == "v1.13.9"
-            assert (await call(insecure.disks))[0].name == "nvme0n1"
+            assert (await call(insecure.disks))[1].device_name == "/dev/nvme0n1"
             first_boot = worker.boot_id
             await call(insecure.apply_configuration, site.config("worker-1", "worker"))
             await worker.wait_for("running", PATIENCE_S)

@@ -18,12 +18,13 @@ from meshlab.live.clients import Clients, not_bound
 from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
-from meshlab.provision.cluster.approval import NotApproved, phrase
-from meshlab.provision.cluster.bound import missing_clients
+from meshlab.provision.cluster.approval import NotApproved, phrase, split_phrase
+from meshlab.provision.cluster.bound import missing_clients, require_clients
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.stuck import protect_this_process
 from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.drain_preview import preview_drains
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.guard.observed import verdicts
@@ -37,7 +38,7 @@ from meshlab.provision.run.attach import Attached, attach
 from meshlab.provision.run.brief import cautions, counted
 from meshlab.provision.run.drive import Pace, start_if_new
 from meshlab.provision.run.histories import left
-from meshlab.provision.run.stops import check_stop, critical_sequences, find_step, is_irreversible
+from meshlab.provision.run.stops import Stops, check_stop, critical_sequences, find_step, is_irreversible
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -73,6 +74,7 @@ def plan(
         Machines to reboot, one at a time.
     destroy
         Delete the cluster and all its data; ``leave_out=`` names unreachable machines that are not wiped.
+        With ``aws_only=True``, only the AWS resources are deleted, without contacting Omni or any machine.
     **other
         ``retire=machines``, ``recover="etcd"|"vault"`` (with ``lost=machines``, ``snapshot=path``),
         ``snapshot="etcd"|"vault"`` (takes one), ``rotate_ca="talos"|"kubernetes"``, ``rekey="3/5"``,
@@ -208,6 +210,7 @@ class ClusterPlan(Result):
         replace: bool = False,
         wait: bool = True,
         progress: bool = True,
+        skip_checks: Sequence[str] = (),
     ) -> Run:
         """Approve the plan and run it, to the end or to a stop point. Ctrl-C pauses the run.
 
@@ -218,6 +221,7 @@ class ClusterPlan(Result):
         ----------
         approve
             The phrase shown with the plan. Not needed if nothing changes or the run has already started.
+            To install over an occupied disk, add ``wipe`` and its name from `Cluster.doctor`.
         until
             Run the steps up to and including this one, in plan order, then pause.
         step
@@ -232,6 +236,8 @@ class ClusterPlan(Result):
             Block until the run is paused or done.
         progress
             Print a line per step while waiting.
+        skip_checks
+            Ids of `Cluster.doctor` checks whose failure only warns. A new bring-up runs those checks first.
 
         Raises
         ------
@@ -243,6 +249,8 @@ class ClusterPlan(Result):
             The plan is an offline preview.
         CannotPlan
             A step before the stop point needs a client that is not bound. Nothing was started.
+        PreflightFailed
+            A check of `Cluster.doctor` failed; it is a `CheckFailed`. Nothing was started.
         RunStillOpen
             Another run holds the cluster's lease.
         Refused, CheckFailed, LiveError
@@ -258,8 +266,16 @@ class ClusterPlan(Result):
         attached = Attached(self.plan, self.topology, self._live_target())
         check_stop(self.plan, until, step)
         needs_phrase = not self.empty and (approve is not None or not attached.started)
-        if needs_phrase and str(approve).split() != self.approval.split():
+        given, wipes = split_phrase(str(approve))
+        if needs_phrase and given != self.approval:
             raise NotApproved(f"this plan is not approved: review it, then pass approve={self.approval!r}")
+        if not (attached.started or step):
+            require_clients(self.plan, attached.target, Stops(until).allowed(self.plan, ()))
+        checked = preflight(self.plan, self.topology, attached.target, skip_checks)
+        checked.require(wipes)
+        for line in checked.warnings if progress else ():
+            print(line, flush=True)
+        approve_more_wipes(self.plan, attached.target, str(approve))
 
         def start() -> None:
             pace = Pace(until, step, bool(pause_before_irreversible))
@@ -275,8 +291,13 @@ class ClusterPlan(Result):
             start()
         return Run(attached, progress)
 
-    def widget(self) -> BringUpPanel:
+    def widget(self, *, skip_checks: Sequence[str] = ()) -> BringUpPanel:
         """Return the panel with the approval field and Next step, Run to here, Run all and Pause.
+
+        Parameters
+        ----------
+        skip_checks
+            As for `apply`.
 
         Raises
         ------
@@ -287,7 +308,7 @@ class ClusterPlan(Result):
         with extras_named():
             from meshlab.views.panels.bringup import BringUpPanel
 
-            return BringUpPanel(self.plan, self.topology, target)
+            return BringUpPanel(self.plan, self.topology, target, skip_checks=skip_checks)
 
     def preview(self, step: str) -> StepPreview:
         """Describe one step: its purpose, changes, preconditions, duration and cost.

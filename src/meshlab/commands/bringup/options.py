@@ -20,6 +20,9 @@ Override = Annotated[
         metavar="PHRASE", help="phrase from `plan` that overrides failed safety checks; risks quorum loss"
     ),
 ]
+SkipCheck = Annotated[
+    list[str] | None, typer.Option(metavar="ID", help="only warn if this `doctor` check fails (repeatable)")
+]
 Until = Annotated[str | None, typer.Option(metavar="STEP", help="pause after this step (an id from `plan`)")]
 OneStep = Annotated[bool, typer.Option("--step", help="run the next step, then pause")]
 PauseBeforeIrreversible = Annotated[
@@ -101,5 +104,11 @@ LeaveOut = Annotated[
     Machines,
     typer.Option(
         metavar="MACHINE", help="when destroying, skip this dead machine; it is not wiped (repeatable)"
+    ),
+]
+AwsOnly = Annotated[
+    bool,
+    typer.Option(
+        "--aws-only", help="when destroying, delete only the AWS resources; needs no Omni or machine"
     ),
 ]

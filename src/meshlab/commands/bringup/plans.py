@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from meshlab.live.target import Target
     from meshlab.model import Topology
     from meshlab.provision.bringup import Drift
+    from meshlab.provision.doctor.preflight import Preflight
     from meshlab.provision.guard.rule import Verdict
     from meshlab.provision.plan.plan import Plan
     from meshlab.provision.run.attach import Attached
@@ -74,6 +75,7 @@ def plan(
         bool, typer.Option("--policy", help="show only the IAM, RBAC and Vault policies that the plan needs")
     ] = False,
     as_json: Json = False,
+    aws_only: options.AwsOnly = False,
 ) -> None:
     """Preview a bring-up or maintenance operation without changing anything.
 
@@ -159,6 +161,7 @@ def apply(
     step: options.OneStep = False,
     pause_before_irreversible: options.PauseBeforeIrreversible = False,
     verbose: Verbose = False,
+    skip_check: options.SkipCheck = None,
 ) -> None:
     """Bring up the cluster, run a maintenance operation, or resume a run.
 
@@ -166,7 +169,11 @@ def apply(
 
     Shows a summary of the plan and asks for confirmation; scripts use `--approve` or `--yes`. Ctrl-C pauses the run,
     and the same command resumes it. With `--until` or `--step` it pauses there and exits with 0.
+
+    A new bring-up first runs the checks of `meshlab doctor`. To install over an occupied disk, add `wipe DISK` to the
+    phrase, with the name that `doctor` prints; `--yes` never does that.
     """
+    from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
     from meshlab.provision.run.drive import Pace
 
     asked = _request(locals())
@@ -177,7 +184,13 @@ def apply(
     for line in shown.passed_over(made, topology):
         say(line)
     pace = Pace(until, step, pause_before_irreversible)
-    run = _run(made, topology, where, approve, yes, override, pace, verbose)
+    with working("running the preflight checks"):
+        checked = preflight(made, topology, where, skip_check or ())
+    for line in checked.warnings:
+        say(line)
+    checked.require(checked.checklist.wipes)  # occupied disks are decided by the approval
+    approve_more_wipes(made, where, approve or "")
+    run = _run(made, topology, where, approve, yes, override, pace, verbose, checked)
     verified = ", verified" if run.plan.purpose == "bring-up" else ""
     left = (
         f"; now remove {', '.join(asked.retire)} from the spec, or the next `apply` adds it again"
@@ -202,15 +215,17 @@ def destroy(
     step: options.OneStep = False,
     pause_before_irreversible: options.PauseBeforeIrreversible = False,
     verbose: Verbose = False,
+    aws_only: options.AwsOnly = False,
 ) -> None:
     """Permanently delete the cluster and its data. Example: `meshlab destroy cluster.yaml --yes`
 
     Deletes the cloud instances and their disks, and wipes STATE and EPHEMERAL (config, keys, etcd data) on bare metal.
     In direct mode, bare-metal user volumes are kept. Asks for confirmation first, and verifies the removal.
     """
+    from meshlab.provision.notices import remaining
     from meshlab.provision.run.drive import Pace
 
-    asked = Asked(destroy=True, leave_out=tuple(leave_out or ()))
+    asked = Asked(destroy=True, leave_out=tuple(leave_out or ()), aws_only=aws_only)
     topology = topology_of(spec)
     where = target_of(target, topology)
     with working(f"reading the state of {where.name}"):
@@ -219,7 +234,8 @@ def destroy(
         say(line)
     pace = Pace(until, step, pause_before_irreversible)
     run = _run(made, topology, where, approve, yes, override, pace, verbose)
-    _report(run, asked.command(str(spec), target), as_json, "done: cluster destroyed")
+    done = ["done: AWS resources deleted" if aws_only else "done: cluster destroyed", *remaining(made)]
+    _report(run, asked.command(str(spec), target), as_json, "\n".join(done))
 
 
 def drift(
@@ -324,16 +340,26 @@ def _run(
     override: str | None = None,
     pace: Pace | None = None,
     verbose: bool = False,
+    checked: Preflight | None = None,
 ) -> Attached:
     """Runs a plan, approved as the caller said."""
+    from meshlab.provision.cluster.approval import split_phrase
     from meshlab.provision.run.brief import brief
     from meshlab.provision.run.drive import drive
+
+    def approval(wanted: str) -> str:
+        for occupied in checked.blocking if checked and not yes else ():
+            say(f"{occupied.subject}: {occupied.detail if typed else occupied}")
+        given = _typed(made, target, typed, yes, wanted)
+        if checked:
+            checked.require(split_phrase(given)[1])
+        return given
 
     return drive(
         made,
         topology,
         target,
-        lambda wanted: _typed(made, target, typed, yes, wanted),
+        approval,
         say,
         override=override,
         show=lambda verdicts: say(brief(made, verdicts)),
@@ -367,7 +393,17 @@ def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
     """Print how the run ended, or where it is paused and how to continue it."""
     now = run.standing()
     state = now.to_dict()
-    keys = ("run", "outcome", "steps", "paused", "pause_reason", "next_step", "warnings")
+    keys = (
+        "run",
+        "outcome",
+        "steps",
+        "paused",
+        "pause_reason",
+        "next_step",
+        "warnings",
+        "billing",
+        "remains",
+    )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
     paused = [*shown.standing(now), f"to continue: {command} (add --step or --until STEP to pause again)"]
     answer(document, as_json, "\n".join(paused) if now.open else done)

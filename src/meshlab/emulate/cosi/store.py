@@ -212,7 +212,7 @@ def _talos_yaml(kind: ResourceType, spec: Any) -> str:
         return literal(spec.yaml_marshalled.decode())
     if kind.name == STATIC_POD_STATUS.name:
         return yaml_text.dump(MessageToDict(spec.pod_status))
-    snake = kind.module == "talos_block" and kind.message == "DiskSpec"
+    snake = kind.module == "talos_block" and kind.message in ("DiskSpec", "DiscoveredVolumeSpec")
     return spec_yaml(spec, keep_names=snake)
 
 

@@ -91,8 +91,17 @@ class Disk:
         """The id of the extensions that are booted; nothing where there are none."""
         return str(self._image().get("schematic", ""))
 
-    def install(self, version: str, schematic: str = "") -> None:
-        """Write the first image."""
+    @property
+    def device(self) -> str:
+        """The kernel name of the disk that Talos is installed on; empty if it is not installed."""
+        names, record = [disk.name for disk in self._hardware.disks], self._directory / "DEVICE"
+        if not (self.installed and names):
+            return ""
+        return name if record.exists() and (name := record.read_text()) in names else names[0]
+
+    def install(self, version: str, schematic: str = "", device: str = "") -> None:
+        """Write the first image, to the first disk unless ``device`` is the path of another."""
+        (self._directory / "DEVICE").write_text(device.removeprefix("/dev/"))
         self._record.write_text(json.dumps({"version": version, "schematic": schematic}))
 
     def stage(self, version: str, schematic: str = "") -> None:

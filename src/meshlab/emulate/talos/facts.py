@@ -14,7 +14,7 @@ from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import mesh_endpoint, prefix_message
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import ServiceTable
-from meshlab.emulate.talos.volumes import volumes
+from meshlab.emulate.talos.volumes import ROOT_IMAGE, volumes
 from meshlab.live._generated import (
     talos_block_pb2,
     talos_cluster_pb2,
@@ -42,7 +42,7 @@ network_pb: Any = talos_network_pb2
 runtime_pb: Any = talos_runtime_pb2
 v1alpha1_pb: Any = talos_v1alpha1_pb2
 
-VOLUME_READY = 6
+VOLUME_FAILED, VOLUME_READY = 1, 6
 RESOLVERS = ("1.1.1.1", "8.8.8.8")
 """Talos' own default."""
 REQUIRED_EVERYWHERE = ("apid", "machined", "kubelet")
@@ -83,7 +83,7 @@ def publish(machine: Host) -> None:
     publish_addresses(store, hardware, None)
     resolvers = [{"ip": ipaddress.ip_address(server).packed} for server in RESOLVERS]
     store.put(types.RESOLVER_STATUS, "resolvers", network_pb.ResolverStatusSpec(dns_servers=resolvers))
-    servers = network_pb.TimeServerStatusSpec(ntp_servers=["time.cloudflare.com"])
+    servers = network_pb.TimeServerStatusSpec(ntp_servers=time_servers(machine))
     store.put(types.TIME_SERVER_STATUS, "timeservers", servers)
     publish_disks(machine)
     if config is None:
@@ -92,6 +92,15 @@ def publish(machine: Host) -> None:
     store.put(types.IDENTITY, "local", cluster_pb.IdentitySpec(node_id=machine.node_id))
     info = cluster_pb.InfoSpec(cluster_id=config.cluster_id, cluster_name=config.cluster_name)
     store.put(types.INFO, "current", info)
+
+
+def time_servers(machine: Host) -> list[str]:
+    """Return the configured NTP servers, else the Talos default."""
+    config, servers = machine.config, None
+    if config is not None:
+        ntp = (config.document("TimeSyncConfig") or {}).get("ntp") or {}
+        servers = ntp.get("servers") or config.at("machine.time.servers")
+    return [str(server) for server in servers or ["time.cloudflare.com"]]
 
 
 def publish_control_plane_pods(machine: Host, *, ready: bool) -> None:
@@ -118,44 +127,54 @@ def withdraw_control_plane_pods(machine: Host) -> None:
 
 def publish_disks(machine: Host) -> None:
     """Publish the disks of a machine, and the volumes on them."""
-    store = machine.store
-    for disk in machine.hardware.disks:
+    store, system, found = machine.store, machine.disk.device, volumes(machine)
+    discovered, statuses = {}, {}
+    for disk in (ROOT_IMAGE, *machine.hardware.disks):
+        common = {"dev_path": f"/dev/{disk.name}", **_sizes(disk.size)}
         spec = block_pb.DiskSpec(
-            size=disk.size,
             io_size=512,
             sector_size=512,
             model=disk.model,
+            serial=disk.serial,
             transport=disk.transport,
-            dev_path=f"/dev/{disk.name}",
-            pretty_size=f"{disk.size / 1e9:.0f} GB",
+            rotational=disk.rotational,
+            readonly=disk.readonly,
+            **common,
         )
         store.put(types.DISK, disk.name, spec)
-        for number, label in enumerate(() if machine.disk.installed else disk.holds, 1):
-            part = block_pb.DiscoveredVolumeSpec(
-                type="partition",
-                name="xfs",
-                partition_label=label,
-                dev_path=f"/dev/{disk.name}p{number}",
-                parent_dev_path=f"/dev/{disk.name}",
-            )
-            store.put(types.DISCOVERED_VOLUME, f"{disk.name}p{number}", part)
-    if not machine.disk.installed or not machine.hardware.disks:
-        return
-    first = machine.hardware.disks[0].name
-    store.put(
-        types.SYSTEM_DISK, "system-disk", block_pb.SystemDiskSpec(disk_id=first, dev_path=f"/dev/{first}")
-    )
-    for volume in volumes(machine):
-        spec = block_pb.VolumeStatusSpec(
-            phase=VOLUME_READY,
-            location=volume.partition,
-            mount_location=volume.partition,
-            parent_location=f"/dev/{first}",
-            filesystem=1,
-            size=volume.size,
-            pretty_size=f"{volume.size / 1e9:.1f} GB",
+        signature = "gpt" if any(volume.disk == disk.name for volume in found) else disk.signature
+        discovered[disk.name] = block_pb.DiscoveredVolumeSpec(type="disk", name=signature, **common)
+    for volume in found:
+        if volume.error:
+            statuses[volume.id] = block_pb.VolumeStatusSpec(phase=VOLUME_FAILED, error_message=volume.error)
+            continue
+        discovered[volume.partition.removeprefix("/dev/")] = block_pb.DiscoveredVolumeSpec(
+            type="partition",
+            name={"EFI": "vfat", "BIOS": "", "META": "talosmeta"}.get(volume.id, "xfs"),
+            partition_label=volume.id,
+            dev_path=volume.partition,
+            parent_dev_path=f"/dev/{volume.disk}",
+            offset=volume.offset,
+            **_sizes(volume.size),
         )
-        store.put(types.VOLUME_STATUS, volume.id, spec)
+        if volume.mounted_at or (volume.disk == system and volume.id in ("META", "STATE")):
+            statuses[volume.id] = block_pb.VolumeStatusSpec(
+                phase=VOLUME_READY,
+                location=volume.partition,
+                mount_location=volume.partition,
+                parent_location=f"/dev/{volume.disk}",
+                filesystem=int(volume.id != "META"),
+                **_sizes(volume.size),
+            )
+    store.replace(types.DISCOVERED_VOLUME, discovered)
+    store.replace(types.VOLUME_STATUS, statuses)
+    if system:
+        spec = block_pb.SystemDiskSpec(disk_id=system, dev_path=f"/dev/{system}")
+        store.put(types.SYSTEM_DISK, "system-disk", spec)
+
+
+def _sizes(size: int) -> dict[str, Any]:
+    return {"size": size, "pretty_size": f"{size / 1e9:.0f} GB" if size >= 1e9 else f"{size / 1e6:.0f} MB"}
 
 
 def publish_addresses(store: ResourceStore, hardware: Hardware, identity: KubeSpanIdentity | None) -> None:

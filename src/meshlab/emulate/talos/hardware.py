@@ -12,7 +12,8 @@ from meshlab.live.talos.settings import TALOS_VERSION
 class DiskSpec:
     """A disk of a machine: kernel name, size in bytes, transport (``nvme``, ``sata``, ``virtio``), model.
 
-    ``holds`` are the labels of partitions that somebody left there, until Talos is installed on it.
+    ``holds`` are the labels of partitions that somebody left there, until Talos is installed on it. They fill the disk
+    but for ``free`` bytes. ``signature`` is a format of the whole disk, such as ``xfs`` or ``lvm2-pv``.
     """
 
     name: str
@@ -20,6 +21,11 @@ class DiskSpec:
     transport: str = "nvme"
     model: str = "Emulated"
     holds: tuple[str, ...] = ()
+    free: int = 0
+    signature: str = ""
+    serial: str = ""
+    rotational: bool = False
+    readonly: bool = False
 
 
 @dataclass(frozen=True)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import secrets
 import time
 from collections import deque
@@ -150,6 +151,15 @@ class KernelLog:
 
     def __init__(self) -> None:
         self.lines: list[str] = []
+        self.controllers: list[str] = []
+        """The ``controller-runtime`` log."""
+
+    def controller(self, name: str, message: str) -> None:
+        """Log a controller's message, which Talos also copies to the kernel log."""
+        fields = {"component": "controller-runtime", "controller": name}
+        stamp = datetime.now(UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+        self.controllers.append(f"{stamp} INFO {message} {json.dumps(fields)}")
+        self.write(f"{message} {json.dumps(fields)}", level="warning")
 
     def write(self, message: str, facility: str = "user", level: str = "info") -> None:
         """Add a line of Talos."""

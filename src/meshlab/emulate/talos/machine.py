@@ -249,10 +249,10 @@ class Machine:
             self._trial = None
 
     def save_config(self, text: str) -> None:
-        """Write a configuration to STATE, for the next boot."""
-        path = self.disk.state / "config.yaml"
-        path.touch(mode=0o600)
-        path.write_text(text)
+        """Write a configuration to STATE, for the next boot. Before installation there is no STATE."""
+        if self.disk.installed:
+            (self.disk.state / "config.yaml").touch(mode=0o600)
+            (self.disk.state / "config.yaml").write_text(text)
         machine_facts.publish_config(self.store, PERSISTENT_CONFIG, text)
 
     def _activate(self, view: ConfigView, text: str) -> None:
@@ -279,15 +279,13 @@ class Machine:
         await asyncio.sleep(self.site.timings.boot_s)
         self.disk.boot()
         link = sidero_link(self.hardware.kernel_arguments, self.user_data)
+        self.kernel.controller("network.ResolverSpecController", "setting resolvers")
         self._load_config()
         await self.api.start()
         machine_facts.publish(self)
         if link is not None:
             self._keep(self._join(link))
-        if self.config is None:
-            request = await self._maintain(hidden=link is not None)
-        else:
-            request = None
+        request = await self._maintain(hidden=link is not None) if self.config is None else None
         if request is None or request.kind == "configured":
             self._pending = None
             if not self.disk.installed:
@@ -362,9 +360,13 @@ class Machine:
     async def _install(self) -> None:
         self._move("installing")
         self._sequence("install", "START")
+        self._keep(self._certify())
         await asyncio.sleep(self.site.timings.install_s)
         image = await self._pull("machine.install.image")
-        self.disk.install(version_of(image) if image else self.hardware.talos, schematic_of(image))
+        assert self.config is not None and self.config_text is not None
+        device = str(self.config.at("machine.install.disk") or "")
+        self.disk.install(version_of(image) if image else self.hardware.talos, schematic_of(image), device)
+        self.save_config(self.config_text.reveal())
         self._sequence("install", "STOP")
         self._move("rebooting")
         await self._stop_everything()
@@ -582,12 +584,12 @@ class Machine:
         unmet += machine_facts.unready_pods(self)
         if self.config is not None and not self._node_ready:
             unmet.append(("nodeReady", f'node "{self.hostname}" is not ready'))
-        ready = self.stage in ("running", "booting") and not unmet
+        ready = self.stage in ("running", "booting", "maintenance") and not unmet
         if (
             machine_facts.publish_status(self.store, self.stage, STAGE_NUMBERS[self.stage], ready, unmet)
             or told
         ):
-            self.ready = ready
+            self.ready = ready and self.stage != "maintenance"
             status = {"ready": ready, "unmet_conditions": [{"name": n, "reason": r} for n, r in unmet]}
             self.events.publish(pb.MachineStatusEvent(stage=STAGE_NUMBERS[self.stage], status=status))
         machine_facts.publish_services(self.store, self.services)

@@ -25,13 +25,15 @@ def node_facts(machine: Host, cores: int) -> NodeFacts:
     hardware = machine.hardware
     labels = {"node.kubernetes.io/instance-type": hardware.instance_type} if hardware.instance_type else {}
     kept_free = CONTROL_PLANE in NodeSpec.of(config).taints and config.is_control_plane
+    registered = config.at("machine.kubelet.extraConfig.registerWithTaints") or []
+    taints = [(f"{one['key']}={one.get('value', '')}".removesuffix("="), one["effect"]) for one in registered]
     own_cores, own_memory = kept_back(config.is_control_plane)
     disk = max((disk.size for disk in hardware.disks), default=100 * 10**9)
     return NodeFacts(
         machine.hostname,
         hardware.address,
         labels=labels,
-        taints=((CONTROL_PLANE, "NoSchedule"),) if kept_free else (),
+        taints=(*taints, *([(CONTROL_PLANE, "NoSchedule")] if kept_free else [])),
         capacity={
             "cpu": str(cores),
             "memory": f"{hardware.memory_bytes // 1024}Ki",

@@ -1,77 +1,124 @@
-"""The volumes of an emulated machine, with the sizes that its disks and its configuration give them."""
+"""The partitions of an emulated machine, provisioned from its disks and its configuration.
+
+Source: Talos 1.13.9, ``controllers/block/internal/volumes`` and ``imager/quirks/partitions.go``.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any
 
+from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.model import units
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.site import Host
 
-OF_THE_SYSTEM = 2_300 * 2**20
-"""What the boot partitions and META take of the system disk, in bytes."""
-STATE = 100 * 2**20
+MIB = 2**20
+ROOT_IMAGE = DiskSpec("loop0", 75 * MIB, transport="", model="", signature="squashfs", readonly=True)
+_INSTALLED = {"EFI": 2_101, "META": 1, "STATE": 100}
+_DISK_IMAGE = {"EFI": 2_101, "BIOS": 1, "BOOT": 2_000, "META": 1, "STATE": 100}
+"""Partition sizes in MiB. A cloud image boots with either firmware, so it has both boot loaders."""
+_TERM = re.compile(r"""(!?)([\w.]+)(?: *([=!])= *["'](.*)["'])?""")
 
 
 @dataclass(frozen=True)
 class Volume:
-    """A volume: its id, partition, size in bytes, and where it is mounted for all to see; STATE is not."""
+    """A partition with its offset and size in bytes, or the ``error`` that kept Talos from creating it."""
 
     id: str
-    partition: str
-    size: int
+    disk: str = ""
+    number: int = 0
+    offset: int = 0
+    size: int = 0
     mounted_at: str = ""
+    error: str = ""
+
+    @property
+    def partition(self) -> str:
+        """The device path."""
+        return self.disk and f"/dev/{self.disk}{'p' if self.disk[-1].isdigit() else ''}{self.number}"
 
 
 def volumes(machine: Host) -> list[Volume]:
-    """Gives the volumes of a machine that is installed."""
-    disks = machine.hardware.disks
-    if not machine.disk.installed or not disks:
-        return []
-    first = disks[0]
+    """Return every partition of a machine, and the configured volumes that could not be created."""
+    table = _Partitions(machine)
     config = machine.config
-    wanted = config.documents_of("UserVolumeConfig") if config is not None else []
-    on_first = [document for document in wanted if len(disks) == 1 or not _elsewhere(document)]
-    left = first.size - OF_THE_SYSTEM - STATE
-    found = []
-    for number, document in enumerate(on_first, 5):
-        size = min(_size(document) or left // 2, left)
-        left -= size
-        found.append(_user_volume(document, first.name, number, size))
-    for number, document in enumerate((d for d in wanted if d not in on_first), 1):
-        disk = disks[min(number, len(disks) - 1)]
-        found.append(
-            _user_volume(document, disk.name, 1, min(_size(document, "maxSize") or disk.size, disk.size))
+    if not table.system or config is None:
+        return table.found
+
+    def settings(kind: str) -> dict[str, Mapping[str, Any]]:
+        return {str(one.get("name")): one.get("provisioning") or {} for one in config.documents_of(kind)}
+
+    table.provision("EPHEMERAL", "/var", {"minSize": "2GiB", **settings("VolumeConfig").get("EPHEMERAL", {})})
+    wanted = settings("UserVolumeConfig")
+    for name in sorted(wanted, key=lambda name: (_size(wanted[name].get("maxSize"), 0) or 2**64, name)):
+        table.provision(f"u-{name}", f"/var/mnt/{name}", wanted[name])
+    return table.found
+
+
+class _Partitions:
+    """The partition tables of one machine."""
+
+    def __init__(self, machine: Host) -> None:
+        self.disks, self.system = machine.hardware.disks, machine.disk.device
+        self.found: list[Volume] = []
+        for disk in self.disks:
+            if disk.name == self.system:
+                for label, size in (
+                    _INSTALLED if machine.hardware.platform == "metal" else _DISK_IMAGE
+                ).items():
+                    self._add(disk, label, size * MIB)
+            else:
+                for label in disk.holds:
+                    self._add(disk, label, (disk.size - 2 * MIB - disk.free) // len(disk.holds))
+
+    def _free(self, disk: DiskSpec) -> int:
+        return disk.size - 2 * MIB - sum(one.size for one in self.found if one.disk == disk.name)
+
+    def _add(self, disk: DiskSpec, label: str, size: int, path: str = "") -> None:
+        number = 1 + sum(one.disk == disk.name for one in self.found)
+        self.found.append(Volume(label, disk.name, number, disk.size - MIB - self._free(disk), size, path))
+
+    def provision(self, label: str, path: str, wanted: Mapping[str, Any]) -> None:
+        """Mount the partition with this label, or create it on the first matching disk that has space."""
+        if any(one.id == label for one in self.found):
+            self.found = [replace(one, mounted_at=path) if one.id == label else one for one in self.found]
+            return
+        selector = str((wanted.get("diskSelector") or {}).get("match", "system_disk"))
+        matched = [d for d in self.disks if not d.readonly and _matches(selector, d, d.name == self.system)]
+        usable = [disk for disk in matched if disk.name == self.system or not disk.signature]
+        for disk in usable:
+            free = self._free(disk)
+            if free >= (_size(wanted.get("minSize"), free) or 100 * MIB):
+                self._add(disk, label, min(_size(wanted.get("maxSize"), free) or free, free), path)
+                return
+        error = (
+            f"no disks matched for volume ({len(matched)} matched selector): {len(usable)} have not enough space,"
+            f" {len(matched) - len(usable)} have wrong format, 0 have other issues"
         )
-    own = config.documents_of("VolumeConfig") if config is not None else []
-    limit = next((_size(document, "maxSize") for document in own if document.get("name") == "EPHEMERAL"), 0)
-    return [
-        Volume("STATE", _partition(first.name, 3), STATE),
-        Volume("EPHEMERAL", _partition(first.name, 4), min(limit or left, left), "/var"),
-        *found,
-    ]
+        self.found.append(Volume(label, error=error if matched else "no disks matched selector for volume"))
 
 
-def _user_volume(document: Mapping[str, Any], disk: str, number: int, size: int) -> Volume:
-    name = str(document["name"])
-    return Volume(f"u-{name}", _partition(disk, number), size, f"/var/mnt/{name}")
+def _matches(selector: str, disk: DiskSpec, system: bool) -> bool:
+    """Evaluate flags and string comparisons joined by ``&&`` and ``||``. Any other CEL term counts as true."""
+    values = {f"disk.{name}": value for name, value in vars(disk).items()}
+    values |= {"system_disk": system, "disk.dev_path": f"/dev/{disk.name}"}
+
+    def holds(term: str) -> bool:
+        found = _TERM.fullmatch(term.strip())
+        if found is None or found[2] not in values:
+            return True
+        negated, name, operator, text = found.groups()
+        return bool(values[name] == text if operator else values[name]) != ("!" in (negated, operator))
+
+    return any(all(map(holds, clause.split("&&"))) for clause in selector.split("||"))
 
 
-def _elsewhere(document: Mapping[str, Any]) -> bool:
-    selector = (document.get("provisioning") or {}).get("diskSelector") or {}
-    return "!system_disk" in str(selector.get("match", ""))
-
-
-def _size(document: Mapping[str, Any], *keys: str) -> int:
-    """The size that a volume's document asks for: the largest if it says one, else the smallest; 0 if none."""
-    provisioning = document.get("provisioning") or {}
-    given: Iterator[Any] = (provisioning.get(key) for key in keys or ("maxSize", "minSize"))
-    text = next((value for value in given if value and not str(value).endswith("%")), 0)
-    return int(units.parse(text, "size")) if text else 0
-
-
-def _partition(disk: str, number: int) -> str:
-    return f"/dev/{disk}{'p' if disk[-1].isdigit() else ''}{number}"
+def _size(value: object, free: int) -> int:
+    """Return a size in bytes, 0 if unset. Percentages and negative sizes are relative to the free space."""
+    text = str(value or "0%").removeprefix("-")
+    size = int(free * float(text[:-1]) / 100 if text.endswith("%") else units.parse(text, "size"))
+    return max(0, free - size) if str(value).startswith("-") else size

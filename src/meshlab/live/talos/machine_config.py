@@ -110,7 +110,22 @@ def _machine(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings
         machine["nodeLabels"] = labels | dict(node.labels)
     if node.annotations:
         machine["nodeAnnotations"] = dict(node.annotations)
-    return machine
+    tainted = taint_settings(node)
+    return machine | tainted | {"kubelet": machine["kubelet"] | tainted.get("kubelet", {})}
+
+
+def taint_settings(node: NodeSettings) -> Document:
+    """Return the ``machine`` keys that set a node's taints. NodeRestriction lets a worker only register with them."""
+    taints = []
+    for taint in node.taints:
+        name, _, effect = taint.rpartition(":")
+        key, _, value = name.partition("=")
+        taints.append({"key": key, "value": value, "effect": effect})
+    if not taints:
+        return {}
+    if node.role == "worker":
+        return {"kubelet": {"extraConfig": {"registerWithTaints": taints}}}
+    return {"nodeTaints": {one["key"]: f"{one['value']}:{one['effect']}" for one in taints}}
 
 
 def _cluster(bundle: SecretsBundle, cluster: ClusterSettings, node: NodeSettings) -> Document:

@@ -260,7 +260,7 @@ DIAGNOSTIC = ResourceType(
 )
 SIDEROLINK_STATUS = ResourceType(
     "SiderolinkStatuses.siderolink.talos.dev",
-    "runtime",
+    "config",
     "talos_siderolink",
     "StatusSpec",
     columns=(("Host", "{.host}"), ("Connected", "{.connected}")),
@@ -295,10 +295,10 @@ DISCOVERED_VOLUME = ResourceType(
     aliases=("dv",),
     columns=(
         ("Type", "{.type}"),
-        ("Size", "{.prettySize}"),
+        ("Size", "{.pretty_size}"),
         ("Discovered", "{.name}"),
         ("Label", "{.label}"),
-        ("PartitionLabel", "{.partitionLabel}"),
+        ("PartitionLabel", "{.partition_label}"),
     ),
 )
 VOLUME_STATUS = ResourceType(

@@ -109,6 +109,8 @@ class NodeSettings:
         Of the Kubernetes node; ``topology.kubernetes.io/zone`` and ``/region`` belong here.
     extra_announced_endpoints
         ``ip:port`` at which peers outside can reach this machine's mesh port.
+    taints
+        Node taints, ``key[=value]:Effect``. A worker gets them only when its Node is first registered.
     """
 
     role: Role
@@ -122,3 +124,4 @@ class NodeSettings:
     sysctls: Mapping[str, str] = field(default_factory=dict)
     extra_announced_endpoints: tuple[str, ...] = ()
     extra_documents: tuple[Mapping[str, Any], ...] = ()
+    taints: tuple[str, ...] = ()

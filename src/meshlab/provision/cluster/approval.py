@@ -27,6 +27,8 @@ class Approval:
     plan_hash: str
     purpose: Literal["apply", "override"]
     expires: float
+    wipes: tuple[str, ...] = ()
+    """The occupied disks that the run may wipe, each as ``machine:device:serial``."""
 
 
 def phrase(plan: Plan, purpose: Literal["apply", "override"] = "apply") -> str:
@@ -35,6 +37,20 @@ def phrase(plan: Plan, purpose: Literal["apply", "override"] = "apply") -> str:
         plan.purpose
     ]
     return f"{word if purpose == 'apply' else 'override'} {plan.short}"
+
+
+def split_phrase(typed: str) -> tuple[str, tuple[str, ...]]:
+    """Separate a plan's phrase from the ``wipe DISK`` pairs that follow it.
+
+    Examples
+    --------
+    >>> split_phrase("apply c0dc5391 wipe worker-1:sda:S4X9")
+    ('apply c0dc5391', ('worker-1:sda:S4X9',))
+    """
+    words = typed.split()
+    if len(words) % 2 or set(words[2::2]) != {"wipe"}:
+        return " ".join(words), ()
+    return " ".join(words[:2]), tuple(words[3::2])
 
 
 def approve(
@@ -53,9 +69,10 @@ def approve(
         The words are not those of this plan.
     """
     wanted = phrase(plan, purpose)
-    if " ".join(typed.split()) != wanted:
+    given, wipes = split_phrase(typed)
+    if given != wanted or (wipes and purpose != "apply"):
         raise NotApproved(f"to {purpose} this plan, type exactly: {wanted}")
-    approval = Approval(secrets.token_hex(8), plan.hash, purpose, time.time() + lifetime_s)
+    approval = Approval(secrets.token_hex(8), plan.hash, purpose, time.time() + lifetime_s, wipes)
     journal.enter_approval(approval.nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
     return approval
 
@@ -78,3 +95,7 @@ def consume(approval: Approval | None, plan: Plan, journal: Journal, run: str) -
         raise NotApproved(
             f"the approval has expired or was already used: type `{phrase(plan, approval.purpose)}` again"
         )
+    for number, disk in enumerate(approval.wipes):
+        nonce, purpose = f"{approval.nonce}-{number}", f"wipe {disk}"
+        journal.enter_approval(nonce, plan.hash, purpose, getpass.getuser(), approval.expires)
+        journal.use_approval(nonce, plan.hash, purpose, run)

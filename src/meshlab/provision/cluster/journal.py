@@ -280,6 +280,10 @@ class Journal:
                 chain.enter(db, "approvals", nonce)
             return cursor.rowcount == 1
 
+    def approved(self, run: str) -> bool:
+        """Return whether a run was approved. A plan without changes runs without approval."""
+        return bool(self._rows("SELECT 1 FROM approvals WHERE purpose = 'apply' AND used_by = ?", (run,)))
+
     def overrides(self, plan_hash: str, run: str) -> bool:
         """Says whether the guard's refusals were overridden for this run of this plan."""
         rows = self._rows(
@@ -287,6 +291,15 @@ class Journal:
             (plan_hash, run),
         )
         return bool(rows)
+
+    def approved_wipes(self) -> frozenset[str]:
+        """Return the disks that the unfinished run is approved to wipe."""
+        rows = self._rows(
+            "SELECT approvals.purpose FROM approvals JOIN runs ON used_by = run"
+            " WHERE approvals.purpose LIKE 'wipe %' AND outcome NOT IN (?, ?)",
+            (str(Outcome.DONE), str(Outcome.SUPERSEDED)),
+        )
+        return frozenset(str(row[0]).removeprefix("wipe ") for row in rows)
 
     # -- state: hold flag, fence, lease, the cluster's life
 

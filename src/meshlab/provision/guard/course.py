@@ -13,6 +13,7 @@ from meshlab.provision.guard.rule import Ruling, Verdict, joined, refusal
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import OPERATIONS
+from meshlab.provision.systems.talos.config_drift import applies_in_place
 
 Cases = Callable[[Step, Collection[str], RaftGroup], Case]
 """Gives what a step does to a raft group while some components are down."""
@@ -76,8 +77,12 @@ def not_there_yet(plan: Plan) -> frozenset[str]:
 
 
 def acting(plan: Plan) -> tuple[Step, ...]:
-    """Gives the steps that have an effect: one that finds everything as it should be takes nothing down."""
-    changing = {step.id for step in plan.changes}
+    """Gives the steps that have an effect: one that changes nothing, or only a live setting, takes nothing down."""
+    changing = {
+        step.id
+        for step in plan.changes
+        if not (step.operation == "talos.config" and applies_in_place(plan.edits.get(step.id, ())))
+    }
     return tuple(step for step in plan if step.id in changing)
 
 

@@ -13,10 +13,11 @@ from html import escape
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import MeshlabError, State, Topology
-from meshlab.provision.cluster.approval import approve, phrase
+from meshlab.provision.cluster.approval import approve, phrase, split_phrase
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
 from meshlab.provision.plan.phases import phases
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.preview import summary
@@ -65,12 +66,20 @@ class BringUpPanel(Panel):
         The plan, the cluster it was made for, and where to apply it.
     runner
         The command that starts the runner process.
+    skip_checks
+        Ids of preflight checks whose failure only warns.
     """
 
     name = "meshlab-bringup-panel"
 
     def __init__(
-        self, plan: Plan, topology: Topology, target: Target, *, runner: Sequence[str] = RUNNER
+        self,
+        plan: Plan,
+        topology: Topology,
+        target: Target,
+        *,
+        runner: Sequence[str] = RUNNER,
+        skip_checks: Sequence[str] = (),
     ) -> None:
         super().__init__()
         self.plan = plan
@@ -78,6 +87,8 @@ class BringUpPanel(Panel):
         self.target = target
         self.run: Attached | None = None
         self._runner = tuple(runner)
+        self._skip_checks = skip_checks
+        self._warnings: list[str] = []
         self._workspace = Workspace.of(target, plan.cluster)
         self._done_before = self._last_done()
         self._attach()
@@ -127,6 +138,9 @@ class BringUpPanel(Panel):
         if self.plan.changes:
             with Journal(self._workspace.journal) as journal:
                 approval = approve(self.plan, typed, journal)
+            checked = preflight(self.plan, self.topology, self.target, self._skip_checks)
+            checked.require(approval.wipes)
+            self._warnings = checked.warnings
         self.run = start_or_attach(
             self.plan, self.topology, self.target, approval, runner=self._runner, **stops
         )
@@ -136,6 +150,7 @@ class BringUpPanel(Panel):
         if self.run is None:
             self._start(self._typed.value, pause_before_irreversible=True, **stops)
         else:
+            approve_more_wipes(self.plan, self.target, self._typed.value)
             self.run.pause_before_irreversible = True
             proceed(self.run)
         self._follow()
@@ -152,6 +167,8 @@ class BringUpPanel(Panel):
         ------
         NotApproved
             `typed` is not this plan's approval phrase.
+        PreflightFailed
+            A preflight check failed.
         """
         if self.run is None:
             self._start(typed)
@@ -426,7 +443,7 @@ class BringUpPanel(Panel):
             return "No approval is needed: the plan changes nothing."
         if self.run is not None:
             return f"Approved: {words}"
-        if self._typed.value.split() == phrase(self.plan).split():
+        if split_phrase(self._typed.value)[0] == phrase(self.plan):
             return f"✔ Ready to run: {words}"
         return f"To approve this plan, type: {words}"
 
@@ -442,7 +459,9 @@ class BringUpPanel(Panel):
         elif self._now and (step := self._now.next_step) and step.id != self._stopped_at:
             self._stopped_at = self._steps.chosen = step.id
         put(self._ask, f'<div class="meshlab-words">{self._approval_prompt()}</div>')
-        if self.run is not None or not self.plan.changes:
+        if self._state == "needs-you" and self.plan.purpose == "bring-up":
+            self._typed.disabled = False  # for a phrase that names a disk to wipe
+        elif self.run is not None or not self.plan.changes:
             self._typed.value, self._typed.disabled = "", True
         self._enable_buttons()
         self._show_status()
@@ -463,7 +482,14 @@ class BringUpPanel(Panel):
         bad = self._message.startswith("✖") or self._state in FAILURES
         caution = self._now is not None and self._now.pause_reason == "irreversible"
         role, style = ("alert", " bad") if bad else ("alert", " caution") if caution else ("status", "")
-        text = "<br>".join(escape(line) for line in (*self._status_lines(), self._message) if line)
+        text = "<br>".join(
+            escape(line) for line in (*self._status_lines(), *self._message.splitlines()) if line
+        )
+        if self._warnings:
+            warnings = "<br>".join(map(escape, self._warnings))
+            text += (
+                f"<details><summary>Preflight warnings ({len(self._warnings)})</summary>{warnings}</details>"
+            )
         put(self._status, f'<div role="{role}" class="meshlab-status{style}">{text}</div>')
         self._bar.bar_style = "danger" if bad else "success" if self._state == "done" else "info"
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
@@ -16,9 +16,12 @@ from meshlab.emulate.talos.api.file_calls import FileCalls
 from meshlab.emulate.talos.api.process_calls import KUBERNETES, ProcessCalls
 from meshlab.emulate.talos.api.tls import Caller
 from meshlab.emulate.talos.api.upgrade import schematic_of, version_of
+from meshlab.emulate.talos.facts import time_servers
 from meshlab.emulate.talos.log import actor_id
 from meshlab.emulate.talos.request import Request
+from meshlab.emulate.talos.volumes import ROOT_IMAGE
 from meshlab.live._generated import common_pb2, machine_pb2, storage_pb2, time_pb2
+from meshlab.live.talos.resources import VOLUME_STATUS
 
 if TYPE_CHECKING:
     from meshlab.emulate.talos.site import Host
@@ -58,6 +61,14 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
 
     async def Reset(self, request: Any, caller: Caller) -> Any:
         """Leave etcd (if graceful), wipe, and reboot or halt."""
+        statuses = self._machine.store.specs(VOLUME_STATUS)
+        for label in (part.label for part in request.system_partitions_to_wipe):
+            if label not in statuses:
+                raise Fault(
+                    "UNKNOWN", f'failed to get volume status with label "{label}": resource doesn\'t exist'
+                )
+            if not statuses[label].location:
+                raise Fault("UNKNOWN", f'failed to reset: volume "{label}" is not located')
         ended = self._end_boot(
             Request(
                 "reset",
@@ -137,9 +148,18 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
     async def LogsContainers(self, request: Any, caller: Caller) -> Any:
         """Give the names of the services that have a log."""
         machine = self._machine
-        files = {name: machine.site.hooks.service_log(machine, name) for name in machine.services.logs}
+        files = {name: machine.site.hooks.service_log(machine, name) for name in self._logs()}
         names = sorted(name for name, file in files.items() if file is None or file.exists())
         return pb.LogsContainersResponse(messages=[pb.LogsContainer(ids=names)])
+
+    def _logs(self) -> dict[str, Iterable[str]]:
+        """The logs that Talos keeps in memory."""
+        kernel = self._machine.kernel
+        own = {
+            "kernel": [line.rstrip("\n") for line in kernel.lines],
+            "controller-runtime": kernel.controllers,
+        }
+        return {**self._machine.services.logs, **own}
 
     def _log_of(self, request: Any) -> Path | None:
         """The file of the log that is asked for: of a pod's container, or of a service that is a process."""
@@ -167,9 +187,9 @@ class MachineCalls(ConfigCalls, ProcessCalls, FileCalls, EtcdCalls):
             if request.follow:  # it goes on for ever, so it was the machine that ended
                 raise Fault("UNAVAILABLE", "error reading from server: EOF")
             return
-        log = machine.services.logs.get(request.id) if file is None else None
+        log = self._logs().get(request.id) if file is None else None
         if log is None:
-            raise Fault("NOT_FOUND", f"log {request.id!r} was not registered")
+            raise Fault("UNKNOWN", f'log "{request.id}" was not registered')
         lines = list(log)
         if request.tail_lines >= 0:
             lines = lines[-request.tail_lines :] if request.tail_lines else []
@@ -191,11 +211,12 @@ class StorageCalls:
                 size=disk.size,
                 model=disk.model,
                 device_name=f"/dev/{disk.name}",
-                name=disk.name,
-                type=DISK_TYPES.get(disk.transport, 0),
-                system_disk=number == 0 and machine.disk.installed,
+                serial=disk.serial,
+                readonly=disk.readonly,
+                type="HDD" if disk.rotational else DISK_TYPES.get(disk.transport, 0),
+                system_disk=disk.name == machine.disk.device,
             )
-            for number, disk in enumerate(machine.hardware.disks)
+            for disk in (ROOT_IMAGE, *machine.hardware.disks)
         ]
         return storage.DisksResponse(messages=[storage.Disks(disks=disks)])
 
@@ -208,7 +229,7 @@ class TimeCalls:
 
     async def Time(self, request: Any, caller: Caller) -> Any:
         """Give the time."""
-        reply = times.Time(server="time.cloudflare.com")
+        reply = times.Time(server=time_servers(self._machine)[0])
         reply.remotetime.GetCurrentTime()
         reply.localtime.FromNanoseconds(
             reply.remotetime.ToNanoseconds() + int(self._machine.clock_ahead_s * 1e9)

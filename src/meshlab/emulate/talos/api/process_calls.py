@@ -68,6 +68,8 @@ class ProcessCalls:
     def _containers(self, request: Any) -> Iterator[Any]:
         """The containers that are asked for: of services, or of pods, each pod first."""
         machine = self._machine
+        if machine.config is None and (request.namespace, request.driver) != (SYSTEM, CONTAINERD):
+            raise Fault("UNAVAILABLE", "connection error: the CRI is not running")
         running = machine.site.hooks.running(machine)
         if request.namespace == SYSTEM and request.driver == CONTAINERD:
             own = {process.name: process.pid for process in running if not process.pod}

@@ -2,15 +2,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from meshlab.live import yaml_text
 from meshlab.live.secret import Secret
 from meshlab.provision.plan.edit import Edit
 
-_SECRET = frozenset({"token", "secret", "key", "secretboxEncryptionSecret", "aescbcEncryptionSecret"})
+_SECRET = frozenset(
+    {"token", "secret", "key", "secretboxEncryptionSecret", "aescbcEncryptionSecret"}
+    | {"username", "password", "auth", "identityToken"}
+)
 """Keys below which nothing is shown; certificates are public. Of what the plan does not set, no value is shown."""
+
+_IN_PLACE = re.compile(
+    r"machine\.(?:sysctls|sysfs|nodeLabels|nodeAnnotations|nodeTaints|certSANs|time|install|logging)\b"
+    r"|machine\.kubelet\.extraConfig\b|cluster\.(?:etcd\.extraArgs|allowSchedulingOnControlPlanes)\b"
+    r"|(?:User)?VolumeConfig [^:]+:provisioning\b"
+)
+_VOLUME_DOCUMENTS = ("document UserVolumeConfig ", "document VolumeConfig ")
+
+
+def applies_in_place(edits: Sequence[Edit]) -> bool:
+    """Return whether Talos applies all these differences without interrupting etcd or pods.
+
+    This is a subset of ``CanApplyImmediate`` (Talos 1.13.9): network, CA and API server changes need no reboot either,
+    but can cut a node off.
+    """
+    return bool(edits) and all(
+        (_IN_PLACE.match(edit.place) and "NoExecute" not in str(edit.wanted))
+        or (edit.place.startswith(_VOLUME_DOCUMENTS) and edit.there is None)
+        for edit in edits
+    )
 
 
 def config_drift(wanted: Secret[str], live: Secret[str]) -> tuple[Edit, ...]:

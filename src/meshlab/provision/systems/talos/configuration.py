@@ -5,22 +5,41 @@ from __future__ import annotations
 from dataclasses import fields
 from typing import Any
 
+from meshlab.live.registry_auth import with_registry_auth
 from meshlab.live.secret import Secret
+from meshlab.live.talos.resources import MACHINE_STATUS, VOLUME_STATUS
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
-from meshlab.provision.systems.talos.calls import Answer, answers, not_heard, talos_errors
+from meshlab.provision.systems.talos.calls import LOOK_S, Answer, answers, not_heard, talos_errors
+from meshlab.provision.systems.talos.config_drift import applies_in_place, config_drift
+from meshlab.provision.systems.talos.disks import disks_in_maintenance, guard_disks
 from meshlab.provision.systems.talos.group import patiently
-from meshlab.provision.systems.talos.identity import fingerprint_of, insist_on_an_empty_disk
+from meshlab.provision.systems.talos.identity import fingerprint_of
 from meshlab.provision.systems.talos.versions import kubernetes_upgrades
+
+_INSTALL_HINT = "`talosctl dmesg` shows the output of the installer"
 
 
 class WaitsForConfig(Waiting):
-    """The machine has booted and waits in maintenance mode, or has its configuration already."""
+    """The machine has booted and waits in maintenance mode with usable disks, or has its configuration already."""
 
     name = "talos.waits-for-config"
     patience = "machine_maintenance"
+
+    def probe(self, context: Context) -> Probe:
+        """Report a disk problem instead of raising it: a wipe can only be approved once there is a plan."""
+        try:
+            return super().probe(context)
+        except StepFailed as error:
+            if error.reaction != "needs-you":
+                raise
+            return Absent(str(error))
+
+    def perform(self, context: Context) -> Result:
+        deadline = context.target.patience.machine_maintenance
+        return context.wait_until(lambda: Waiting.probe(self, context), deadline, self.step.title)
 
     def look(self, context: Context) -> Probe:
         context.insist(*self.settings["made_by"])
@@ -31,15 +50,19 @@ class WaitsForConfig(Waiting):
         ):
             return Found({"version": known.version, "configured": True})
         if fresh := answers(context, address, maintenance=True):
-            return Found({"version": fresh.version, "configured": False})
+            result = {"version": fresh.version, "configured": False}
+            if needs := self.settings.get("disks"):
+                result["said"] = guard_disks(context, needs, disks_in_maintenance(context, address))
+            return Found(result)
         return not_heard(context, address, known, fresh)
 
 
 class ApplyConfiguration(Operation):
-    """Sends a machine its configuration in maintenance mode, and sees it come back with the cluster's certificates."""
+    """Sends a machine its configuration in maintenance mode, and waits until Talos is installed with it."""
 
     name = "talos.config"
     repeatable = True
+    _in_place = False
 
     def probe(self, context: Context) -> Probe:
         context.insist(*self.settings.get("made_by", ()))
@@ -49,6 +72,8 @@ class ApplyConfiguration(Operation):
         if known := answers(context, address, maintenance=False):
             wanted = "cluster" in self.settings  # a destroy asks only whether the machine has a configuration
             try:
+                if wanted and installing(context, address):
+                    return Absent(f"Talos is being installed on {address}", _INSTALL_HINT)
                 return Found(
                     {"configured": True}, config_differences(context, self.settings) if wanted else ()
                 )
@@ -78,6 +103,12 @@ class ApplyConfiguration(Operation):
         )
         return back | said
 
+    def disruptive(self, context: Context) -> bool:
+        """Whether the quorum guard must admit the change. If not, Talos is told to refuse it rather than reboot."""
+        probe = self.probe(context) if "cluster" in self.settings else Absent()
+        self._in_place = isinstance(probe, Found) and applies_in_place(probe.differs)
+        return not self._in_place
+
     def unmet(self, context: Context) -> tuple[str, ...]:
         if context.connections.talosconfig is None or "cluster" not in self.settings:
             return ()
@@ -100,12 +131,16 @@ class ApplyConfiguration(Operation):
         meant = ""
         if maintenance:
             meant = fingerprint_of(context, self.settings, self.step.title)
-            insist_on_an_empty_disk(context, self.settings, self.step.title)
+            install = {key: self.settings["node"][key] for key in ("hostname", "install_disk")}
+            guard_disks(context, install, disks_in_maintenance(context, address))
         with (
             talos_errors(self.step.title, changing=True),
             context.connections.talos(address, maintenance=maintenance, fingerprint=meant) as client,
         ):
-            client.apply_configuration(wanted_config(context, self.settings))
+            in_place = self._in_place and not maintenance
+            client.apply_configuration(
+                wanted_config(context, self.settings), mode="no-reboot" if in_place else "auto"
+            )
 
     def undo(self, context: Context) -> Result:
         """Resets the machine: its state and data are wiped, and it comes back in maintenance mode."""
@@ -119,6 +154,8 @@ class ApplyConfiguration(Operation):
                 known := answers(context, address, maintenance=False)
             ):
                 if not asked:
+                    if installing(context, address):  # there are no partitions to reset yet
+                        return Absent(f"Talos is being installed on {address}", _INSTALL_HINT)
                     with (
                         talos_errors(self.step.title, changing=True),
                         context.connections.talos(address) as client,
@@ -133,19 +170,31 @@ class ApplyConfiguration(Operation):
         return context.wait_until(back, context.target.patience.machine_running, self.step.title)
 
 
+def installing(context: Context, address: str) -> bool:
+    """Return whether a machine that accepts the cluster's certificate holds its configuration only in memory."""
+    with (
+        talos_errors("checking the installation"),
+        context.connections.talos(address, timeout_s=LOOK_S) as client,
+    ):
+        state = next(
+            (one.data["phase"] for one in client.list(VOLUME_STATUS) if one.id == "STATE"), "missing"
+        )
+        stages = {one.data["stage"] for one in client.list(MACHINE_STATUS)}
+    return state in ("missing", "waiting") or bool(stages & {"maintenance", "installing"})
+
+
 def wanted_config(context: Context, settings: Any) -> Secret[str]:
     """Gives the machine configuration that the plan applies, secrets and all."""
     from meshlab.live.talos.machine_config import machine_config
 
-    return machine_config(
+    config = machine_config(
         context.connections.talos_secrets, cluster_settings(settings), node_settings(settings)
     )
+    return with_registry_auth(config, context.target.registry_auth_file)
 
 
 def config_differences(context: Context, settings: Any) -> tuple[Edit, ...]:
     """Gives where a machine's live configuration is not the plan's, without showing what is secret."""
-    from meshlab.provision.systems.talos.config_drift import config_drift
-
     address = str(settings["address"])
     with talos_errors("reading the machine config"), context.connections.talos(address) as client:
         live = client.machine_configuration()

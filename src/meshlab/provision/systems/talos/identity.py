@@ -1,8 +1,4 @@
-"""Whether a machine is the one that is meant, before it gets its first configuration, and what that would wipe.
-
-It is sent the keys of the whole cluster, so it must show what its console names; and Talos empties the disk that it is
-installed on, whatever is there.
-"""
+"""Identify a machine by its console fingerprint before it is sent the keys of the whole cluster."""
 
 from __future__ import annotations
 
@@ -11,7 +7,6 @@ from typing import Any
 
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
-from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
 
 
 def fingerprint_of(context: Context, settings: Mapping[str, Any], what: str) -> str:
@@ -53,37 +48,3 @@ def _on_console(context: Context, instance: str, address: str) -> Probe:
     if not found:
         return Absent(f"the EC2 console of {instance} shows no fingerprint yet; {way_out}")
     return Found({"fingerprint": found})
-
-
-def insist_on_an_empty_disk(context: Context, settings: Mapping[str, Any], what: str) -> None:
-    """Insists that nothing is on the disk that Talos is to be installed on; where it is installed, none is wiped.
-
-    Source: siderolabs/talos v1.13.9, the task ``Install`` (``WithForce``), which takes no notice of ``install.wipe``.
-
-    Raises
-    ------
-    StepFailed
-        Something is: a person says that nobody needs it any more, by wiping it.
-    """
-    from meshlab.live.talos.resources import DISCOVERED_VOLUME, SYSTEM_DISK
-
-    address, disk = str(settings["address"]), str(settings["node"]["install_disk"])
-    with (
-        talos_errors(what),
-        context.connections.talos(address, maintenance=True, timeout_s=LOOK_S) as client,
-    ):
-        if client.list(SYSTEM_DISK):
-            return
-        found = [volume.spec for volume in client.list(DISCOVERED_VOLUME)]
-    there = [
-        one.partition_label or one.label or one.name or "a partition"
-        for one in found
-        if one.parent_dev_path == disk or (one.dev_path == disk and one.name not in ("", "gpt"))
-    ]
-    if there:
-        name = disk.removeprefix("/dev/")
-        raise StepFailed(
-            f"{what}: {disk} is not empty ({', '.join(there)}), and installing Talos would erase it. To destroy that"
-            f" data, run `talosctl wipe disk {name} --insecure --nodes {address}`, then resume",
-            "needs-you",
-        )

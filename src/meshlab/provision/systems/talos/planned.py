@@ -7,6 +7,7 @@ from meshlab.model import Machine, State, Topology
 from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
+from meshlab.provision.systems.talos.layout import check_volume_sizes, disk_needs
 from meshlab.provision.systems.talos.settings import cluster_settings, node_settings
 
 BOOT = Takes(70.0, 0.3, 2.0)
@@ -28,8 +29,12 @@ def talos_steps(draft: Draft) -> None:
         The topology says too little of its machines.
     """
     _check(draft.topology)
+    for machine in draft.cloud:
+        # Bare-metal disks are inspected instead; an instance gets exactly what the spec states.
+        if (sizes := check_volume_sizes(draft, machine)) and sizes.status == "fail":
+            raise CannotPlan(f"{machine.name}: {sizes}")
     if draft.mode == "omni":
-        return
+        return _volume_steps(draft)
     topology, masters = draft.topology, draft.control_plane
     credentials = "strongbox/talosconfig"
     of_masters = [_configure(draft, machine, credentials) for machine in topology.control_plane]
@@ -96,6 +101,29 @@ def talos_steps(draft: Draft) -> None:
         },
         effects=(Effect("mesh", after=State.UP),),
     )
+    return _volume_steps(draft)
+
+
+def _volume_steps(draft: Draft) -> None:
+    for machine in draft.topology.machines:
+        if names := [volume["name"] for volume in disk_needs(draft, machine)["user_volumes"]]:
+            after = (f"talos/{machine.name}-config",)
+            through_omni = (f"omni/{machine.name}-joined", "omni/talosconfig", "omni/running")
+            draft.add(
+                f"talos/{machine.name}-volumes",
+                "talos.volumes",
+                f"Wait for the user volumes of {machine.name}",
+                "A pod whose volume Talos cannot provision would wait for its mount indefinitely.",
+                FETCH,
+                *(through_omni if draft.mode == "omni" else after),
+                reads=through_omni if draft.mode == "omni" else after,
+                settings={"address": machine.address, "volumes": names},
+            )
+
+
+def volumes_ready(draft: Draft, machine: str) -> list[str]:
+    """Return the step that waits for a machine's user volumes, if the draft has one."""
+    return [step.id for step in draft.steps if step.id == f"talos/{machine}-volumes"]
 
 
 def _check(topology: Topology) -> None:
@@ -121,11 +149,13 @@ def _configure(draft: Draft, machine: Machine, credentials: str, *after: str) ->
         f"talos/{machine.name}-waits",
         "talos.waits-for-config",
         f"Wait for {machine.name} to enter maintenance mode",
-        "An unconfigured Talos node boots into maintenance mode and listens on port 50000.",
+        "An unconfigured Talos node boots into maintenance mode and listens on port 50000."
+        + ("" if in_cloud else " Its disks are inspected before anything is installed."),
         BOOT,
         *draft.started(machine),
         reads=made_by,
-        settings={"address": machine.address, "made_by": list(made_by)},
+        settings={"address": machine.address, "made_by": list(made_by)}
+        | ({} if in_cloud else {"disks": disk_needs(draft, machine)}),
         effects=() if in_cloud else (Effect(machine.name, after=State.BOOTING),),
     )
     return draft.add(

@@ -7,7 +7,9 @@ from urllib.parse import urlsplit
 
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
-from meshlab.provision.plan.draft import MIB, CannotPlan, Draft
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.systems.talos.layout import disk_needs
+from meshlab.provision.systems.talos.node_metadata import applied_labels, applied_taints
 
 KUBESPAN_PORT = 51820
 """Talos 1.13, pkg/machinery/constants."""
@@ -87,22 +89,7 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
         "topology.kubernetes.io/region": site.region or site.name,
         "topology.kubernetes.io/zone": machine.zone or site.name,
     }
-    system = next((disk for disk in machine.disks if disk.system), None)
-    own = any(not disk.system for disk in machine.disks)
-    here = [w for w in draft.topology.workloads if machine.name in w.machines and w.volume == "local"]
-    volumes = [_volume(w, name, size, own_disk=own) for w in here for name, size in w.volumes.items()]
-    documents = []
-    if here and not own and system and system.size:
-        # What is left to the system's own data, so that the volumes find room on the one disk.
-        rest = int((system.size - sum(sum(w.volumes.values()) for w in here)) * 0.9 / MIB)
-        documents.append(
-            {
-                "apiVersion": "v1alpha1",
-                "kind": "VolumeConfig",
-                "name": "EPHEMERAL",
-                "provisioning": {"maxSize": f"{rest}MiB", "grow": False},
-            }
-        )
+    taints = applied_taints(machine, draft.topology)
     sysctls = {}
     if any(w.role == "solana" and machine.name in w.machines for w in draft.topology.workloads):
         # facts live-bringup 2.4, the validator's documented minimum.
@@ -115,24 +102,11 @@ def node_settings(draft: Draft, machine: Machine) -> dict[str, Any]:
     sysctls |= dict(given.split("=", 1) for given in machine.sysctls)
     return {
         "role": "controlplane" if machine.role == "control-plane" else "worker",
-        "hostname": machine.name,
-        "install_disk": f"/dev/{system.name if system else 'xvda'}",
         "cert_sans": sans,
-        "labels": labels,
-        "user_volumes": volumes,
+        "labels": labels | applied_labels(machine),
         "sysctls": sysctls,
-        "extra_documents": documents,
-    }
-
-
-def _volume(workload: Workload, name: str, size: float, *, own_disk: bool) -> dict[str, Any]:
-    """A workload's only volume takes all of a disk for data; of several, none may take the others' room."""
-    asked = f"{max(1, int(size / MIB))}MiB"
-    return {
-        "name": name,
-        "disk_match": 'disk.transport == "nvme" && !system_disk' if own_disk else "system_disk",
-        "min_size": asked,
-        "max_size": None if own_disk and len(workload.volumes) == 1 else asked,
+        **disk_needs(draft, machine),
+        **({"taints": taints} if taints else {}),
     }
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.interface import System
-from meshlab.provision.systems.talos import claims, configuration, group, images, rebooting
+from meshlab.provision.systems.talos import claims, configuration, disks, group, images, rebooting
 from meshlab.provision.systems.talos.planned import talos_removal, talos_steps
 from meshlab.provision.systems.talos.upkeep import recovering, space, troubles
 
@@ -18,6 +18,7 @@ SYSTEM = System(
     "talos",
     operations=(
         *configuration.OPERATIONS,
+        *disks.OPERATIONS,
         *group.OPERATIONS,
         *rebooting.OPERATIONS,
         *images.OPERATIONS,

@@ -1,0 +1,73 @@
+"""The preflight checklist as a notebook result."""
+
+from __future__ import annotations
+
+from html import escape
+from typing import TYPE_CHECKING
+
+from meshlab.api.provisioning.options import request_from
+from meshlab.api.result import Result, frame_of
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.cluster.stuck import protect_this_process
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.doctor import checklist
+from meshlab.provision.plan.draft import Mode
+
+if TYPE_CHECKING:
+    import pandas as pd
+
+_LABELS = {"fail": "✖\N{NO-BREAK SPACE}fail", "unknown": "?\N{NO-BREAK SPACE}unknown"}
+
+
+class DoctorReport(Result):
+    """The checks before a bring-up, from `Cluster.doctor`.
+
+    Examples
+    --------
+    >>> import meshlab
+    >>> meshlab.reference().emulate().doctor().to_frame().query("status != 'pass'")  # doctest: +SKIP
+    """
+
+    def __init__(self, found: checklist.Checklist) -> None:
+        self._checklist = found
+
+    @property
+    def ok(self) -> bool:
+        """Whether no check failed. Some results may be unknown."""
+        return not self._checklist.having("fail")
+
+    @property
+    def wipes(self) -> tuple[str, ...]:
+        """The occupied install disks. To erase one, add ``wipe`` and its name to the approval phrase."""
+        return self._checklist.wipes
+
+    @property
+    def title(self) -> str:
+        """The verdict in one line."""
+        return self._checklist.summary
+
+    def to_frame(self) -> pd.DataFrame:
+        """Return one row per check, failures first: status (``pass``, ``fail`` or ``unknown``), detail and fix."""
+        rows = ((one.id, one.status, one.detail, one.fix) for one in self._checklist.results)
+        return frame_of(rows, dict.fromkeys(("check", "status", "detail", "fix"), str))
+
+    def _repr_html_(self) -> str:
+        from meshlab.views.tables import Sheet
+
+        frame = self.to_frame()
+        passed, rest = frame[frame["status"] == "pass"], frame[frame["status"] != "pass"]
+        html = f"<p><strong>{escape(self.title)}</strong></p>"
+        if len(rest):
+            html += Sheet(rest.assign(status=rest["status"].map(_LABELS)))._repr_html_()
+        if len(passed):
+            table = Sheet(passed[["detail"]])._repr_html_()
+            html += f"<details><summary>✔ {len(passed)} passed</summary>{table}</details>"
+        return html
+
+
+def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> DoctorReport:
+    """Run the checklist; see `Cluster.doctor`."""
+    request_from(topology, {"mode": mode})  # rejects an unknown mode
+    protect_this_process(Workspace.of(target, topology.name).journal)
+    return DoctorReport(checklist.doctor(topology, target, mode))

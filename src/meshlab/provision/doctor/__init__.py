@@ -1,0 +1,1 @@
+"""The read-only checklist that runs before a bring-up."""

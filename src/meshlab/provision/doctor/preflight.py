@@ -1,0 +1,106 @@
+"""The checklist as the gate before a run, shared by the command, the Python API and the panel."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+
+from meshlab.live.checks import CheckResult
+from meshlab.live.target import Target
+from meshlab.model import CheckFailed, InputError, Topology
+from meshlab.model.near import near_names
+from meshlab.provision.cluster.approval import approve, consume, split_phrase
+from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
+from meshlab.provision.plan.plan import Action, Plan
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.disks import OccupiedDisk
+
+_INSTALLS = ("talos.config", "omni.cluster")
+
+
+class PreflightFailed(CheckFailed):
+    """Checks failed before a bring-up, so it was not started. `results` are the failed checks."""
+
+    def __init__(self, results: Collection[CheckResult]) -> None:
+        self.results = tuple(results)
+        lines = (f"  {result.id}: {result.detail}\n    fix: {result.fix}" for result in results)
+        super().__init__("\n".join(["preflight checks failed, so nothing was started:", *lines]))
+
+
+@dataclass(frozen=True)
+class Preflight:
+    """The checklist of a plan that is about to start, and the failures that keep it from starting."""
+
+    checklist: Checklist
+    blocking: tuple[CheckResult, ...] = ()
+
+    @property
+    def warnings(self) -> list[str]:
+        """One line for each check that did not pass but does not block."""
+        results = self.checklist.having("fail", "unknown")
+        return [f"warning: {result.id}: {result}" for result in results if result not in self.blocking]
+
+    def require(self, wipes: Collection[str]) -> None:
+        """Raise `PreflightFailed` unless every blocking failure is an occupied disk named in `wipes`."""
+        if failed := [r for r in self.blocking if not (isinstance(r, OccupiedDisk) and r.disk in wipes)]:
+            raise PreflightFailed(failed)
+
+
+def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[str] = ()) -> Preflight:
+    """Run the checklist for a new bring-up run that creates something; any other plan has an empty one.
+
+    Once the cluster exists, failures only warn, so that a degraded cluster can be repaired. The steps that install
+    Talos always inspect the disks again.
+
+    Parameters
+    ----------
+    skip
+        Ids of checks, with or without their subject, whose failure only warns. An occupied disk cannot be skipped.
+
+    Raises
+    ------
+    InputError
+        `skip` names no check of this plan.
+    """
+    creates = bool({Action.CREATE, Action.WAIT} & set(plan.actions.values())) or not plan.actions
+    if plan.purpose != "bring-up" or not creates or not any(step.operation in _INSTALLS for step in plan):
+        return Preflight(Checklist())
+    with opened(target, plan.cluster) as context:
+        if context.journal and context.journal.run(plan.run):
+            return Preflight(Checklist())
+        checklist = check_plan(plan, topology, context)
+        if cluster_exists(context):
+            return Preflight(checklist)
+    skip = [skip] if isinstance(skip, str) else list(map(str, skip))
+    known = sorted({name for result in checklist.results for name in _names(result)})
+    for name in sorted(set(skip) - set(known)):
+        hint = (
+            f"did you mean {near[0]}?"
+            if (near := near_names(name, known))
+            else "`meshlab doctor` lists the ids"
+        )
+        raise InputError.single("skipped checks", f"there is no check {name[:80]!r}", hint)
+    blocking = (
+        r for r in checklist.having("fail") if isinstance(r, OccupiedDisk) or _names(r).isdisjoint(skip)
+    )
+    return Preflight(checklist, tuple(blocking))
+
+
+def _names(result: CheckResult) -> set[str]:
+    return {result.id, result.id.partition("/")[0]}
+
+
+def approve_more_wipes(plan: Plan, target: Target, typed: str) -> None:
+    """Add the disks that a phrase names to a run that has already started; a machine may join Omni mid-run.
+
+    Raises
+    ------
+    NotApproved
+        The phrase is for another plan.
+    """
+    if split_phrase(typed)[1]:
+        with Journal(Workspace.of(target, plan.cluster).journal) as journal:
+            if journal.run(plan.run):
+                consume(approve(plan, typed, journal), plan, journal, plan.run)

@@ -1,0 +1,158 @@
+"""Inspect a machine's disks before Talos is installed, and wait for its user volumes afterwards.
+
+The installer wipes the install disk whatever ``install.wipe`` says (Talos 1.13.9, ``WithForce`` in the task ``Install``
+and in ``LifecycleService.Install``). Talos never wipes a data disk: it only uses unpartitioned space.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.live.checks import CheckResult
+from meshlab.live.talos.disks import BlockDevice, read_disks
+from meshlab.live.talos.resources import VOLUME_STATUS
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import Waiting
+from meshlab.provision.systems.outcome import Absent, Found, Probe, StepFailed
+from meshlab.provision.systems.talos import layout
+from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
+from meshlab.provision.systems.talos.layout import GIB
+from meshlab.provision.systems.talos.layout import disk_needs as disk_needs
+
+
+@dataclass(frozen=True)
+class OccupiedDisk(CheckResult):
+    """A failed check that an approval ending in ``wipe`` and `disk` (``machine:device:serial``) overrules."""
+
+    disk: str = ""
+
+
+def disks_in_maintenance(context: Context, address: str) -> tuple[BlockDevice, ...]:
+    """Read the disks of a machine in maintenance mode, without Omni."""
+    with (
+        talos_errors(f"reading the disks of {address}"),
+        context.connections.talos(address, maintenance=True, timeout_s=LOOK_S) as client,
+    ):
+        return read_disks(client)
+
+
+def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
+    """Check an unconfigured machine's disks against its `disk_needs`. The first result is for the install disk."""
+    machine, path = str(needs["hostname"]), str(needs["install_disk"])
+    check = f"disk.install/{machine}"
+    if system := next((disk for disk in disks if disk.system), None):
+        installed = CheckResult(check, "pass", f"Talos is already installed on {system}; no disk is wiped")
+        return [installed, *_check_volumes(needs, disks)]
+    disk = next((disk for disk in disks if path in (disk.path, *disk.symlinks)), None)
+    least = layout.INSTALLED_SIZE + layout.MIN_EPHEMERAL
+    if disk is None:
+        problem = f"there is no disk {path}; found {', '.join(map(str, disks)) or 'none'}"
+    elif disk.readonly:
+        problem = f"{disk} is read-only"
+    elif disk.size < least:
+        problem = f"{disk} is smaller than the {least / GIB:.1f} GiB that Talos needs"
+    else:
+        after = [layout.after_installation(one) if one is disk else one for one in disks]
+        found = CheckResult(check, "pass", f"Talos will be installed on {disk}")
+        return [found, _check_contents(machine, disk), *_check_volumes(needs, after)]
+    return [CheckResult(check, "fail", problem, f"correct the `system: true` disk of {machine} in the spec")]
+
+
+def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
+    check = f"disk.contents/{machine}"
+    if disk.signature is not None and not disk.contents:
+        return CheckResult(check, "pass", f"Talos detects no partition or file system on {disk.path}")
+    # The serial comes from the machine and ends up in a shell command.
+    name = re.sub(r"[^\w.:/-]+", "_", ":".join(filter(None, (machine, disk.name, disk.serial.strip()))))
+    state = f"is not empty ({', '.join(disk.contents)})" if disk.contents else "has unknown contents"
+    fix = f"choose another install disk, or destroy that data by adding `wipe {name}` to the approval phrase"
+    return OccupiedDisk(check, "fail", f"{disk} {state}, and installing Talos would erase it", fix, name)
+
+
+def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
+    check, placed = f"disk.data/{needs['hostname']}", layout.allocate(needs, disks)
+    found, missing, undersized = [], [], False
+    for volume in needs.get("user_volumes", ()):
+        name, size = volume["name"], layout.size_of(volume["min_size"])
+        if (disk := placed[name]) is None:
+            missing.append(
+                f"{name} needs {size / GIB:,.0f} GiB on {layout.SELECTORS[volume['disk_match']][0]}"
+            )
+        elif kept := next((one for one in disk.partitions if one.label == f"u-{name}"), None):
+            found.append(f"{name} reuses its {kept.size / GIB:,.0f} GiB partition and data on {disk}")
+            undersized |= kept.size < size
+        else:
+            beside = f", keeping {', '.join(disk.contents)}" if disk.contents and not disk.system else ""
+            found.append(f"{name} will be created on {disk}{beside}")
+    erase = "erase the disk with `talosctl wipe disk DEVICE` (destroys its data)"
+    if missing:
+        detail = "; ".join([*missing, *map(_describe, disks)])
+        return [CheckResult(check, "fail", detail, f"correct `disks` or `storage` in the spec, or {erase}")]
+    if undersized:
+        return [CheckResult(check, "unknown", "; ".join(found), f"to get the size in the spec, {erase}")]
+    if any(disk and disk.signature is None for disk in placed.values()):
+        return [CheckResult(check, "unknown", "Talos has not probed the data disk", "run the check again")]
+    return [CheckResult(check, "pass", "; ".join(found))] if found else []
+
+
+def _describe(disk: BlockDevice) -> str:
+    if disk.system:
+        return f"{disk} is the system disk and also holds EPHEMERAL"
+    kind = f"{'read-only ' * disk.readonly}{'rotational ' * disk.rotational}{disk.transport or 'virtual'}"
+    if disk.signature not in (None, "", "gpt"):
+        return f"{disk} is {kind}, formatted as {disk.signature}"
+    held = f" beside {', '.join(disk.contents)}" if disk.contents else ""
+    return f"{disk} is {kind}, with {max(disk.gaps) / GIB:,.0f} GiB unpartitioned{held}"
+
+
+def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> str:
+    """Return a description of the install disk if it is safe to configure the machine.
+
+    Raises
+    ------
+    StepFailed
+        A disk is missing or unusable, or the install disk is occupied and the run's approval does not name it.
+    """
+    results = check_disks(needs, disks)
+    approved = context.journal.approved_wipes() if context.journal else ()
+    failed = [
+        str(result)
+        for result in results
+        if result.status == "fail" and not (isinstance(result, OccupiedDisk) and result.disk in approved)
+    ]
+    if failed:
+        raise StepFailed(f"{needs['hostname']}: {'. '.join(failed)}", "needs-you")
+    return results[0].detail
+
+
+def unready_volumes(context: Context, address: str, names: Sequence[str]) -> list[str]:
+    """Describe each of a configured machine's user volumes that is not ready, with the error from Talos."""
+    with talos_errors("checking volumes"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+        statuses = {resource.id: resource.data for resource in client.list(VOLUME_STATUS)}
+    return [
+        f"volume {name} is in phase {status['phase']}: {status.get('errorMessage', '')}".removesuffix(": ")
+        for name in names
+        if (status := statuses.get(f"u-{name}", {"phase": "missing"}))["phase"] != "ready"
+    ]
+
+
+VOLUME_HINT = (
+    "Compare `talosctl get disks` and `talosctl get discoveredvolumes` with the machine's `disks` in the spec"
+)
+
+
+class VolumesReady(Waiting):
+    """Talos has provisioned every user volume of a machine."""
+
+    name = "talos.volumes"
+
+    def look(self, context: Context) -> Probe:
+        context.insist(*self.step.reads)
+        unready = unready_volumes(context, str(self.settings["address"]), self.settings["volumes"])
+        return Absent("; ".join(unready), VOLUME_HINT) if unready else Found()
+
+
+OPERATIONS = (VolumesReady,)

@@ -1,0 +1,179 @@
+"""Lay out a machine's user volumes on its disks, by the rules of the Talos volume manager.
+
+Source: Talos 1.13.9, ``controllers/block/internal/volumes`` (``disk.go``, ``locate.go``, ``partition.go``).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any
+
+from meshlab.live.checks import CheckResult
+from meshlab.live.talos.disks import BlockDevice, Partition
+from meshlab.model import Disk, Machine, units
+from meshlab.provision.plan.draft import MIB, Draft
+
+GIB = 2**30
+BOOT_RESERVE = 5 * GIB
+"""For the boot, META and STATE partitions. The largest layout, the dual-boot amd64 disk image, takes 4,203 MiB."""
+INSTALLED_SIZE = 2_202 * MIB
+"""What the installer's boot, META and STATE partitions take (``imager/quirks/partitions.go``)."""
+MIN_EPHEMERAL = 2 * GIB
+DEFAULT_EBS_SIZE = 50 * GIB
+DEFAULT_EPHEMERAL = 40 * GIB
+"""The cap on a bare-metal system disk of unknown size that also holds user volumes."""
+
+SYSTEM = "system_disk"
+NVME = 'disk.transport == "nvme" && !system_disk'
+# Device-mapper and loop devices have no transport.
+_NOT_LOCAL = ("", "usb", "iscsi")
+LOCAL = " && ".join([*(f'disk.transport != "{name}"' for name in _NOT_LOCAL), "!disk.cdrom", "!system_disk"])
+SSD, HDD = f"!disk.rotational && {LOCAL}", f"disk.rotational && {LOCAL}"
+
+
+def _local(disk: BlockDevice) -> bool:
+    return not disk.system and disk.transport not in _NOT_LOCAL
+
+
+SELECTORS: Mapping[str, tuple[str, Callable[[BlockDevice], bool]]] = {
+    SYSTEM: ("the system disk", lambda disk: disk.system),
+    NVME: ("an NVMe data disk", lambda disk: _local(disk) and disk.transport == "nvme"),
+    SSD: ("an SSD data disk", lambda disk: _local(disk) and not disk.rotational),
+    HDD: ("a rotational data disk", lambda disk: _local(disk) and disk.rotational),
+    LOCAL: ("a data disk", _local),
+}
+"""Each CEL disk selector that plans use, fastest medium first, with a description and the equivalent predicate."""
+
+
+def disk_needs(draft: Draft, machine: Machine) -> dict[str, Any]:
+    """Return the node settings that concern disks: the install disk, the user volumes and the EPHEMERAL cap."""
+    system = next((disk for disk in machine.disks if disk.system), None)
+    here = [w for w in draft.topology.workloads if machine.name in w.machines and w.volume == "local"]
+    sizes = {name: size for workload in here for name, size in workload.volumes.items()}
+    selectors = _selectors(draft, machine, sizes)
+    volumes = [
+        {"name": name, "disk_match": selectors[name], "min_size": _mib(size), "max_size": _mib(size)}
+        for name, size in sizes.items()
+    ]
+    needs: dict[str, Any] = {
+        "hostname": machine.name,
+        "install_disk": f"/dev/{system.name if system else 'xvda'}",
+        "user_volumes": volumes,
+        "extra_documents": [],
+    }
+    if SYSTEM in selectors.values():
+        # EPHEMERAL is created first and would otherwise take the whole disk.
+        size = _system_size(draft, machine)
+        rest = size - sum(sizes.values())
+        cap = max(MIN_EPHEMERAL, min(0.9 * rest, rest - BOOT_RESERVE)) if size else DEFAULT_EPHEMERAL
+        document = {"apiVersion": "v1alpha1", "kind": "VolumeConfig", "name": "EPHEMERAL"}
+        return needs | {
+            "extra_documents": [document | {"provisioning": {"maxSize": _mib(cap), "grow": False}}]
+        }
+    # A workload's only volume fills its data disk, unless that leaves no space for another volume.
+    only = {workload.role for workload in here if len(workload.volumes) == 1}
+    filled = needs | {"user_volumes": [{**v, "max_size": None} if v["name"] in only else v for v in volumes]}
+    fits = len(volumes) == 1 or all(allocate(filled, _data_disks(draft, machine)).values())
+    return filled if fits else needs
+
+
+def _selectors(draft: Draft, machine: Machine, sizes: Mapping[str, float]) -> dict[str, str]:
+    """Select, largest volume first, the fastest medium in the spec that still has space."""
+    data = [disk for disk in machine.disks if not disk.system]
+    if not data:
+        return dict.fromkeys(sizes, SYSTEM)
+    data.sort(key=lambda disk: list(SELECTORS).index(_selector(draft, machine, disk)))
+    free, chosen = [disk.size for disk in data], {}
+    for name in sorted(sizes, key=lambda name: -sizes[name]):
+        index = next((index for index, left in enumerate(free) if left >= sizes[name]), 0)
+        free[index] -= sizes[name]
+        chosen[name] = _selector(draft, machine, data[index])
+    return chosen
+
+
+def _selector(draft: Draft, machine: Machine, disk: Disk) -> str:
+    # Nitro instances attach every disk over NVMe.
+    return NVME if machine in draft.cloud else {"nvme": NVME, "ssd": SSD, "hdd": HDD}.get(disk.medium, LOCAL)
+
+
+def _data_disks(draft: Draft, machine: Machine) -> list[BlockDevice]:
+    data = [(disk, _selector(draft, machine, disk)) for disk in machine.disks if not disk.system]
+    return [
+        BlockDevice(
+            disk.name, int(disk.size), transport="nvme" if match == NVME else "sata", rotational=match == HDD
+        )
+        for disk, match in data
+    ]
+
+
+def _system_size(draft: Draft, machine: Machine) -> float:
+    size = next((disk.size for disk in machine.disks if disk.system), 0.0)
+    return (size // GIB * GIB or DEFAULT_EBS_SIZE) if machine in draft.cloud else size
+
+
+def _mib(size: float) -> str:
+    return f"{max(1, int(size / MIB))}MiB"
+
+
+def size_of(text: str | None) -> int:
+    """Return a size from the node settings in bytes; 0 if it is not set."""
+    return int(units.parse(text, "size")) if text else 0
+
+
+def after_installation(disk: BlockDevice) -> BlockDevice:
+    """Return a disk as the Talos installer leaves it."""
+    return replace(disk, system=True, signature="gpt", partitions=(Partition("STATE", MIB, INSTALLED_SIZE),))
+
+
+def allocate(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> dict[str, BlockDevice | None]:
+    """Return the disk on which Talos will find or create each user volume; None where no disk qualifies."""
+    usable = [disk for disk in disks if not disk.readonly and disk.signature in (None, "", "gpt")]
+    gaps = {disk.path: disk.gaps for disk in usable}
+
+    def place(label: str, selector: str, least: int, most: int) -> BlockDevice | None:
+        if existing := next((disk for disk in disks if label in disk.contents), None):
+            return existing
+        for disk in filter(SELECTORS[selector][1], usable):
+            free = gaps[disk.path]
+            free.sort()
+            if free[-1] >= least:
+                free[-1] -= min(most or free[-1], free[-1])
+                return disk
+        return None
+
+    caps = [
+        d["provisioning"]["maxSize"] for d in needs.get("extra_documents", ()) if d["name"] == "EPHEMERAL"
+    ]
+    place("STATE", SYSTEM, 100 * MIB, 100 * MIB)
+    place("EPHEMERAL", SYSTEM, MIN_EPHEMERAL, size_of(caps[0]) if caps else 0)
+    volumes = sorted(
+        needs.get("user_volumes", ()), key=lambda v: (size_of(v["max_size"]) or 2**64, v["name"])
+    )
+    return {
+        v["name"]: place(f"u-{v['name']}", v["disk_match"], size_of(v["min_size"]), size_of(v["max_size"]))
+        for v in volumes
+    }
+
+
+def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
+    """Check that a machine's user volumes fit on the disks in the spec; None if it has no user volumes."""
+    needs, data = disk_needs(draft, machine), _data_disks(draft, machine)
+    if not needs["user_volumes"]:
+        return None
+    check = f"volume.size/{machine.name}"
+    total = sum(size_of(volume["min_size"]) for volume in needs["user_volumes"])
+    volumes = f"{total / GIB:,.0f} GiB of volumes ({', '.join(v['name'] for v in needs['user_volumes'])})"
+    sizes = [disk.size for disk in data] or [_system_size(draft, machine)]
+    if not all(sizes):
+        fix = f"list the `disks` of {machine.name} with their sizes"
+        return CheckResult(check, "unknown", f"the spec has no disk size for {volumes}", fix)
+    where = (
+        f"the {' + '.join(f'{size / GIB:,.0f}' for size in sizes)} GiB {'data' if data else 'system'} disk"
+    )
+    least = total + BOOT_RESERVE + MIN_EPHEMERAL
+    if all(allocate(needs, data).values()) if data else sizes[0] >= least:
+        return CheckResult(check, "pass", f"{volumes} fit on {where} in the spec")
+    larger = "a larger data disk" if data else f"a system disk of at least {-(-least // GIB):,} GiB"
+    fix = f"give {machine.name} {larger} in `disks`, or reduce `storage`"
+    return CheckResult(check, "fail", f"{volumes} do not fit on {where}", fix)
