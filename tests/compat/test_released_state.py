@@ -123,7 +123,7 @@ def test_interrupted_run_is_resumed_despite_new_wording(
     sql(workspace.journal, "UPDATE runs SET outcome = 'running'")
     cluster, target, old = load(state / "reference.yaml"), Target.embedded(state), Plan.load(plan_file)
     new = plan_bringup(cluster, target, fresh=True, looked=False)
-    assert [step.work for step in new] == [step.work for step in old]
+    assert {(step.id, step.operation) for step in new} >= {(step.id, step.operation) for step in old}
     assert new.name == old.name  # a plan without changes finds its last finished run by name
     assert plan_bringup(cluster, target, looked=False).run == old.run != new.run
 

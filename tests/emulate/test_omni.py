@@ -167,7 +167,7 @@ def test_a_token_lets_machines_in_until_it_is_revoked_and_then_only_those_that_w
         async with joined(tmp_path, 43) as here:
             token = await call(here.client.create_join_token, "for a test", timedelta(hours=1))
             said = (await call(here.client.join_arguments, token)).reveal().split()
-            late = here.site.machine("worker-2", 22, kernel_arguments=tuple(said))
+            late = here.site.machine("worker-2", 22, installed=True, kernel_arguments=tuple(said))
             await late.power_on()
             await until(lambda: late.joined, "it has joined")
             await call(here.client.revoke_join_token, token)

@@ -94,7 +94,8 @@ def plan_bringup(
             return check_only(draft) if situation.context.connections.foreign else look_after(draft)
         draft.revoke_root = revoke_root
         _need_ways(topology)
-        if not (for_export and draft.mode == "omni"):
+        without_omni = for_export or (target.clients is not None and target.clients.omni is None)
+        if draft.mode == "direct" or not without_omni:
             _need_addresses(draft)
         insist_on_what_is_made(draft)
         for system in (*SYSTEMS, verify.SYSTEM):

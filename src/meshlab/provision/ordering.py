@@ -6,16 +6,14 @@ from collections.abc import Collection
 from dataclasses import replace
 
 from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.phases import AWS_NETWORK, prepares_machines
 from meshlab.provision.plan.step import Step
-
-FREE = frozenset(
-    {"aws.vpc", "aws.vpc-dns", "aws.subnet", "aws.gateway", "aws.route-table", "aws.security-group"}
-)
-"""AWS operations that cost nothing and may run meanwhile. Any other is treated as billed."""
 
 
 def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
     """Return the draft's steps, with AWS waiting for Omni's account and billed steps for the inspections.
+
+    Every AWS step other than the network is treated as billed.
 
     Parameters
     ----------
@@ -39,7 +37,13 @@ def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
         if step.system != "aws" or step.operation == "aws.preflight":
             return step
         # Direct edges: a step that is found in place completes early, and so holds nothing back.
-        gates = account if step.operation in FREE else (*account, *inspections)
+        gates = account if step.operation in AWS_NETWORK else (*account, *inspections)
         return replace(step, needs=tuple(dict.fromkeys((*step.needs, *gates))))
 
-    return [ordered(step) for step in draft.steps]
+    def position(step: Step) -> int:
+        """The listed order is the one in which a run is stepped through."""
+        return (
+            0 if step.operation in AWS_NETWORK or step.id in account else 1 if prepares_machines(step) else 2
+        )
+
+    return sorted(map(ordered, draft.steps), key=position)

@@ -24,6 +24,7 @@ def test_a_bring_up_passes_through_each_phase_once(mode: Mode, tmp_path: Path) -
 
     assert list(found) == [one.id for one in plan]
     assert [name for name, _ in groupby(found.values())] == [
+        *(["Account checks"] if mode == "omni" else []),
         "AWS infrastructure",
         "Machines",
         "Talos and etcd",

@@ -38,6 +38,8 @@ def asking_for(cluster: Topology, target: Target, *names: str) -> Step:
         for key in ("nodes", "joined_by", "classes")
         if key in step.settings
     }
+    if "worker-1" in names:
+        kept["nodes"]["worker-1"] |= {"install_disk": "/dev/nvme0n1"}
     return replace(step, settings={**step.settings, **kept})
 
 
@@ -96,6 +98,7 @@ def test_a_worker_comes_by_its_class_as_it_would_by_its_name_and_leaves_with_the
         elif how == "out of the spec":
             fewer = asking_for(in_a_class(cluster), target, "master-1")
             still = {"classes": {"worker-2": "workers"}}
+            assert values(operation_for(fewer).unmet(context)[0]) == ["worker-1"]
             operation_for(replace(fewer, settings={**fewer.settings, **still})).perform(context)
         else:
             gone = operation_for(replace(step, intent="remove"))

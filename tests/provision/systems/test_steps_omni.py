@@ -184,14 +184,12 @@ def test_the_media_hold_a_token_that_lets_machines_in_and_nobody_else_reads_them
 
     def story(here: Joined, at: Target) -> None:
         at.save(tmp_path / "target.json")
-        with pytest.raises(InputError, match="hybrid has no valid Omni join token"):
+        with pytest.raises(InputError, match="--approve"):
             media(spec, str(tmp_path / "target.json"), written)
-        with opened(at, "hybrid") as context:
-            operation_for(plan["omni/join-token"]).perform(context)
-            (token,) = (
-                one.id for one in here.client.resources(types.JOIN_TOKEN) if "meshlab" in one.spec.name
-            )
+        assert len(here.client.resources(types.JOIN_TOKEN)) == 1
+        media(spec, str(tmp_path / "target.json"), written, yes=True)
         media(spec, str(tmp_path / "target.json"), written)
+        (token,) = (one.id for one in here.client.resources(types.JOIN_TOKEN) if "meshlab" in one.spec.name)
         arguments = (written / "kernel-arguments").read_text().split()
         assert f"siderolink.api={here.omni.url}?jointoken={token}" in arguments
         schematic = yaml_text.load((written / "schematic.yaml").read_text())

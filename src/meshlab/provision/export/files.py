@@ -34,7 +34,7 @@ def exported(topology: Topology, target: Target, mode: Mode | None = None) -> di
     CannotPlan
         The design cannot be brought up as it is.
     """
-    plan = plan_bringup(topology, target, mode, looked=False)
+    plan = plan_bringup(topology, target, mode, looked=False, for_export=True)
     files = {}
     region = next((site.region for site in topology.sites if site.region), "")
     if configuration := terraform(plan, region):

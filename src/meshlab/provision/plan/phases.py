@@ -16,19 +16,17 @@ _SYSTEMS = {
     "chains": "Workloads",
     "verify": "Verification",
 }
-_MACHINE_OPERATIONS = frozenset(
-    {
-        "aws.instance",
-        "aws.running",
-        "aws.scaling-group",
-        "aws.address",
-        "omni.account",
-        "omni.join-token",
-        "omni.joined",
-        "omni.inspected",
-        "talos.waits-for-config",
-    }
+AWS_NETWORK = frozenset(
+    f"aws.{name}"
+    for name in ("preflight", "vpc", "vpc-dns", "subnet", "gateway", "route-table", "security-group")
 )
+"""AWS operations that cost nothing, and so need not wait for the on-premises machines."""
+_PREPARATION = ("omni.join-token", "omni.joined", "omni.inspected", "talos.waits-for-config")
+
+
+def prepares_machines(step: Step) -> bool:
+    """Return whether a step finds or inspects on-premises machines, or lets them join Omni."""
+    return step.operation in _PREPARATION and not step.settings.get("made_by")
 
 
 def phases(plan: Plan, topology: Topology) -> dict[str, str]:
@@ -50,7 +48,8 @@ def phases(plan: Plan, topology: Topology) -> dict[str, str]:
     {'kubernetes/drain-worker-1': 'Machine worker-1'}
     """
     if plan.purpose == "bring-up":
-        return {step.id: _layer(step, topology) for step in plan}
+        accounts = ("aws.preflight", "omni.account") if plan.mode == "omni" else ()
+        return {s.id: "Account checks" if s.operation in accounts else _layer(s, topology) for s in plan}
     if plan.purpose == "destroy":
         return {step.id: _system(step) for step in plan}
     return {step.id: _machine(step, topology) or _system(step) for step in plan}
@@ -61,7 +60,8 @@ def _system(step: Step) -> str:
 
 
 def _layer(step: Step, topology: Topology) -> str:
-    if step.operation in _MACHINE_OPERATIONS:
+    launches = step.system == "aws" and step.operation not in AWS_NETWORK
+    if launches or prepares_machines(step) or step.operation == "omni.joined":
         return "Machines"
     if step.system in ("omni", "strongbox"):
         return _SYSTEMS["talos"]

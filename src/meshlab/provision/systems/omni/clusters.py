@@ -10,6 +10,7 @@ from meshlab.provision.cluster.connections import KUBECONFIG, TALOSCONFIG
 from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
+from meshlab.provision.systems.omni import registries
 from meshlab.provision.systems.omni.calls import asking_omni, away, is_at
 from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.inspection import guard_installation
@@ -54,7 +55,8 @@ class Cluster(Operation):
         machines = {
             name: str(context.result(step)["uuid"]) for name, step in self.settings["joined_by"].items()
         }
-        return clusters.changes(omni, template(self.settings, machines), beside(self.settings, machines))
+        others = [*beside(self.settings, machines), *registries.patches(context, machines.values())]
+        return clusters.changes(omni, template(self.settings, machines), others)
 
     def probe(self, context: Context) -> Probe:
         from meshlab.live.omni import clusters, labelled
@@ -219,7 +221,7 @@ def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> 
     for change in changes:
         name = f"{change.kind.plural} {change.id}"
         there = _hidden(change)
-        wanted = _text(change.wanted) if change.wanted else None
+        wanted = registries.masked(change.id, _text(change.wanted)) if change.wanted else None
         words = {"create": "is missing", "update": "differs", "delete": "is not in the plan"}[change.verb]
         by = authors.get((change.kind.name, change.id))
         yield Edit(name, there, wanted, f"{name} {words}" + (f": {by}" if by else ""))

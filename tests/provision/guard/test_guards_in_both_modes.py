@@ -1,0 +1,124 @@
+"""Each safety guard holds whether machines are configured directly or through Omni."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.provision.bringup import destroy, plan_bringup
+from meshlab.provision.cluster.approval import NotApproved
+from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.guard.guard import Guard
+from meshlab.provision.maintenance.reboot import plan_reboot
+from meshlab.provision.maintenance.retire import plan_retirement
+from meshlab.provision.maintenance.upgrade import plan_upgrade
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.run.attach import start_or_attach
+from own_time import until
+from racks import DATA, HOSTS, SYSTEM, racks
+
+
+def approval(cluster: Topology, target: Target, folder: Path) -> None:
+    with pytest.raises(NotApproved):
+        start_or_attach(plan_bringup(cluster, target, looked=False), cluster, target)
+
+
+def assumed_address(cluster: Topology, target: Target, folder: Path) -> None:
+    imported = cluster.with_component(replace(cluster["worker-2"], gaps=("address: assumed",)))
+    with pytest.raises(CannotPlan, match="worker-2"):
+        plan_bringup(imported, replace(target, real=True), looked=False)
+
+
+def quorum(cluster: Topology, target: Target, folder: Path) -> None:
+    for plan in (
+        plan_reboot(cluster, target, ["master-2"]),
+        plan_upgrade(cluster, target, "talos", looked=False),
+    ):
+        assert plan.mode == target.mode
+        assert not Guard(cluster).refusals(plan) and Guard(cluster, lambda: ["master-1"]).refusals(plan)
+
+
+def retiring_a_machine_with_data(cluster: Topology, target: Target, folder: Path) -> None:
+    with pytest.raises(CannotPlan, match="solana"):
+        plan_retirement(cluster, target, ["worker-1"])
+
+
+def leaving_out_a_billed_instance(cluster: Topology, target: Target, folder: Path) -> None:
+    with pytest.raises(CannotPlan, match="master-1"):
+        destroy(cluster, target, leave_out=("master-1",), looked=False)
+
+
+def missing_install_disk(cluster: Topology, target: Target, folder: Path) -> None:
+    with racks(folder, target.mode) as site:
+        machines = [site.boot(name, DATA) for name in HOSTS]
+        assert site.run(site.installation()) is Outcome.NEEDS_YOU and "/dev/sda" in site.text
+        assert not any(machine.config for machine in machines)
+
+
+def occupied_install_disk(cluster: Topology, target: Target, folder: Path) -> None:
+    with racks(folder, target.mode) as site:
+        site.boot("master-1")
+        worker = site.boot("worker-1", DATA, replace(SYSTEM, holds=("backup",), model="PM893", serial="S1"))
+        plan = site.installation()
+        for named in ("", "worker-1:sda:S2"):
+            assert site.run(plan, wipe=named) is Outcome.NEEDS_YOU
+            assert all(fact in site.text for fact in ("backup", "PM893", "480", "worker-1:sda:S1"))
+            assert worker.config is None and not worker.disk.installed
+        assert site.run(plan, wipe="worker-1:sda:S1") is Outcome.DONE, site.text
+        until(lambda: worker.disk.installed, "the installation")
+        assert worker.disk.device == "sda"
+
+
+def unusable_data_disk(cluster: Topology, target: Target, folder: Path) -> None:
+    with racks(folder, target.mode) as site:
+        chain = replace(cluster["tron"], machines=("worker-1",), storage=100e9)
+        site.topology = site.topology.with_component(chain)
+        site.boot("worker-1", replace(DATA, signature="lvm2-pv"), SYSTEM)
+        gate = "omni/worker-1-inspected" if target.mode == "omni" else "talos/worker-1-waits"
+        assert site.run(site.plan(gate)) is Outcome.NEEDS_YOU and "lvm2-pv" in site.text
+
+
+def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) -> None:
+    """Another version in the spec starts no upgrade, and a machine deleted from the spec is not wiped."""
+    with racks(folder, target.mode) as site:
+        master, worker = (site.boot(name) for name in HOSTS)
+        omni, before = target.mode == "omni", site.topology
+        assert site.run(site.plan("omni/running") if omni else site.installation()) is Outcome.DONE, site.text
+        goal = "omni/cluster" if omni else "talos/master-1-config"
+        site.topology = replace(before, versions=replace(before.versions, kubernetes="v1.36.4"))
+        assert site.run(site.plan(goal)) is Outcome.FAILED and "--upgrade" in site.text
+        site.topology = replace(
+            before, components=tuple(c for c in before.components if c.name != "worker-1")
+        )
+        assert site.run(site.plan(goal)) is (Outcome.FAILED if omni else Outcome.DONE), site.text
+        assert worker.config is not None and master.config.kubernetes_version == "v1.36.3"
+
+
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+@pytest.mark.parametrize(
+    "guard",
+    [
+        approval,
+        assumed_address,
+        quorum,
+        retiring_a_machine_with_data,
+        leaving_out_a_billed_instance,
+        missing_install_disk,
+        occupied_install_disk,
+        unusable_data_disk,
+        pytest.param(edits_to_a_running_cluster, marks=(pytest.mark.long, pytest.mark.nightly)),
+    ],
+)
+def test_the_guard_holds_in_both_modes(
+    guard: Callable[[Topology, Target, Path], None],
+    mode: str,
+    cluster: Topology,
+    target: Target,
+    tmp_path: Path,
+) -> None:
+    guard(cluster, replace(target, mode=mode), tmp_path)
