@@ -9,5 +9,9 @@ dependencies:
   - pip
   # conda-forge's own etcd is 3.4, and the wheel's 3.5.1: with Go, `meshlab emulate etcd --build` makes a current one.
   - go>=1.26
+  # The embedded cluster runs the real control plane, and Vault (BUSL-1.1) for a HashiCorp image. All three are optional.
+  - kubernetes-server>=1.34
+  - talosctl>=1.12
+  - vault>=2.0
   - pip:
       - -r locks/dev.txt

@@ -9,10 +9,15 @@ import os
 import re
 import shutil
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from pathlib import Path
 from typing import Any, NoReturn
 
 import pytest
+
+# No test may contact a public container registry, whatever its target.
+os.environ["MESHLAB_OFFLINE"] = "1"
 
 NEEDS = {
     "shared data": "published models and traces in ../shared/data",
@@ -31,12 +36,15 @@ NEEDS = {
     "root": "run the tests as root",
     "OpenBao": "pip install '.[emulate]'",
     "HashiCorp Vault": "conda install -c conda-forge vault",
-    "kube-apiserver": "setup-envtest use",
+    "kube-apiserver": "conda install -c conda-forge kubernetes-server",
     "kube-controller-manager and kube-scheduler": "conda install -c conda-forge kubernetes-server",
     "k9s": "conda install -c conda-forge k9s",
     "stern": "conda install -c conda-forge stern",
     "tmux": "apt install tmux",
-    "talosctl": "from the Talos release page",
+    "talosctl": "conda install -c conda-forge talosctl",
+    "geth": "go install github.com/ethereum/go-ethereum/cmd/geth@v1.17.10",
+    "docker-registry": "apt install docker-registry",
+    "BusyBox": "apt install busybox",
     "etcd in several versions": "MESHLAB_ETCDS=/old/etcd:/new/etcd",
     "omnictl": "from the Omni release page",
     "the AWS CLI": "pip install awscli",
@@ -60,6 +68,16 @@ NEEDS = {
 }
 """Name of each thing, and how to get it in a few words."""
 
+VENDOR_BIN = "MESHLAB_VENDOR_BIN"
+IN_CI = {
+    "kube-apiserver": "kube-apiserver",
+    "kube-controller-manager": "kube-controller-manager and kube-scheduler",
+    "kube-scheduler": "kube-controller-manager and kube-scheduler",
+    "talosctl": "talosctl",
+    "vault": "HashiCorp Vault",
+}
+"""The programs that check every change, each with its key in `NEEDS`."""
+
 _REASON = re.compile(r"needs (?P<name>[^:]+): ")
 
 
@@ -79,8 +97,26 @@ def package(module: str, name: str) -> Any:
 
 
 def vendor(name: str) -> str | None:
-    """Where a vendor's own program is: what `MESHLAB_TALOSCTL` names (and so on for others), else the one on PATH."""
-    return os.environ.get(f"MESHLAB_{name.upper()}") or shutil.which(name)
+    """Where a vendor's own program is: what `MESHLAB_TALOSCTL` names (and so on), else in `VENDOR_BIN` or on PATH."""
+    path = os.pathsep.join(filter(None, (os.environ.get(VENDOR_BIN), os.environ.get("PATH"))))
+    return os.environ.get(f"MESHLAB_{name.upper()}") or shutil.which(name, path=path)
+
+
+def required(program: str) -> str:
+    """Return the path of a program that CI installs. If it is missing, fail when `VENDOR_BIN` is set, else skip."""
+    found = vendor(program)
+    if found is None and os.environ.get(VENDOR_BIN):
+        pytest.fail(f"{VENDOR_BIN} is set, but {program} is missing: {NEEDS[IN_CI[program]]}")
+    return found or skip(IN_CI[program])
+
+
+@contextmanager
+def on_path(*programs: str) -> Iterator[None]:
+    """Put those of these programs that exist on PATH. Outside this block, the emulator ignores `VENDOR_BIN`."""
+    with pytest.MonkeyPatch.context() as patch:
+        for folder in sorted({str(Path(found).parent) for found in map(vendor, programs) if found}):
+            patch.setenv("PATH", folder, prepend=os.pathsep)
+        yield
 
 
 def counted(reasons: Iterable[str]) -> str:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -70,8 +70,8 @@ def run(output: Path, say: Say, status: Say | None = None) -> Result:
     from meshlab.incident.post_mortem import post_mortem
     from meshlab.live.target import state_root
     from meshlab.provision.bringup import plan_bringup
-    from meshlab.provision.cluster.records import Outcome
     from meshlab.provision.run.drive import drive
+    from meshlab.provision.systems import verify
 
     def detail(text: str) -> None:
         if status is None or not text.startswith(("starting ", "powering on ")):
@@ -91,7 +91,7 @@ def run(output: Path, say: Say, status: Say | None = None) -> Result:
         with clock.part("bring-up", "Bringing up the cluster"):
             plan = plan_bringup(topology, target)
             attached = drive(plan, topology, target, lambda words: words, detail, status=status)
-            verified = attached.outcome is Outcome.DONE
+            verification = attached.results().get(verify.STEP, {})
         with clock.part("incident", f"Recording the cluster for {WATCHED_S:.0f} s and powering off {VICTIM}"):
             incident, killed_at = _break(topology, target, state, output, say)
         with clock.part("predict", "Simulating the same fault for comparison"):
@@ -101,7 +101,7 @@ def run(output: Path, say: Say, status: Say | None = None) -> Result:
     finally:
         with clock.part("down", "Removing the emulated cluster"):
             lifecycle.down(state)
-    return _result(output, clock, findings, verified, predicted, result)
+    return _result(output, clock, findings, verification, predicted, result)
 
 
 def _review(topology: Topology, output: Path) -> dict[str, int]:
@@ -164,7 +164,7 @@ def _result(
     output: Path,
     clock: _Clock,
     findings: dict[str, int],
-    verified: bool,
+    verification: Mapping[str, Any],
     predicted: Replay,
     result: PostMortem,
 ) -> Result:
@@ -173,6 +173,9 @@ def _result(
     from meshlab.views.panels.incident import IncidentPanel
     from meshlab.views.plots.report_figures import write_report
 
+    verified = bool(verification.get("holds"))
+    not_run = [check["claim"] for check in verification.get("skipped", ())]
+    caveat = f" ({len(not_run)} checks not run)" if not_run else ""
     best = result.explanation.best
     named = result.explanation.known and best.fault is not None and VICTIM in best.components
     write_report(result.report, output)
@@ -185,6 +188,7 @@ def _result(
     summary = {
         "holds": verified and named,
         "verified": verified,
+        "not_run": not_run,
         "killed": VICTIM,
         "most_likely_cause": best.to_dict(),
         "findings": findings,
@@ -194,7 +198,7 @@ def _result(
     }
     files[-1].write_text(json.dumps(summary, indent=2), encoding="utf-8")
     lines = [
-        f"bring-up verified: {_yes(verified)}; {VICTIM} identified as the cause: {_yes(named)};"
+        f"bring-up verified: {_yes(verified)}{caveat}; {VICTIM} identified as the cause: {_yes(named)};"
         f" {clock.total:.0f} s in total",
         answer_line(result.explanation),
         "",

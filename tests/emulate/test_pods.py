@@ -26,6 +26,7 @@ from meshlab.emulate.pods.pods import Pods
 from meshlab.emulate.pods.probes import Timing, Verdict, http_status
 from meshlab.emulate.processes.output import Output, Wish
 from meshlab.emulate.processes.processes import Child, ProcessTable, leftovers
+from meshlab.provision.manifests import chains
 from own_addresses import network
 from own_time import PATIENCE_S, HandClock
 
@@ -95,6 +96,7 @@ def chain_pod(name: str, image: str, **container: Any) -> dict[str, Any]:
 
 AGAVE = {
     "command": ["agave-validator"],
+    "securityContext": {"seccompProfile": {"type": "Unconfined"}},
     "args": [
         *("--identity=/identity.json", "--entrypoint", "entrypoint.example:8001", "--no-xdp"),
         *("--ledger=/ledger", "--rpc-port=8899", "--rpc-bind-address=0.0.0.0"),
@@ -109,6 +111,31 @@ def test_an_image_that_is_published_no_more_is_not_pulled(tmp_path: Path) -> Non
         await it.pods.start("worker-1", pod, {"ledger": tmp_path / "disk"}, {})
         await it.until(lambda: "ErrImagePull" in it.pods.state("chains/solana-0").message)
         assert not it.processes.running()
+
+    run(tmp_path, scenario)
+
+
+@pytest.mark.parametrize("as_planned", [True, False], ids=["as planned", "default profile"])
+def test_agave_starts_only_where_seccomp_allows_io_uring(tmp_path: Path, as_planned: bool) -> None:
+    planned = chains.stateful_set(
+        "solana", name="solana", machine="worker-1", image="agave:v4.2.2", storage=1, cores=1, memory=64
+    )
+    pod = {
+        "metadata": {"name": "solana-0", "namespace": "chains"},
+        "spec": planned["spec"]["template"]["spec"],
+    }
+    if not as_planned:
+        pod["spec"]["containers"][0].pop("securityContext", None)
+
+    async def scenario(it: World) -> None:
+        key = "chains/solana-0"
+        await it.pods.start(
+            "worker-1", pod, {"data": tmp_path / "disk"}, {"identity": {"identity.json": b"[]"}}
+        )
+        await it.until(lambda: bool(it.pods.state(key).restarts or it.processes.running()))
+        assert bool(it.processes.running()) is as_planned
+        if not as_planned:
+            await it.until_it_says(key, b"io_uring_supported()")
 
     run(tmp_path, scenario)
 

@@ -27,11 +27,10 @@ from meshlab.model.components import ControlPlane
 from meshlab.model.spec import reference
 from meshlab.provision.bringup import plan_bringup
 from meshlab.provision.systems.talos.configuration import wanted_config
-from needs import lacking, skip, vendor
+from needs import required, skip
+from oci_registry import auth_file
 from own_time import PATIENCE_S
 from talos_site import OF_EVERY_MINOR, minor_of_talosctl, shared_bundle
-
-TALOSCTL = vendor("talosctl")
 
 VERDICTS = yaml_text.load((Path(__file__).parent.parent / "data/talos-verdicts.yaml").read_text())
 REFUSED = {kind: [case for case in cases if not case["taken"]] for kind, cases in VERDICTS.items()}
@@ -103,13 +102,13 @@ def test_what_people_write_is_taken() -> None:
 
 def talosctl(*arguments: str) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
-        [str(TALOSCTL), *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False
+        [required("talosctl"), *arguments], capture_output=True, text=True, timeout=PATIENCE_S, check=False
     )
 
 
 @pytest.mark.vendor
-@pytest.mark.skipif(TALOSCTL is None, reason=lacking("talosctl"))
 def test_the_verdicts_that_we_keep_are_those_of_talosctl(tmp_path: Path) -> None:
+    required("talosctl")
     minor = "{}.{}".format(*minor_of_talosctl())
     cases = {called(case): case for case in (*VERDICTS["configurations"], *VERDICTS.get(minor, ()))}
     other, file = [], tmp_path / "config.yaml"
@@ -148,19 +147,20 @@ def with_every_setting(cluster: Topology) -> Topology:
 def sent(cluster: Topology, talos: str, folder: Path) -> Iterator[tuple[str, str]]:
     """Each machine of a cluster, with the configuration that its plan sends to it."""
     cluster = replace(cluster, versions=replace(cluster.versions, talos=talos, kubernetes=OF_EVERY_MINOR))
-    context: Any = SimpleNamespace(connections=SimpleNamespace(talos_secrets=shared_bundle()))
-    for step in plan_bringup(cluster, Target("here", folder), mode="direct", looked=False).steps:
+    target = Target("here", folder, registry_auth_file=auth_file(folder, "registry.example:5000", "a: b"))
+    context: Any = SimpleNamespace(target=target, connections=SimpleNamespace(talos_secrets=shared_bundle()))
+    for step in plan_bringup(cluster, target, mode="direct", looked=False).steps:
         if {"cluster", "node"} <= step.settings.keys():
             yield step.id, wanted_config(context, step.settings).reveal()
 
 
-@pytest.mark.vendor
-@pytest.mark.skipif(TALOSCTL is None, reason=lacking("talosctl"))
+@pytest.mark.long
 @pytest.mark.parametrize("number", MINORS, ids=lambda number: ".".join(map(str, number)))
 @pytest.mark.parametrize("plain", [True, False], ids=["reference", "every setting"])
 def test_talosctl_has_no_word_against_what_bring_up_sends(
     tmp_path: Path, number: tuple[int, int], plain: bool
 ) -> None:
+    required("talosctl")
     own = minor_of_talosctl()
     if own < number:
         skip("talosctl", "this one knows no Talos after v{}.{}.x".format(*own))

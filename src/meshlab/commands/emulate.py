@@ -120,6 +120,8 @@ def _status_text(found: dict[str, Any]) -> str:
     text = table("machines", ["machine", "address", "stage", "running"], rows)
     servers = f"API servers: {found['api_server']}, on {', '.join(found['api_servers']) or 'no machine yet'}"
     managers = f"controller managers: {found['controller_manager']}; schedulers: {found['scheduler']}"
+    if vault := found.get("components", {}).get("Vault"):
+        managers += f"; Vault: {vault}"
     programs = [_said(program) for program in found["programs"]]
     lines = [text, servers, managers, *programs, "faults: " + ("; ".join(faults) or "none")]
     return "\n".join([f"cluster {found['spec']}, state directory {found['directory']}", *lines])

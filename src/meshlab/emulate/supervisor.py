@@ -20,6 +20,7 @@ from meshlab.emulate.control import Control
 from meshlab.emulate.faults.in_force import Faults
 from meshlab.emulate.network.fabric import PortTaken
 from meshlab.emulate.network.sockets import listening
+from meshlab.emulate.pods.pod_spec import is_openbao
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.binaries import MissingBinary
 from meshlab.emulate.world import World
@@ -63,6 +64,8 @@ class Supervisor:
         try:
             hold(self.state)
             await self.world.start(self._progress)
+            running = await asyncio.to_thread(self._components)
+            self._progress("programs: " + "; ".join(f"{name}: {one}" for name, one in running.items()))
             runner = await self._serve()
             self.world.target().save(self.state / "target.json")
             await self._ending.wait()
@@ -70,6 +73,20 @@ class Supervisor:
             await self.world.stop()
             if runner is not None:
                 await runner.cleanup()
+
+    def _components(self) -> dict[str, str]:
+        """Return the program that runs each component: a vendor's, with its version, or ``stand-in``."""
+        hooks = self.world.hooks
+        found = {
+            "etcd": binaries.named("etcd"),
+            "API server": hooks.api_server,
+            "controller manager": hooks.controller_manager,
+            "scheduler": hooks.scheduler,
+        }
+        for workload in self.world.topology.workloads:
+            if workload.role == "vault":
+                found["Vault"] = binaries.named(binaries.vault_for(openbao=is_openbao(workload.image)))
+        return found | {"AWS, Omni, Talos, kubelets, chain nodes": "stand-in"}
 
     def _progress(self, text: str) -> None:
         print(text, flush=True)
@@ -112,7 +129,8 @@ class Supervisor:
 
         programs = await asyncio.to_thread(binaries.in_use)
         said = [program.as_document() for program in programs]
-        return web.json_response({**self.world.status(), "faults": self.faults.status(), "programs": said})
+        running = {"programs": said, "components": await asyncio.to_thread(self._components)}
+        return web.json_response({**self.world.status(), "faults": self.faults.status(), **running})
 
     async def _fault(self, request: web.Request) -> web.StreamResponse:
         from aiohttp import web

@@ -28,6 +28,14 @@ _PORT_BYTES = 2
 """A channel of a port begins with the port's number."""
 
 
+class CommandFailed(KubernetesError):
+    """A command ran in a container and exited with a non-zero `exit_status`."""
+
+    def __init__(self, message: str, exit_status: int) -> None:
+        super().__init__(message, 400, "NonZeroExitCode")
+        self.exit_status = exit_status
+
+
 def run(api: KubernetesApi, namespace: str, pod: str, container: str, command: Sequence[str]) -> bytes:
     """Runs a command in a container and gives what it wrote.
 
@@ -49,6 +57,9 @@ def run(api: KubernetesApi, namespace: str, pod: str, container: str, command: S
     if ended.get("status") != "Success":
         said = written[_ERRORS].decode(errors="replace").strip()
         why = said or ended.get("message") or "the connection closed before the command finished"
+        for cause in ended.get("details", {}).get("causes", ()):
+            if cause.get("reason") == "ExitCode":
+                raise CommandFailed(f"{command[0]} in {pod}: {why}", int(cause["message"]))
         raise KubernetesError(f"{command[0]} in {pod}: {why}", 400, str(ended.get("reason", "")))
     return written[_OUT]
 

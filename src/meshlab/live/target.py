@@ -212,6 +212,8 @@ class Target:
     clients
         The user's own client objects, used instead of clients built from this target. They exist only in this
         process: they are not saved, shown or compared.
+    registry_auth_file
+        A Docker ``config.json`` whose registry logins are written to every node's machine config.
     """
 
     name: str
@@ -229,6 +231,7 @@ class Target:
     kubeconfig: str = ""
     vault_token_file: str = ""
     clients: Clients | None = field(default=None, repr=False, compare=False)
+    registry_auth_file: str = ""
 
     def __post_init__(self) -> None:
         if self.real is _INFERRED:
@@ -323,6 +326,7 @@ class Target:
                 mode=_text(data, "mode", _MODE, ""),
                 kubeconfig=_file(data, "kubeconfig", path),
                 vault_token_file=_file(data, "vault_token_file", path),
+                registry_auth_file=_file(data, "registry_auth_file", path),
             )
             _insist_on_this_machine(found)
             return found
@@ -334,6 +338,8 @@ class Target:
         path = Path(path)
         data = asdict(replace(self, clients=None)) | {"directory": str(self.directory)}
         del data["clients"]
+        if registry_auth_file := data.pop("registry_auth_file"):
+            data["registry_auth_file"] = str(Path(registry_auth_file).expanduser().absolute())
         data["format"] = marker("target")
         scratch = path.with_suffix(".new")
         scratch.write_text(json.dumps(data, indent=2))

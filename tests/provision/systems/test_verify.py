@@ -47,4 +47,5 @@ def test_what_never_holds_is_told_when_the_time_for_retries_is_over(
     (claim,) = proven(check, target, monkeypatch, retries=0.05)
     assert not claim.holds
     (unmeasured,) = proven(Check(), target, monkeypatch, retries=1e-9)
-    assert unmeasured == Claim("The design holds", "could not be checked: no answer", False)
+    assert unmeasured == Claim("The design holds", "could not be checked: no answer", False, ran=False)
+    assert (unmeasured.status, unmeasured.blocks) == ("not run", True)

@@ -16,6 +16,7 @@ from meshlab.provision.run.attach import Attached
 from meshlab.provision.run.drive import watch
 from meshlab.provision.run.standing import SETTLED_WORDS, stands
 from meshlab.provision.run.telling import is_check, status_label
+from meshlab.provision.systems import verify
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -209,22 +210,24 @@ class Run(Result):
         )
 
     def checks(self) -> Table:
-        """Return the latest verification results, indexed by check, with columns ``passed`` and ``measured``.
+        """Return the latest verification results, by check, with columns ``passed``, ``status`` and ``measured``.
 
         A bring-up lists each property of the design that it measured; other plans list their checks and waits.
+        A check whose status is ``not run`` has not passed.
         """
         plan = self._attached.plan
-        claims = next(
-            (r.data["claims"] for r in reversed(self._attached.records()) if "claims" in r.data), ()
-        )
-        rows = [(claim["claim"], claim["holds"], claim["measured"]) for claim in claims]
+        latest = (r.data for r in reversed(self._attached.records()) if "claims" in r.data)
+        result = dict(next(latest, {}))
+        rows = [(one["claim"], one["holds"], one["status"], one["measured"]) for one in verify.checks(result)]
         if plan.purpose != "bring-up" and not rows:
             rows = [
-                (row["title"], row["state"] == "passed", row["detail"])
+                (row["title"], row["state"] == "passed", row["state"], row["detail"])
                 for step, row in self.to_frame().iterrows()
                 if is_check(plan[str(step)]) and row["state"] not in ("waiting", "working")
             ]
-        frame = frame_of(rows, {"check": str, "passed": bool, "measured": str})
+        frame = frame_of(rows, {"check": str, "passed": bool, "status": str, "measured": str})
+        if result:
+            return Table(verify.summary(result), frame)
         return Table(
             f"{frame['passed'].sum()} of {len(frame)} checks passed" if rows else "Not verified yet", frame
         )

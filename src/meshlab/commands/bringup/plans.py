@@ -175,6 +175,7 @@ def apply(
     """
     from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
     from meshlab.provision.run.drive import Pace
+    from meshlab.provision.systems.verify import verdict
 
     asked = _request(locals())
     topology = topology_of(spec)
@@ -191,7 +192,7 @@ def apply(
     checked.require(checked.checklist.wipes)  # occupied disks are decided by the approval
     approve_more_wipes(made, where, approve or "")
     run = _run(made, topology, where, approve, yes, override, pace, verbose, checked)
-    verified = ", verified" if run.plan.purpose == "bring-up" else ""
+    verified = f", {text}" if (text := verdict(run.results())) else ""
     left = (
         f"; now remove {', '.join(asked.retire)} from the spec, or the next `apply` adds it again"
         if asked.retire
@@ -391,6 +392,8 @@ def _typed(made: Plan, target: Target, typed: str | None, yes: bool, wanted: str
 
 def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
     """Print how the run ended, or where it is paused and how to continue it."""
+    from meshlab.provision.systems import verify
+
     now = run.standing()
     state = now.to_dict()
     keys = (
@@ -405,5 +408,6 @@ def _report(run: Attached, command: str, as_json: bool, done: str) -> None:
         "remains",
     )
     document = {key: state[key] for key in keys} | {"timeline": run.timeline().to_dict()}
+    document["checks"] = verify.checks(run.results().get(verify.STEP, {}))
     paused = [*shown.standing(now), f"to continue: {command} (add --step or --until STEP to pause again)"]
     answer(document, as_json, "\n".join(paused) if now.open else done)

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import PurePosixPath
 
 from meshlab.emulate.pods.pod_spec import Spec
-from meshlab.emulate.pods.programs import given
+from meshlab.emulate.pods.programs import Refusal, given
 from meshlab.emulate.pods.vault import expand
 
 
@@ -63,6 +63,21 @@ def insist_on_rights(pod: Spec, container: Spec) -> None:
             denied = not mount.get("readOnly") and ("hostPath" in volume or not ours)
         if denied:
             raise ValueError(f"open {mount['mountPath']}: permission denied to user {context['runAsUser']}")
+
+
+def seccomp_refusal(pod: Spec, container: Spec) -> Refusal | None:
+    """Return how Agave panics under the default seccomp profile; None for a container that would start.
+
+    Talos makes ``RuntimeDefault`` the default, and containerd 2.2 allows no io_uring call in it
+    (``contrib/seccomp/seccomp_default.go``). Agave asserts that it has io_uring (``fs/src/dirs.rs``).
+    """
+    context = (pod["spec"].get("securityContext") or {}) | (container.get("securityContext") or {})
+    profile = (context.get("seccompProfile") or {}).get("type", "RuntimeDefault")
+    if given(container)[0] != "agave-validator" or profile != "RuntimeDefault" or context.get("privileged"):
+        return None
+    return Refusal(
+        1, "thread 'main' panicked at fs/src/dirs.rs:12:9:\nassertion failed: io_uring_supported()"
+    )
 
 
 def insist_on_a_volume(container: Spec) -> None:

@@ -28,7 +28,7 @@ from meshlab.emulate.pods.pod_spec import (
     working_directory,
 )
 from meshlab.emulate.pods.probes import Asked, Timing, Verdict, ask, http_status
-from meshlab.emulate.pods.programs import NoSuchProgram, refusal
+from meshlab.emulate.pods.programs import NoSuchProgram, Refusal, refusal
 from meshlab.emulate.pods.vault import AS_VAULT, REGISTERS, local_config, localise
 from meshlab.emulate.processes import binaries
 from meshlab.emulate.processes.output import Output
@@ -112,7 +112,9 @@ class Container:
         policy: str,
         backoff: Backoff,
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
+        confined: Refusal | None = None,
     ) -> None:
+        self._confined = confined
         self.name = str(spec["name"])
         self.image = str(spec.get("image", ""))
         self.kind = kind_of(self.image)
@@ -184,10 +186,13 @@ class Container:
             if time.monotonic() - began > self._backoff.reset_s:
                 wait_s = 0.0
             if wait_s:
-                self.message = (
-                    f"CrashLoopBackOff: back-off {wait_s:g}s restarting failed container={self.name} "
-                    f"pod={self._around.pod_name}; {self.message}"
+                reason = (
+                    f'ImagePullBackOff: Back-off pulling image "{self.image}"'
+                    if discontinued(self.image)
+                    else f"CrashLoopBackOff: back-off {wait_s:g}s restarting failed container={self.name} "
+                    f"pod={self._around.pod_name}"
                 )
+                self.message = f"{reason}; {self.message}"
                 await self._sleep(wait_s)
             wait_s = min(max(2 * wait_s, self._backoff.initial_s), self._backoff.limit_s)
             self.restarts += 1
@@ -203,7 +208,7 @@ class Container:
             self.message = f"ErrImagePull: failed to pull image {self.image}: not found"
             return None
         try:
-            refused = refusal(self._spec)
+            refused = refusal(self._spec) or self._confined
             if refused is not None:
                 with self.log.open("a") as log:
                     log.write(refused.text + "\n")

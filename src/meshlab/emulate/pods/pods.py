@@ -11,7 +11,7 @@ from pathlib import Path
 from meshlab.emulate.network.addresses import loopback
 from meshlab.emulate.network.fabric import Fabric
 from meshlab.emulate.pods.commands import Ran, prepare
-from meshlab.emulate.pods.confinement import insist_on_rights
+from meshlab.emulate.pods.confinement import insist_on_rights, seccomp_refusal
 from meshlab.emulate.pods.containers import Backoff, Container, Surroundings
 from meshlab.emulate.pods.pod_spec import PodAddresses, Spec, below, environment, pod_key
 from meshlab.emulate.pods.vault import localise
@@ -142,7 +142,13 @@ class Pods:
                 around = self._surroundings(pod, entry, folders, below(folder / "c", spec["name"]), variables)
                 policy = str(pod["spec"].get("restartPolicy", "Always"))
                 container = Container(
-                    spec, around, self._processes, policy=policy, backoff=self._backoff, sleep=self._sleep
+                    spec,
+                    around,
+                    self._processes,
+                    policy=policy,
+                    backoff=self._backoff,
+                    sleep=self._sleep,
+                    confined=seccomp_refusal(pod, spec),
                 )
                 entry.containers.append(container)
                 await container.start()

@@ -34,6 +34,8 @@ class Program:
         Its part of the workload's cores and memory.
     image
         Its image, where it is not the one that the design names.
+    io_uring
+        Whether it needs io_uring, which the runtime's default seccomp profile denies.
     """
 
     name: str
@@ -46,6 +48,7 @@ class Program:
     share: float = 1.0
     image: str = ""
     stop: tuple[str, ...] = ()
+    io_uring: bool = False
 
 
 @dataclass(frozen=True)
@@ -105,6 +108,7 @@ _SOLANA = Program(
     f"jq -e '.result.value.data.parsed.info.unixTimestamp > now - {FRESH_S}'",
     command=("agave-validator",),
     stop=("agave-validator", "--ledger", "/data", "exit", "--force"),
+    io_uring=True,
 )
 _GETH = Program(
     "ethereum",
@@ -292,6 +296,8 @@ def _container(program: Program, image: str, cores: float, memory: int) -> Manif
     }
     if program.command:
         found["command"] = list(program.command)
+    if program.io_uring:
+        found["securityContext"] = {"seccompProfile": {"type": "Unconfined"}}
     if program.follows:
         found["readinessProbe"] = {
             "exec": {"command": ["sh", "-c", program.follows]},

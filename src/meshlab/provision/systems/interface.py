@@ -52,6 +52,14 @@ class Operation(ABC):
         """Says which preconditions do not hold, each with its reason; nothing where all do."""
         return ()
 
+    def disruptive(self, context: Context) -> bool:
+        """Whether the step's effects will occur, so that the quorum guard must admit it."""
+        return True
+
+    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+        """Wait for a state. Subclasses override this to stop early when it can no longer be reached."""
+        return context.wait_until(look, deadline_s, self.step.title)
+
     def never_happened(self, context: Context) -> bool:
         """Whether a probe that says Absent *proves* that an earlier attempt had no effect.
 
@@ -80,7 +88,7 @@ class Waiting(Operation):
 
     def perform(self, context: Context) -> Result:
         deadline = getattr(context.target.patience, self.patience)
-        return context.wait_until(lambda: self.probe(context), deadline, self.step.title)
+        return self.wait_until(context, lambda: self.probe(context), deadline)
 
     def undo(self, context: Context) -> Result:
         return {}
@@ -88,14 +96,34 @@ class Waiting(Operation):
 
 @dataclass(frozen=True)
 class Claim:
-    """One line of the verification: what the design says, what was measured, whether it holds."""
+    """One verification check: what the spec requires, what was measured, and whether it holds.
+
+    A check that never `ran` does not hold. It fails the verification only if it is `required`.
+    """
 
     claim: str
     measured: str
     holds: bool
+    ran: bool = True
+    required: bool = True
+
+    @classmethod
+    def skipped(cls, claim: str, reason: str) -> Claim:
+        """Return a check that cannot run on this target or with these credentials."""
+        return cls(claim, reason, False, ran=False, required=False)
+
+    @property
+    def status(self) -> str:
+        """``passed``, ``failed`` or ``not run``."""
+        return "passed" if self.holds else "failed" if self.ran else "not run"
+
+    @property
+    def blocks(self) -> bool:
+        """Whether the verification fails because of it."""
+        return self.required and not self.holds
 
     def to_dict(self) -> dict[str, object]:
-        return {"claim": self.claim, "measured": self.measured, "holds": self.holds}
+        return {"claim": self.claim, "measured": self.measured, "holds": self.holds, "status": self.status}
 
 
 def versions_claim(what: str, software: str, wanted: str, running: Mapping[str, str]) -> Claim:

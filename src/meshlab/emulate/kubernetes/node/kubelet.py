@@ -177,7 +177,10 @@ class Kubelet:
         if facts.pod_cidr:
             spec |= {"podCIDR": facts.pod_cidr, "podCIDRs": [facts.pod_cidr]}
         if facts.taints:
-            spec["taints"] = [{"key": k, "effect": e} for k, e in facts.taints]
+            spec["taints"] = [
+                {**dict(zip(("key", "value"), k.split("=", 1), strict=False)), "effect": e}
+                for k, e in facts.taints
+            ]
         metadata = {
             "name": facts.name,
             "labels": labels,

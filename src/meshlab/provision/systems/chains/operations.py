@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+from meshlab.provision.manifests.chains import NAMESPACE
 from meshlab.provision.systems.chains.pods import SEEING_TROUBLE, trouble
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.rights import Right
 
 
-class ChainServes(Waiting):
+class ChainServes(WaitsOnPods, Waiting):
     """A chain node runs on its own worker and answers; how far behind its network it is, is watched, not waited for."""
 
     name = "chains.serves"
     patience = "chains_ready"
+    namespace = NAMESPACE
 
     def rights(self) -> set[Right]:
-        return set(SEEING_TROUBLE)
+        return super().rights() | SEEING_TROUBLE
+
+    def watches(self, pod: Pod) -> bool:
+        return pod["metadata"]["name"] in self.settings["pods"]
 
     def look(self, context: Context) -> Probe:
         places = dict(self.settings["pods"])

@@ -10,6 +10,7 @@ from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.chains.pods import names
 from meshlab.provision.systems.kubernetes.planned import ANSWERS, APPLY, STORAGE, apply, fence, size
+from meshlab.provision.systems.talos.planned import volumes_ready
 from meshlab.provision.systems.talos.settings import volume_name
 
 SERVES = {
@@ -61,8 +62,9 @@ def chain_steps(draft: Draft) -> None:
                     draft,
                     f"{name}-volume",
                     volume,
-                    "A volume on the worker's local NVMe disk, reserved for one PersistentVolumeClaim.",
+                    "A volume on the worker's local disk, reserved for one PersistentVolumeClaim.",
                     STORAGE,
+                    *volumes_ready(draft, machine),
                 ),
             ]
             applied = apply(

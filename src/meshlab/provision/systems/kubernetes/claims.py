@@ -2,12 +2,20 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Any
 
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject, versions_claim
-from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
+from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors, rolled_out
+from meshlab.provision.systems.kubernetes.failures import SYSTEM, containers, describe, reading_pods
+from meshlab.provision.systems.kubernetes.waits import phase, unplaced
+from meshlab.provision.systems.rights import Right, on_kubernetes
+
+_LEADERS = ("kube-scheduler", "kube-controller-manager")
+_NAMED = 10
 
 
 def api_servers(context: Context, subject: Subject) -> Iterator[Claim]:
@@ -46,7 +54,80 @@ def _label(node: dict[str, Any] | None, label: str) -> str:
     return str((node or {}).get("metadata", {}).get("labels", {}).get(label, ""))
 
 
+def leases(context: Context, subject: Subject) -> Iterator[Claim]:
+    """The scheduler and the controller manager hold their leases."""
+    for name in _LEADERS:
+        yield _if_permitted(f"{name} holds its leader lease", partial(_lease_held, context, name))
+
+
+def _lease_held(context: Context, name: str) -> tuple[str, bool]:
+    """Wait for a renewal: a dead holder stays in its Lease, and our clock may differ from the nodes'."""
+
+    def read() -> dict[str, Any]:
+        lease = context.connections.kubernetes.find("coordination.k8s.io/v1", "Lease", name, SYSTEM)
+        return dict((lease or {}).get("spec") or {})
+
+    first = lease = read()
+    deadline = time.monotonic() + min(first.get("leaseDurationSeconds", 15), 60)
+    while holder := str(lease.get("holderIdentity") or "").partition("_")[0]:
+        if lease.get("renewTime") != first.get("renewTime"):
+            return f"renewed by {holder}", True
+        if time.monotonic() > deadline or context.stop.wait(min(1.0, context.target.patience.poll)):
+            return f"{holder} has not renewed it since {lease.get('renewTime')}", False
+        lease = read()
+    return "no holder", False
+
+
+def system_pods(context: Context, subject: Subject) -> Iterator[Claim]:
+    """The system pods are Ready."""
+    yield _if_permitted(f"the pods in {SYSTEM} are Ready", partial(_system_pods_ready, context))
+
+
+def _system_pods_ready(context: Context) -> tuple[str, bool]:
+    api = context.connections.kubernetes
+    # Finished pods linger after Jobs and node shutdowns; a missing replacement shows in its workload's status.
+    pods = [
+        pod
+        for pod in api.list("v1", "Pod", SYSTEM)
+        if phase(pod) not in ("Succeeded", "Failed") and "deletionTimestamp" not in pod["metadata"]
+    ]
+    unready = [pod for pod in pods if not is_true(pod, "Ready")]
+    problems = [
+        f"{pod['metadata']['name']} is {phase(pod)}, not Ready{unplaced(pod)}" for pod in unready[:_NAMED]
+    ]
+    for kind in ("DaemonSet", "Deployment"):
+        late = (one for one in api.list("apps/v1", kind, SYSTEM) if not rolled_out(one))
+        problems += [f"{kind} {one['metadata']['name']} is not rolled out" for one in late]
+    if failing := next((one for one in containers(unready) if one.failure), None):
+        problems.append(describe(context, failing))
+    return "; ".join([f"{len(pods) - len(unready)} of {len(pods)}", *problems]), bool(pods) and not problems
+
+
+def _if_permitted(check: str, measure: Callable[[], tuple[str, bool]]) -> Claim:
+    """Skip a check that restricted credentials may not run, such as those issued for an older plan."""
+    from meshlab.live.kubernetes import KubernetesError
+
+    try:
+        return Claim(check, *measure())
+    except KubernetesError as error:
+        if error.status != 403:
+            raise
+        return Claim.skipped(check, f"{error}; `meshlab plan --policy` lists the permissions")
+
+
+def rights() -> set[Right]:
+    """Return the rights that these checks need."""
+    return on_kubernetes("list", "nodes").union(
+        on_kubernetes("get", "leases.coordination.k8s.io", SYSTEM, *_LEADERS),
+        on_kubernetes("list", "daemonsets.apps", SYSTEM),
+        on_kubernetes("list", "deployments.apps", SYSTEM),
+        reading_pods(SYSTEM),
+    )
+
+
 CLAIMS = (
     api_servers,
     nodes,
+    leases,
+    system_pods,
 )

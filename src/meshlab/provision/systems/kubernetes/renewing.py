@@ -10,8 +10,9 @@ from typing import Any
 
 from meshlab.provision.cluster.connections import TALOS_SECRETS
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation, Waiting
+from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, rolled_out
+from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes, resource_of
 from meshlab.provision.systems.talos.group import patiently
@@ -22,7 +23,7 @@ _MARK = "meshlab/authority"
 """An annotation of a pod template: the print of the authority that its pods have read."""
 
 
-class SystemPods(Operation):
+class SystemPods(WaitsOnPods):
     """Every DaemonSet and Deployment of Kubernetes itself has pods that know the present authority of the API.
 
     That is the strongbox'; where Omni has it, the one that pods are told after `Told`.
@@ -34,8 +35,12 @@ class SystemPods(Operation):
     def rights(self) -> set[Right]:
         told = on_kubernetes("get", "configmaps", NAMESPACE, "kube-root-ca.crt")
         return told.union(
-            *(on_kubernetes("list patch", resource_of(kind, "apps"), NAMESPACE) for kind in _KINDS)
+            super().rights(),
+            *(on_kubernetes("list patch", resource_of(kind, "apps"), NAMESPACE) for kind in _KINDS),
         )
+
+    def watches(self, pod: Pod) -> bool:
+        return _MARK in (pod["metadata"].get("annotations") or {})
 
     def _print(self, context: Context) -> str:
         from meshlab.live.talos.pki import prints
@@ -70,7 +75,7 @@ class SystemPods(Operation):
                 change = {"spec": {"template": {"metadata": {"annotations": {_MARK: own}}}}}
                 with kubernetes_errors(self.step.title):
                     context.connections.kubernetes.merge(one, change)
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), patience, self.step.title)
+        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), patience)
 
     def _told(self, context: Context) -> Probe:
         """Whether Kubernetes gives pods the present authority: its controllers learn of it last."""

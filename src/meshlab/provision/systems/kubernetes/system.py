@@ -15,7 +15,6 @@ from meshlab.provision.systems.kubernetes import (
     waits,
 )
 from meshlab.provision.systems.kubernetes.planned import kubernetes_removal, kubernetes_steps
-from meshlab.provision.systems.rights import on_kubernetes
 
 
 def _claimed(draft: Draft) -> dict[str, str]:
@@ -38,5 +37,5 @@ SYSTEM = System(
     removal=kubernetes_removal,
     claims=claims.CLAIMS,
     claimed=_claimed,
-    claims_take=lambda _: on_kubernetes("list", "nodes"),
+    claims_take=lambda _: claims.rights(),
 )

@@ -5,13 +5,15 @@ Source: siderolabs/talos v1.14.0-rc.1, ``pkg/cluster/kubernetes/talos_managed.go
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from functools import partial
 from typing import Any
 
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
-from meshlab.provision.systems.interface import Operation
 from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors, rolled_out
+from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods, wait_for_pods
+from meshlab.provision.systems.kubernetes.waits import static_pod_log, static_pods
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes
 from meshlab.provision.systems.talos.calls import LOOK_S, talos_errors
@@ -40,7 +42,10 @@ class ProgramVersion(ImageVersion):
     name = "kubernetes.version"
 
     def rights(self) -> set[Right]:
-        of_program = {PROXY: _ON_PROXY, "kubelet": on_kubernetes("get", "nodes", "", self.settings["node"])}
+        of_program = {
+            PROXY: Proxy(self.step).rights(),
+            "kubelet": on_kubernetes("get", "nodes", "", self.settings["node"]),
+        }
         return set(of_program.get(self.settings["program"], ()))
 
     def probe(self, context: Context) -> Probe:
@@ -60,9 +65,13 @@ class ProgramVersion(ImageVersion):
         if self.settings["program"] == PROXY:
             update_proxy(self.step, context)
         patience = context.target.patience.kubernetes_api
-        return result | context.wait_until(
-            lambda: patiently(lambda: self._runs(context)), patience, self.step.title
-        )
+        return result | self.wait_until(context, lambda: patiently(lambda: self._runs(context)), patience)
+
+    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+        if self.settings["program"] == PROXY:
+            return Proxy(self.step).wait_until(context, look, deadline_s)
+        pods = partial(static_pods, context, self.settings["address"], self.settings["program"])
+        return wait_for_pods(context, look, deadline_s, self.step.title, pods, log=static_pod_log)
 
     def _runs(self, context: Context) -> Probe:
         program, node, wanted = (str(self.settings[key]) for key in ("program", "node", "version"))
@@ -80,14 +89,17 @@ class ProgramVersion(ImageVersion):
         return Found({"version": runs}) if ready else Absent(f"{program} {runs} on {node} is not ready yet")
 
 
-class Proxy(Operation):
+class Proxy(WaitsOnPods):
     """Makes the nodes run another kube-proxy, where the machines' configurations are not ours. Settings: `version`."""
 
     name = "kubernetes.proxy"
     repeatable = True
 
     def rights(self) -> set[Right]:
-        return set(_ON_PROXY)
+        return super().rights() | _ON_PROXY
+
+    def watches(self, pod: Pod) -> bool:
+        return str(pod["metadata"]["name"]).startswith(f"{PROXY}-")
 
     def probe(self, context: Context) -> Probe:
         return proxy_runs(self.step, context)
@@ -95,7 +107,7 @@ class Proxy(Operation):
     def perform(self, context: Context) -> Result:
         update_proxy(self.step, context)
         patience = context.target.patience.kubernetes_api
-        return context.wait_until(lambda: patiently(lambda: self.probe(context)), patience, self.step.title)
+        return self.wait_until(context, lambda: patiently(lambda: self.probe(context)), patience)
 
 
 def update_proxy(step: Step, context: Context) -> None:

@@ -2,14 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from typing import Any
 
+from meshlab.model import LiveError
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import is_true, kubernetes_errors
-from meshlab.provision.systems.outcome import Absent, Found, Probe
+from meshlab.provision.systems.kubernetes.failures import (
+    SYSTEM,
+    ContainerState,
+    Pod,
+    WaitsOnPods,
+    wait_for_pods,
+)
+from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, on_kubernetes
+from meshlab.provision.systems.talos.calls import LOOK_S
+
+_API_SERVER = "kube-apiserver"
+_NETWORK_PODS = ("kube-flannel-", "kube-proxy-", "cilium-", "calico-node-")
 
 
 class ApiReady(Waiting):
@@ -26,15 +39,52 @@ class ApiReady(Waiting):
             return Found()
         return Absent(f"the API server is not ready (/readyz) on {', '.join(late)}")
 
+    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+        masters = list(self.settings["control_plane"])
+        return wait_for_pods(
+            context,
+            look,
+            deadline_s,
+            self.step.title,
+            lambda: (pod for address in masters for pod in static_pods(context, address, _API_SERVER)),
+            log=static_pod_log,
+            tolerated=len(masters) - int(self.settings.get("enough", len(masters))),
+        )
 
-class NodesReady(Waiting):
+
+def static_pods(context: Context, address: str, program: str) -> Iterator[Pod]:
+    """Yield a control-plane pod as Talos reports it, which works while the Kubernetes API is down."""
+    from meshlab.live.talos.resources import STATIC_POD_STATUS
+
+    with suppress(LiveError), context.connections.talos(address, timeout_s=LOOK_S) as client:
+        for one in client.list(STATIC_POD_STATUS):
+            if one.id.startswith(f"{SYSTEM}/{program}-"):
+                metadata = {"namespace": SYSTEM, "name": one.id.partition("/")[2]}
+                yield {"metadata": metadata, "status": {**one.data, "hostIP": address}}
+
+
+def static_pod_log(context: Context, container: ContainerState) -> str:
+    """Return the log of a container of `static_pods`, through the Talos API."""
+    prefix = f"{SYSTEM}/{container.pod['metadata']['name']}:{container.name}"
+    with context.connections.talos(container.pod["status"]["hostIP"]) as client:
+        runs = [one for one in client.pod_containers() if one.id.startswith(prefix)]
+        if not runs:
+            raise LiveError("Talos does not list the container")
+        exited = next((one for one in runs if one.status == "CONTAINER_EXITED"), runs[0])
+        return b"".join(client.read_container_log(exited.id)).decode(errors="replace")
+
+
+class NodesReady(WaitsOnPods, Waiting):
     """Every machine is a node that reports Ready."""
 
     name = "kubernetes.nodes"
     patience = "nodes_ready"
 
     def rights(self) -> set[Right]:
-        return on_kubernetes("list", "nodes")
+        return super().rights() | on_kubernetes("list", "nodes")
+
+    def watches(self, pod: Pod) -> bool:
+        return _is_network_pod(pod) and pod["spec"].get("nodeName") in self.settings["machines"]
 
     def look(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
@@ -53,14 +103,17 @@ class NodesReady(Waiting):
         return Absent(f"nodes not Ready: {', '.join(late)}") if late else Found({"nodes": sorted(nodes)})
 
 
-class PodNetwork(Waiting):
+class PodNetwork(WaitsOnPods, Waiting):
     """Somebody has installed the network plugin that Talos does not bring: no node is Ready without one."""
 
     name = "kubernetes.pod-network"
     patience = "machine_running"
 
     def rights(self) -> set[Right]:
-        return on_kubernetes("list", "nodes")
+        return super().rights() | on_kubernetes("list", "nodes")
+
+    def watches(self, pod: Pod) -> bool:
+        return _is_network_pod(pod)
 
     def look(self, context: Context) -> Probe:
         with kubernetes_errors(self.step.title):
@@ -72,21 +125,29 @@ class PodNetwork(Waiting):
         )
 
 
-class PodsRunning(Waiting):
+def _is_network_pod(pod: Pod) -> bool:
+    return str(pod["metadata"]["name"]).startswith(_NETWORK_PODS)
+
+
+class PodsRunning(WaitsOnPods, Waiting):
     """The pods of a StatefulSet run, each on the machine that it belongs on."""
 
     name = "kubernetes.pods"
     patience = "pods_running"
 
-    def rights(self) -> set[Right]:
-        return on_kubernetes("list", "pods", self.settings["namespace"])
+    @property
+    def namespace(self) -> str:
+        return str(self.settings["namespace"])
+
+    def watches(self, pod: Pod) -> bool:
+        return pod["metadata"]["name"] in self.settings["pods"]
 
     def look(self, context: Context) -> Probe:
         wanted: dict[str, str] = dict(self.settings["pods"])
-        namespace = str(self.settings["namespace"])
         with kubernetes_errors(self.step.title):
             pods = {
-                p["metadata"]["name"]: p for p in context.connections.kubernetes.list("v1", "Pod", namespace)
+                p["metadata"]["name"]: p
+                for p in context.connections.kubernetes.list("v1", "Pod", self.namespace)
             }
         late = [name for name in wanted if phase(pods.get(name)) != "Running"]
         if late:

@@ -60,6 +60,24 @@ def _closed_to_others(context: Context, subject: Subject, known: list[str]) -> C
     )
 
 
+def machines_ready(context: Context, subject: Subject) -> Iterator[Claim]:
+    """Talos reports every node running and ready."""
+    unready = [f"{m['name']}: {why}" for m in subject.machines if (why := _not_ready(context, m["address"]))]
+    count = f"{len(subject.machines) - len(unready)} of {len(subject.machines)}"
+    yield Claim("Talos reports every node running and ready", "; ".join([count, *unready]), not unready)
+
+
+def _not_ready(context: Context, address: str) -> str:
+    from meshlab.live.talos.resources import MACHINE_STATUS
+
+    with talos_errors("machine status"), context.connections.talos(address, timeout_s=LOOK_S) as client:
+        spec = client.get(MACHINE_STATUS, "machine").spec
+    unmet = ", ".join(f"{one.name} ({one.reason})" for one in spec.status.unmet_conditions)
+    if spec.stage != spec.RUNNING:
+        return unmet or "not in the running stage"
+    return "" if spec.status.ready else unmet or "not ready"
+
+
 def mesh(context: Context, subject: Subject) -> Iterator[Claim]:
     """The KubeSpan mesh is full."""
     wanted = len(subject.machines) - 1
@@ -74,5 +92,6 @@ def mesh(context: Context, subject: Subject) -> Iterator[Claim]:
 CLAIMS = (
     etcd_quorum,
     talos_api,
+    machines_ready,
     mesh,
 )

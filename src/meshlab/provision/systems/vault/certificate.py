@@ -16,7 +16,7 @@ from meshlab.provision.systems.kubernetes.secrets import VAULT_CERTIFICATE, due,
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result
 from meshlab.provision.systems.rights import Right, into_pods, on_kubernetes
 from meshlab.provision.systems.talos.group import patiently
-from meshlab.provision.systems.vault.operations import OnVault
+from meshlab.provision.systems.vault.operations import WaitsOnVault
 
 CONTAINER = "vault"
 FILE = "/vault/tls/tls.crt"
@@ -24,7 +24,7 @@ _MARK = "meshlab/certificate"
 """An annotation of a pod. The kubelet brings a pod's files up to date at once when one changes, else within minutes."""
 
 
-class Certificate(OnVault):
+class Certificate(WaitsOnVault):
     """One pod serves the certificate that is in the strongbox."""
 
     name = "vault.certificate"
@@ -87,7 +87,7 @@ class Certificate(OnVault):
             return Absent(f"sent SIGHUP to {pod} to reload its certificate")
 
         patience = context.target.patience.pods_running
-        return context.wait_until(lambda: patiently(serves), patience, self.step.title)
+        return self.wait_until(context, lambda: patiently(serves), patience)
 
 
 def _newest(context: Context) -> str:

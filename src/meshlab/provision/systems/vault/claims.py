@@ -49,6 +49,9 @@ def vault_group(context: Context, subject: Subject) -> Iterator[Claim]:
         len(places) == len(states) == len(set(places.values())) and set(places.values()) <= masters,
     )
     if not keys.has_token(context.target, context.strongbox):
+        reason = "the root token was revoked; set vault_token_file in the target"
+        yield Claim.skipped("all Vault replicas vote", reason)
+        yield Claim.skipped("Vault audit logging is enabled", reason)
         return
     state, spare = autopilot(context, subject.parts["vault"]), (len(states) - 1) // 2
     yield Claim(

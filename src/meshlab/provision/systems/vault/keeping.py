@@ -12,6 +12,7 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.kubernetes.secrets import pair_of
 from meshlab.provision.systems.outcome import Absent, Found, Probe
 from meshlab.provision.systems.rights import Right, into_pods, on_vault
@@ -64,14 +65,18 @@ def _authority(context: Context) -> str:
     return pair_of(context.strongbox.need(VAULT_AUTHORITY)).certificate
 
 
-class Saved(Waiting):
+class Saved(WaitsOnPods, Waiting):
     """Each pod has a snapshot that is as young as the schedule says: one that stopped without a word is drift."""
 
     name = "vault.saved"
     patience = "pods_running"
+    namespace = manifests.NAMESPACE
 
     def rights(self) -> set[Right]:
-        return into_pods("exec", manifests.NAMESPACE, self.settings["pods"])
+        return super().rights() | into_pods("exec", manifests.NAMESPACE, self.settings["pods"])
+
+    def watches(self, pod: Pod) -> bool:
+        return pod["metadata"]["name"] in self.settings["pods"]
 
     def look(self, context: Context) -> Probe:
         newest = {}

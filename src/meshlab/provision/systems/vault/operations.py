@@ -14,6 +14,7 @@ from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors, unanswered
+from meshlab.provision.systems.kubernetes.failures import Pod, WaitsOnPods
 from meshlab.provision.systems.kubernetes.objects import APPLYING, Apply
 from meshlab.provision.systems.outcome import (
     Absent,
@@ -129,7 +130,16 @@ class OnVault(Operation):
         return [str(pod) for pod in self.settings["pods"]]
 
 
-class Listening(OnVault, Waiting):
+class WaitsOnVault(WaitsOnPods, OnVault):
+    """An operation that waits for every Vault pod in its settings."""
+
+    namespace = manifests.NAMESPACE
+
+    def watches(self, pod: Pod) -> bool:
+        return pod["metadata"]["name"] in self.pods
+
+
+class Listening(WaitsOnVault, Waiting):
     """Every Vault pod answers, sealed or not."""
 
     name = "vault.listening"
@@ -150,7 +160,7 @@ class Storage(Apply):
         return Found(found.result) if isinstance(found, Found) else found
 
 
-class Init(OnVault):
+class Init(WaitsOnVault):
     """Initialises Vault once in the cluster's life.
 
     The keys exist only in one HTTP reply. So: refused where the journal, the strongbox or any pod says it happened;
@@ -251,7 +261,7 @@ class Init(OnVault):
             return Found({"initialised": begun})
 
         patience = context.target.patience.pods_running
-        return bool(context.wait_until(answers, patience, self.step.title)["initialised"])
+        return bool(self.wait_until(context, answers, patience)["initialised"])
 
     def perform(self, context: Context) -> Result:
         context.strongbox.prove_writable()
@@ -279,7 +289,7 @@ class Init(OnVault):
         return True
 
 
-class Unseal(OnVault):
+class Unseal(WaitsOnVault):
     """Unseals one pod with the threshold of keys; with auto-unseal it only waits."""
 
     name = "vault.unseal"
@@ -308,7 +318,7 @@ class Unseal(OnVault):
                     return Absent(str(error), "" if error.silent else _NO_LEADER)
             return self.probe(context)
 
-        return context.wait_until(unsealed, context.target.patience.vault_voters, self.step.title)
+        return self.wait_until(context, unsealed, context.target.patience.vault_voters)
 
 
 def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
@@ -352,7 +362,7 @@ def offer(client: VaultClient, sets: Sequence[Sequence[Secret[str]]]) -> bool:
     return False
 
 
-class Restart(OnVault):
+class Restart(WaitsOnVault):
     """Starts one pod anew, on the same volume; it comes back sealed where people have the keys."""
 
     name = "vault.restart"
@@ -381,9 +391,7 @@ class Restart(OnVault):
                 return Absent(f"{pod} has not restarted yet")
             return Found({"code": health(context, pod).code})
 
-        return context.wait_until(
-            lambda: patiently(back), context.target.patience.pods_running, self.step.title
-        )
+        return self.wait_until(context, lambda: patiently(back), context.target.patience.pods_running)
 
 
 class Leads(OnVault, Waiting):
@@ -397,7 +405,7 @@ class Leads(OnVault, Waiting):
             return Found()
 
 
-class Voters(OnVault, Waiting):
+class Voters(WaitsOnVault, Waiting):
     """Autopilot has promoted every pod to a voter: before that, losing the leader loses the quorum for good."""
 
     name = "vault.voters"

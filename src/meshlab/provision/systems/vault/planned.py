@@ -12,7 +12,9 @@ from meshlab.provision.plan.draft import CannotPlan, Draft
 from meshlab.provision.plan.durations import Takes
 from meshlab.provision.plan.step import Effect
 from meshlab.provision.systems.kubernetes.planned import ANSWERS, APPLY, PODS, STORAGE, apply, fence, size
+from meshlab.provision.systems.talos.planned import volumes_ready
 from meshlab.provision.systems.talos.settings import volume_name
+from meshlab.provision.systems.vault.seal import kms_support
 
 INIT = Takes(3.0, 0.4, 2.0)
 UNSEAL = Takes(5.0, 0.5, 3.0)
@@ -45,10 +47,8 @@ def is_openbao(draft: Draft, workload: Workload) -> bool:
 
 def lacks_kms(workload: Workload) -> str:
     """Says why the workload's image cannot have the seal of AWS KMS; nothing where it can."""
-    name, version = image(workload.image)
-    if "bao" not in name or version < (2, 7):
-        return ""
-    return f"{workload.image} lacks the awskms seal (a plugin since OpenBao 2.7): use HashiCorp Vault or OpenBao 2.6"
+    support = kms_support(workload)
+    return str(support) if support.status == "fail" else ""
 
 
 def configured(draft: Draft, workload: Workload, *, leaves_kms: bool = False) -> vault.Manifest:
@@ -144,6 +144,7 @@ def _kept_volumes(draft: Draft, workload: Workload) -> list[str]:
                 ),
                 "Uses a separate volume so that filling it cannot affect Vault's Raft data or etcd.",
                 sort,
+                *volumes_ready(draft, machine),
             )
             for machine in workload.machines
         ]
@@ -191,6 +192,12 @@ def vault_steps(draft: Draft) -> None:
             f"{workload.name}: {workload.image} requires the IPC_LOCK capability, which Pod Security `baseline`"
             " forbids: use 2.0.2 or later"
         )
+    if "distroless" in workload.image.rpartition("/")[2]:
+        raise CannotPlan(
+            f"{workload.name}: {workload.image} has no shell, which the pods need: use the default image"
+        )
+    if workload.seal == "awskms" and (problem := lacks_kms(workload)):
+        raise CannotPlan(f"{workload.name}: {problem}")
     replicas = workload.replicas
     pods = vault.pods(replicas)
     sizes = size(workload)
@@ -276,6 +283,7 @@ def vault_steps(draft: Draft) -> None:
             ),
             "A local volume, which pins its Vault pod to this control-plane node.",
             STORAGE,
+            *volumes_ready(draft, machine),
         )
         for machine in workload.machines
     ]
@@ -314,7 +322,6 @@ def vault_steps(draft: Draft) -> None:
         placed,
         settings={"pods": pods},
         effects=(Effect("vault", after=State.SEALED),),
-        caution=lacks_kms(workload) if workload.seal == "awskms" else "",
     )
     before = listening
     for pod in pods:

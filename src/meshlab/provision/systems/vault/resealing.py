@@ -14,13 +14,14 @@ from meshlab.provision.manifests import vault as manifests
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.kubernetes.calls import kubernetes_errors
+from meshlab.provision.systems.kubernetes.failures import Pod
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.rights import Right, on_kubernetes, on_vault
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.vault import keys
 from meshlab.provision.systems.vault.operations import (
     SEEING_VOTERS,
-    OnVault,
+    WaitsOnVault,
     active,
     health,
     offer,
@@ -58,7 +59,7 @@ class UnderWay(Operation):
         return {}
 
 
-class StartAnew(OnVault):
+class StartAnew(WaitsOnVault):
     """One pod runs as its StatefulSet says now, is open, and has all that the leader has.
 
     Settings: `pods`, all of them; `pod`; `migrates`, the seal that the StatefulSet's pods are started to take, if any.
@@ -71,6 +72,9 @@ class StartAnew(OnVault):
         anew = on_kubernetes("get delete", "pods", manifests.NAMESPACE, self._pod)
         following = SEEING_VOTERS | on_vault("create update", _WRITTEN)
         return super().rights() | anew | following | on_vault("update sudo", "sys/step-down")
+
+    def watches(self, pod: Pod) -> bool:
+        return bool(pod["metadata"]["name"] == self._pod)
 
     @property
     def _pod(self) -> str:
@@ -97,7 +101,7 @@ class StartAnew(OnVault):
                 return Absent(f"{self._pod} has not restarted yet")
             return self._answers(context)
 
-        context.wait_until(lambda: patiently(made), context.target.patience.pods_running, self.step.title)
+        self.wait_until(context, lambda: patiently(made), context.target.patience.pods_running)
         self._followed_by(context, [self._pod])
         return {}
 
@@ -178,7 +182,7 @@ class StartAnew(OnVault):
         self._wait(context, follow)
 
     def _wait(self, context: Context, look: Callable[[], Probe]) -> None:
-        context.wait_until(lambda: patiently(look), context.target.patience.vault_voters, self.step.title)
+        self.wait_until(context, lambda: patiently(look), context.target.patience.vault_voters)
 
 
 def _open(context: Context, pod: str, migrates: str) -> str:
@@ -203,7 +207,7 @@ def _open(context: Context, pod: str, migrates: str) -> str:
     return ""
 
 
-class Migrated(OnVault, Waiting):
+class Migrated(WaitsOnVault, Waiting):
     """Every pod's data has the seal `seal`: none needs the former one any more."""
 
     name = "vault.migrated"

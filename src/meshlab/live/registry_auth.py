@@ -1,0 +1,106 @@
+"""Container registry credentials: read from a Docker ``config.json``, written as Talos config documents."""
+
+from __future__ import annotations
+
+import base64
+import re
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from meshlab.live import yaml_text
+from meshlab.live.secret import Secret
+from meshlab.model.errors import InputError
+from meshlab.model.reading import read_json
+
+DOCKER_HUB = "registry-1.docker.io"
+HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
+_KEY = re.compile(rf"(?:https?://)?({HOST})(?:/[\w./-]*)?")
+_HINT = 'registry_auth_file must contain {"auths": {"HOST": {"username": "...", "password": "..."}}}'
+
+
+@dataclass(frozen=True)
+class RegistryLogin:
+    """The user name and the password or access token for one registry."""
+
+    username: Secret[str]
+    password: Secret[str]
+
+    @property
+    def encoded(self) -> Secret[str]:
+        """The login as HTTP basic authentication encodes it."""
+        pair = self.username.reveal_bytes() + b":" + self.password.reveal_bytes()
+        return Secret(base64.b64encode(pair).decode(), name="registry login")
+
+
+def endpoint(host: str) -> str:
+    """Return the host that serves a registry. Talos looks up credentials by this name.
+
+    Examples
+    --------
+    >>> endpoint("docker.io")
+    'registry-1.docker.io'
+    """
+    return DOCKER_HUB if host.lower() in ("docker.io", "index.docker.io") else host.lower()
+
+
+def read_logins(path: str) -> dict[str, RegistryLogin]:
+    """Read the logins in a Docker ``config.json``, by registry endpoint. An empty `path` gives none.
+
+    Raises
+    ------
+    InputError
+        The file is unreadable or an entry is unusable. The message never quotes a credential.
+    """
+    if not path:
+        return {}
+    data = read_json(Path(path).expanduser(), _HINT)
+    entries = data.get("auths") if isinstance(data, dict) else None
+    if not isinstance(entries, dict) or not entries:
+        raise InputError.single(path, "no registries under `auths`", _HINT)
+    logins: dict[str, RegistryLogin] = {}
+    for number, (key, entry) in enumerate(entries.items(), 1):
+        if not (match := _KEY.fullmatch(key)):
+            raise InputError.single(path, f"key {number} of `auths` is not a registry host", _HINT)
+        host, login = endpoint(match[1]), _login(entry)
+        if login is None:
+            problem = "no user name and password (credential helpers and identity tokens are not supported)"
+            raise InputError.single(path, f"{host} has {problem}", _HINT)
+        if logins.setdefault(host, login) != login:
+            raise InputError.single(path, f"{host} has two logins", "keep one: Talos uses one per host")
+    return dict(sorted(logins.items()))
+
+
+def _login(entry: Any) -> RegistryLogin | None:
+    if not isinstance(entry, dict):
+        return None
+    username, password = entry.get("username"), entry.get("password")
+    if entry.get("auth"):
+        try:
+            username, _, password = base64.b64decode(entry["auth"]).decode().partition(":")
+        except (TypeError, ValueError):
+            return None
+    if not (isinstance(username, str) and isinstance(password, str) and username and password):
+        return None
+    return RegistryLogin(Secret(username, name="registry user"), Secret(password, name="registry password"))
+
+
+def auth_documents(path: str) -> Secret[str]:
+    """Return one Talos ``RegistryAuthConfig`` document per login in a file, as YAML; empty without a file."""
+    documents = [
+        {
+            "apiVersion": "v1alpha1",
+            "kind": "RegistryAuthConfig",
+            "name": host,
+            "username": login.username.reveal(),
+            "password": login.password.reveal(),
+        }
+        for host, login in read_logins(path).items()
+    ]
+    return Secret(yaml_text.dump_all(documents) if documents else "", name="registry credentials")
+
+
+def with_registry_auth(config: Secret[str], path: str) -> Secret[str]:
+    """Return a machine config with the logins in a file appended."""
+    documents = auth_documents(path)
+    return Secret(f"{config.reveal()}---\n{documents.reveal()}", name=config.name) if documents else config

@@ -1,0 +1,210 @@
+"""Stop a wait early when a pod that it depends on crash-loops or cannot pull its image, and quote the cause."""
+
+from __future__ import annotations
+
+import re
+import time
+from abc import abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from meshlab.model import LiveError
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.interface import Operation
+from meshlab.provision.systems.kubernetes.redaction import redacted
+from meshlab.provision.systems.outcome import Found, Probe, Result, StepFailed
+from meshlab.provision.systems.rights import Right, on_kubernetes
+
+Pod = Mapping[str, Any]
+SYSTEM = "kube-system"
+MAX_BACKOFF_S = 300.0
+"""The longest the kubelet waits between two attempts to pull or start."""
+_PULL = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName", "RegistryUnavailable")
+_START = ("CreateContainerConfigError", "CreateContainerError", "RunContainerError")
+_BACKOFF = ("CrashLoopBackOff", "ImagePullBackOff")
+_READ_LINES, _QUOTED_LINES, _LINE_LENGTH = 200, 15, 300
+_PULL_HINT = "Check it with `meshlab doctor`. A running node uses a new registry login only after a reboot"
+_FATAL = re.compile(r"panicked at|^panic:|^Fatal|^Exception in thread")
+_LOOKS_PER_GRACE = 24
+
+
+@dataclass(frozen=True)
+class ContainerState:
+    """One entry of a pod's container statuses."""
+
+    pod: Pod
+    status: Mapping[str, Any]
+
+    @property
+    def name(self) -> str:
+        return str(self.status["name"])
+
+    @property
+    def restarts(self) -> int:
+        return int(self.status.get("restartCount", 0))
+
+    @property
+    def waiting(self) -> Mapping[str, str]:
+        return dict((self.status.get("state") or {}).get("waiting") or {})
+
+    @property
+    def terminated(self) -> Mapping[str, Any]:
+        return dict((self.status.get("state") or {}).get("terminated") or {})
+
+    @property
+    def failure(self) -> str:
+        """The kubelet's reason why it cannot run; empty if it runs, is starting or has completed."""
+        if self.terminated.get("exitCode") and self.restarts:
+            return "CrashLoopBackOff"
+        reason = self.waiting.get("reason", "")
+        return reason if reason in (*_PULL, *_START, *_BACKOFF) else ""
+
+
+def containers(pods: Iterable[Pod]) -> Iterator[ContainerState]:
+    """Yield the init and regular containers of the pods that are neither terminating nor finished."""
+    for pod in pods:
+        status = pod.get("status") or {}
+        if "deletionTimestamp" not in pod["metadata"] and status.get("phase") not in ("Succeeded", "Failed"):
+            for key in ("initContainerStatuses", "containerStatuses"):
+                yield from (ContainerState(pod, one) for one in status.get(key) or ())
+
+
+@dataclass
+class _History:
+    first_restarts: int
+    restarts: int
+    inherited: bool
+    failing_since: float | None = None
+
+
+class FailureWatch:
+    """Decides from successive pod listings which containers have kept failing for `grace_s` seconds.
+
+    A back-off from before the first listing counts only once the kubelet has tried again, because the user may have
+    fixed its cause just before resuming.
+    """
+
+    def __init__(self, grace_s: float) -> None:
+        self._grace_s = grace_s
+        self._history: dict[tuple[str, str, str], _History] = {}
+
+    def stuck(self, pods: Iterable[Pod], now: float) -> list[ContainerState]:
+        """Record a listing taken at `now` (monotonic seconds), and return the containers to give up on."""
+        return [container for container in containers(pods) if self._is_stuck(container, now)]
+
+    def _is_stuck(self, container: ContainerState, now: float) -> bool:
+        metadata, restarts = container.pod["metadata"], container.restarts
+        key = metadata["name"], metadata.get("uid", ""), container.name
+        seen = self._history.setdefault(key, _History(restarts, restarts, inherited=True))
+        restarted, seen.restarts = restarts > seen.restarts, restarts
+        if restarted or container.failure not in _BACKOFF:
+            seen.inherited = False
+        # A container that runs for ten minutes before each crash is restarted without any back-off.
+        looping = restarted and restarts - seen.first_restarts > 1 and not container.status.get("ready")
+        if seen.failing_since is None and (container.failure or restarted):
+            seen.failing_since = now
+        if seen.failing_since is None or not (container.failure or looping):
+            return False
+        return now - seen.failing_since >= self._grace_s + (MAX_BACKOFF_S if seen.inherited else 0.0)
+
+
+def container_log(context: Context, container: ContainerState) -> str:
+    """Return the end of the log of a container's last failed run; raise `LiveError` if it is unavailable."""
+    metadata = container.pod["metadata"]
+    previous = bool(container.restarts) and not container.terminated
+    return context.connections.kubernetes.pod_logs(
+        metadata["namespace"], metadata["name"], container=container.name, tail=_READ_LINES, previous=previous
+    )
+
+
+def describe(
+    context: Context, container: ContainerState, log: Callable[[Context, ContainerState], str] = container_log
+) -> str:
+    """Explain a container's failure with the kubelet's message or the end of its log, without secrets."""
+    metadata, reason = container.pod["metadata"], container.failure
+    subject = f"container {container.name} of pod {metadata['namespace']}/{metadata['name']}"
+    if reason in (*_PULL, *_START):
+        message = redacted(context, container.waiting.get("message", "no message"))[: 3 * _LINE_LENGTH]
+        if reason in _START:
+            return f"{subject} cannot start ({reason}): {message}"
+        image = container.status.get("image", "its image")
+        return f"{subject} cannot pull {image} ({reason}): {message}. {_PULL_HINT}"
+    ended = container.terminated or (container.status.get("lastState") or {}).get("terminated") or {}
+    how = f", last exit code {int(ended['exitCode'])} ({ended.get('reason', 'Error')})" if ended else ""
+    headline = f"{subject} keeps crashing: {container.restarts} restarts{how}"
+    try:
+        text = log(context, container).strip() or ended.get("message", "")
+    except LiveError as error:
+        return f"{headline}; its log could not be read: {redacted(context, str(error))}"
+    lines = [line[:_LINE_LENGTH] for line in redacted(context, text).splitlines() if line.strip()]
+    if not lines:
+        return f"{headline}; its log is empty"
+    return "\n  | ".join([f"{headline}. Its log ends with:", *_excerpt(lines)])
+
+
+def _excerpt(lines: list[str]) -> list[str]:
+    """Return the last lines, preceded by a panic message that its stack trace has pushed out of them."""
+    earlier, last = lines[:-_QUOTED_LINES], lines[-_QUOTED_LINES:]
+    fatal = next((number for number, line in enumerate(earlier) if _FATAL.search(line)), None)
+    return last if fatal is None else [*earlier[fatal : fatal + 2], "...", *last]
+
+
+def reading_pods(namespace: str) -> set[Right]:
+    """Return the rights to find and describe the failing containers of a namespace."""
+    return on_kubernetes("list", "pods", namespace) | on_kubernetes("get", "pods/log", namespace)
+
+
+def wait_for_pods(
+    context: Context,
+    look: Callable[[], Probe],
+    deadline_s: float,
+    what: str,
+    pods: Callable[[], Iterable[Pod]],
+    *,
+    log: Callable[[Context, ContainerState], str] = container_log,
+    tolerated: int = 0,
+) -> Result:
+    """Wait like `Context.wait_until`, but fail once more than `tolerated` containers of `pods` are stuck.
+
+    The grace period is the target's ``patience.retries``. Pods that cannot be listed do not end the wait.
+    """
+    grace_s = context.target.patience.retries
+    watch, looked = FailureWatch(grace_s), time.monotonic()
+
+    def watched() -> Probe:
+        nonlocal looked
+        probe, now = look(), time.monotonic()
+        if (isinstance(probe, Found) and not probe.differs) or now - looked < grace_s / _LOOKS_PER_GRACE:
+            return probe
+        looked = now
+        try:
+            stuck = watch.stuck(pods(), now)
+        except LiveError:
+            return probe
+        if len(stuck) > tolerated:
+            raise StepFailed(f"{what}: {describe(context, stuck[0], log)}")
+        return probe
+
+    return context.wait_until(watched, deadline_s, what)
+
+
+class WaitsOnPods(Operation):
+    """An operation whose `wait_until` cannot succeed while one of the pods that it `watches` keeps failing."""
+
+    @property
+    def namespace(self) -> str:
+        return SYSTEM
+
+    @abstractmethod
+    def watches(self, pod: Pod) -> bool:
+        """Return whether the wait depends on this pod of the `namespace`."""
+
+    def rights(self) -> set[Right]:
+        return super().rights() | reading_pods(self.namespace)
+
+    def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
+        def pods() -> Iterable[Pod]:
+            return filter(self.watches, context.connections.kubernetes.list("v1", "Pod", self.namespace))
+
+        return wait_for_pods(context, look, deadline_s, self.step.title, pods)

@@ -1,0 +1,149 @@
+"""Preflight check: every container image of a bring-up exists, is accessible and fits its nodes' architecture."""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterable, Mapping
+from concurrent.futures import ThreadPoolExecutor
+
+from meshlab.live.checks import CheckResult
+from meshlab.live.registry import ImageReference, RegistryError, architectures, is_loopback
+from meshlab.live.registry_auth import RegistryLogin, read_logins
+from meshlab.live.target import Target
+from meshlab.model import Machine
+from meshlab.model.errors import InputError
+from meshlab.model.review.upgrade.bundled import own_etcd
+from meshlab.model.review.versions.known import numbers, written
+from meshlab.provision.manifests import chains, probe
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.systems.context import Context
+
+OFFLINE = "MESHLAB_OFFLINE"
+_ARCHITECTURE = "kubernetes.io/arch"
+_GRAVITON = re.compile(r"a1\.|[a-z]+\d+g")
+_FLANNEL = "ghcr.io/siderolabs/flannel"
+_POLICIES = "registry.k8s.io/networking/kube-network-policies"
+_COREDNS, _PAUSE = "registry.k8s.io/coredns/coredns", "registry.k8s.io/pause"
+BUNDLED_TAGS = {
+    "v1.12.6": {_COREDNS: "v1.13.2", _PAUSE: "3.10", _FLANNEL: "v0.27.4"},
+    "v1.13.9": {_COREDNS: "v1.14.6", _PAUSE: "3.10.1", _FLANNEL: "0.28.8", _POLICIES: "v1.1.0"},
+}
+"""Tags that are compiled into a Talos release (pkg/images/list.go; ``talosctl image k8s-bundle``)."""
+_FIXES = {
+    "invalid": "set `image` in the spec to [HOST/]REPOSITORY:TAG",
+    "not-found": "push the image, or correct its name or version in the spec",
+    "denied": "check the name, and put a login that may pull it in the target's `registry_auth_file`",
+    "unavailable": "make sure that the nodes can pull it",
+}
+
+
+def required_images(draft: Draft) -> dict[str, list[Machine]]:
+    """Return the images that a bring-up pulls, each with the machines that may run it."""
+    topology, versions = draft.topology, draft.topology.versions
+    found: dict[str, list[Machine]] = {}
+
+    def add(image: str, machines: Iterable[Machine]) -> None:
+        for machine in machines:
+            found.setdefault(image, []).append(machine)
+
+    for workload in topology.workloads:
+        programs = chains.CHAINS[workload.role].programs if workload.role in chains.CHAINS else ()
+        for image in (workload.image, *(program.image for program in programs if program.image)):
+            add(image, map(topology.machine, workload.machines))
+    if draft.mode == "direct":
+        cloud = {machine.name for machine in draft.cloud}
+        racks = (machine for machine in topology.machines if machine.name not in cloud)
+        add(f"ghcr.io/siderolabs/installer:{versions.talos}", racks)
+    for repository in ("ghcr.io/siderolabs/kubelet", "registry.k8s.io/kube-proxy"):
+        add(f"{repository}:{versions.kubernetes}", topology.machines)
+    for component in ("apiserver", "controller-manager", "scheduler"):
+        add(f"registry.k8s.io/kube-{component}:{versions.kubernetes}", topology.control_plane)
+    if etcd := own_etcd(numbers(versions.talos)):
+        add(f"registry.k8s.io/etcd:v{written(etcd)}", topology.control_plane)
+    enabled = {_FLANNEL: versions.cni == "flannel", _POLICIES: versions.flannel_policies}
+    for repository, tag in BUNDLED_TAGS.get(versions.talos, {}).items():
+        if enabled.get(repository, True):
+            add(f"{repository}:{tag}", topology.machines)
+    if draft.target.real:
+        add(probe.IMAGE, topology.machines)
+    return found
+
+
+def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
+    """Look up every required image in its registry, from this machine and with the nodes' credentials.
+
+    For an emulated target, or with ``MESHLAB_OFFLINE=1``, only registries on loopback are contacted.
+    """
+    target = context.target
+    try:
+        logins = read_logins(target.registry_auth_file)
+    except InputError as error:
+        return [CheckResult("image.credentials", "fail", str(error), "correct the file")]
+    results = []
+    if logins:
+        results.append(
+            CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
+        )
+    images, offline = required_images(draft), _offline(target)
+    with ThreadPoolExecutor(8, "registry") as pool:
+        checked = list(pool.map(lambda image: _check(image, images[image], logins, target), images))
+    results += filter(None, checked)
+    unchecked = []
+    if offline:
+        unchecked.append(f"{checked.count(None)} images in remote registries ({offline})")
+    else:
+        if draft.mode == "omni":
+            unchecked.append("the installer image, which Omni chooses")
+        if (talos := draft.topology.versions.talos) not in BUNDLED_TAGS:
+            unchecked.append(f"the CoreDNS, flannel and pause images of Talos {talos}")
+    if unchecked:
+        detail = f"not checked: {'; '.join(unchecked)}"
+        results.append(
+            CheckResult("image.unchecked", "unknown", detail, "make sure that real nodes can pull them")
+        )
+    return results
+
+
+def _offline(target: Target) -> str:
+    """Return why remote registries must not be contacted; empty if they may be."""
+    if not target.real or is_loopback(target.aws_endpoint):
+        return "the target is emulated"
+    return f"{OFFLINE} is set" if os.environ.get(OFFLINE, "") not in ("", "0") else ""
+
+
+def _check(
+    image: str, machines: list[Machine], logins: Mapping[str, RegistryLogin], target: Target
+) -> CheckResult | None:
+    check = f"image.pull/{image}"
+    try:
+        reference = ImageReference.parse(image)
+        if _offline(target) and not reference.local:
+            return None
+        built = architectures(
+            reference, logins.get(reference.host), timeout_s=min(10.0, target.patience.call)
+        )
+    except RegistryError as error:
+        detail = f"{image or 'the empty `image` of the workload on ' + machines[0].name}: {error}"
+        return CheckResult(
+            check, "unknown" if error.kind == "unavailable" else "fail", detail, _FIXES[error.kind]
+        )
+    detail = f"{image} is available for {', '.join(sorted(built)) or 'no Linux platform'}"
+    for machine in machines:
+        known = _architecture(machine)
+        if (needed := known or "amd64") not in built:
+            detail += f", but {machine.name} is {known or 'assumed to be amd64'}"
+            label = "" if known else f", or set the label {_ARCHITECTURE} on {machine.name} in the spec"
+            return CheckResult(check, "fail", detail, f"push a linux/{needed} build{label}")
+    if "arm64" not in built and not all(map(_architecture, machines)):
+        detail += " (unlabelled machines are assumed to be amd64)"
+    return CheckResult(check, "pass", detail)
+
+
+def _architecture(machine: Machine) -> str:
+    """Return a machine's architecture from its label or EC2 instance type; empty if the spec has neither."""
+    if labelled := dict(machine.labels).get(_ARCHITECTURE):
+        return labelled
+    if not machine.instance_type:
+        return ""
+    return "arm64" if _GRAVITON.match(machine.instance_type) else "amd64"

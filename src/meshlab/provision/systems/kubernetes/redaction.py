@@ -1,0 +1,42 @@
+"""Make text that a pod or kubelet wrote safe for the journal and the terminal."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+
+from meshlab.live.registry_auth import read_logins
+from meshlab.live.secret import MASK
+from meshlab.model.errors import InputError
+from meshlab.provision.systems.context import Context
+
+_CONTROL = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+_KEY_MATERIAL = re.compile(r"[A-Za-z0-9+/]{24,}={0,2}")
+_SHORTEST_STORED = 16
+
+
+def redacted(context: Context, text: str) -> str:
+    """Return a text without control characters, the cluster's own secrets, or anything shaped like a secret."""
+    from meshlab.live.masking.forms import places
+
+    text = _CONTROL.sub("", text)
+    for secret in sorted(set(_known_secrets(context)), key=len, reverse=True):
+        text = text.replace(secret, MASK)
+    data = text.encode(errors="replace")
+    hidden = bytearray(data)
+    for at, form in places(data.lower()):
+        for first, last in form.spans(data, at, False):
+            hidden[first:last] = bytes(last - first)
+    return re.sub("\0+", MASK, hidden.decode(errors="replace"))
+
+
+def _known_secrets(context: Context) -> Iterator[str]:
+    for name in context.strongbox.names():
+        stored = context.strongbox.need(name).reveal().decode(errors="replace").strip()
+        if len(stored) >= _SHORTEST_STORED:
+            yield stored
+            yield from _KEY_MATERIAL.findall(stored)
+    with suppress(InputError):
+        for login in read_logins(context.target.registry_auth_file).values():
+            yield from (login.password.reveal(), login.encoded.reveal())

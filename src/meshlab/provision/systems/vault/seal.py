@@ -1,0 +1,35 @@
+"""Whether a Vault image supports the seal in the spec."""
+
+from __future__ import annotations
+
+from meshlab.live.checks import CheckResult
+from meshlab.model import Workload
+from meshlab.model.review.versions.known import image
+from meshlab.provision.plan.draft import Draft
+from meshlab.provision.systems.context import Context
+
+_FIX = "use a HashiCorp Vault or OpenBao 2.6 image, or set `seal: shamir`"
+
+
+def kms_support(workload: Workload) -> CheckResult:
+    """Decide from an image's name and tag whether it has the ``awskms`` seal built in."""
+    name, version = image(workload.image)
+    last = workload.image.rpartition("/")[2]
+    newest = last in (name, f"{name}:latest", f"{name}:2")
+    if "bao" in name and (newest or version >= (2, 7)):
+        detail = f"{workload.image} lacks the awskms seal (a plugin since OpenBao 2.7)"
+        return CheckResult("vault.seal", "fail", detail, _FIX)
+    if version if "bao" in name else "vault" in name:
+        return CheckResult("vault.seal", "pass", f"{workload.image} has the awskms seal built in")
+    detail = f"the name and tag of {workload.image} do not show whether it has the awskms seal"
+    return CheckResult("vault.seal", "unknown", detail, _FIX)
+
+
+def seal_checks(context: Context, draft: Draft) -> list[CheckResult]:
+    """Check the seal of the spec's Vault, if it has one."""
+    workload = draft.vault()
+    if workload is None:
+        return []
+    if workload.seal == "awskms":
+        return [kms_support(workload)]
+    return [CheckResult("vault.seal", "pass", "every Vault and OpenBao image has the Shamir seal")]

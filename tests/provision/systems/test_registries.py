@@ -1,0 +1,290 @@
+"""The image and seal checks, and registry credentials on their way to the nodes."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from test_executor import context
+from test_omni_classes import asking_for
+from test_omni_classes import told as with_omni
+
+import one_master
+from meshlab.live.checks import CheckResult
+from meshlab.live.omni import resources as types
+from meshlab.live.registry import ImageReference, RegistryError
+from meshlab.live.registry_auth import DOCKER_HUB, read_logins
+from meshlab.live.talos.config_view import ConfigView
+from meshlab.live.target import Target
+from meshlab.model import Topology
+from meshlab.model.errors import InputError
+from meshlab.provision.bringup import plan_bringup
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.kubernetes import images
+from meshlab.provision.systems.operations import operation_for
+from meshlab.provision.systems.outcome import Found, Probe
+from meshlab.provision.systems.vault.seal import seal_checks
+from oci_registry import Registry, auth_file, serving
+from omni_site import Joined
+from own_time import until
+from talos_site import Cluster, call
+
+PASSWORD = "canary: first #1"
+ROTATED = "canary-second"
+DIGEST = "sha256:" + "ab" * 32
+
+
+@pytest.fixture
+def registry() -> Iterator[Registry]:
+    with serving() as running:
+        yield running
+
+
+def checked(cluster: Topology, target: Target, image: str, role: str = "solana") -> CheckResult:
+    workload = next(one for one in cluster.workloads if one.role == role)
+    draft = Draft(cluster.with_component(replace(workload, image=image)), target)
+    results = images.image_checks(context(target), draft)
+    assert "canary" not in repr(results)
+    return next(one for one in results if one.subject == image)
+
+
+@pytest.mark.parametrize(
+    ("image", "parts"),
+    [
+        ("sigp/lighthouse:v8", (DOCKER_HUB, "sigp/lighthouse", "v8")),
+        ("docker.io/busybox", (DOCKER_HUB, "library/busybox", "latest")),
+        ("localhost/a", ("localhost", "a", "latest")),
+        ("[::1]:5000/a/b/c:Tag_1", ("[::1]:5000", "a/b/c", "Tag_1")),
+        (f"r.example:5000/a:1@{DIGEST}", ("r.example:5000", "a", DIGEST)),
+    ],
+)
+def test_references_are_normalised(image: str, parts: tuple[str, str, str]) -> None:
+    assert ImageReference.parse(image) == ImageReference(*parts)
+
+
+@pytest.mark.parametrize(
+    "image", ["", "a/Upper:1", "https://r.example/a", "a:", "r.example/../a", "a@sha256:1"]
+)
+def test_invalid_references_are_refused(image: str) -> None:
+    with pytest.raises(RegistryError) as refused:
+        ImageReference.parse(image)
+    assert refused.value.kind == "invalid"
+
+
+@pytest.mark.parametrize(
+    ("built", "status"),
+    [("amd64", "pass"), ("arm64 amd64", "pass"), ("arm64", "fail"), ("arm64 s390x", "fail")],
+)
+def test_an_image_must_fit_its_node(
+    cluster: Topology, target: Target, registry: Registry, built: str, status: str
+) -> None:
+    assert checked(cluster, target, registry.push("team/agave:v4", *built.split())).status == status
+
+
+def test_architecture_comes_from_the_label_or_instance_type(
+    cluster: Topology, target: Target, registry: Registry
+) -> None:
+    arm = cluster.with_component(
+        replace(cluster.machine("worker-1"), labels=(("kubernetes.io/arch", "arm64"),))
+    )
+    assert checked(arm, target, registry.push("agave:v4", "arm64")).status == "pass"
+    for kind, status in (("m7gd.large", "fail"), ("g5.xlarge", "pass")):
+        mixed = cluster.with_component(replace(cluster.machine("master-2"), instance_type=kind))
+        assert checked(mixed, target, registry.push("openbao:2", "amd64"), "vault").status == status
+
+
+@pytest.mark.parametrize(
+    ("code", "body", "status"),
+    [
+        (404, {}, "fail"),
+        (403, {"errors": []}, "fail"),
+        (403, "blocked by a proxy", "unknown"),
+        (429, {}, "unknown"),
+        (200, "a login page", "unknown"),
+        (200, {"manifests": [None]}, "unknown"),
+    ],
+)
+def test_only_a_definite_response_fails(
+    cluster: Topology, target: Target, registry: Registry, code: int, body: object, status: str
+) -> None:
+    registry.responses["/v2/agave/manifests/v4"] = (code, {}, body)
+    result = checked(cluster, target, f"{registry.host}/agave:v4")
+    assert result.status == status and result.fix
+
+
+def test_an_unreachable_registry_is_unknown(cluster: Topology, target: Target) -> None:
+    with serving() as stopped:
+        image = stopped.push("agave:v4", "amd64")
+    assert checked(cluster, target, image).status == "unknown"
+
+
+@pytest.mark.parametrize(("given", "status"), [("", "fail"), (ROTATED, "fail"), (PASSWORD, "pass")])
+def test_a_private_image_needs_its_login(
+    cluster: Topology, target: Target, tmp_path: Path, given: str, status: str
+) -> None:
+    with serving(PASSWORD) as private:
+        target = replace(target, registry_auth_file=given and auth_file(tmp_path, private.host, given))
+        assert checked(cluster, target, private.push("agave:v4", "amd64")).status == status
+
+
+def test_a_redirect_to_blob_storage_carries_no_token(
+    cluster: Topology, target: Target, registry: Registry
+) -> None:
+    image = registry.push("agave:v4", "amd64")
+    blob = next(path for path in registry.responses if "/blobs/" in path)
+    with serving() as storage:
+        storage.responses["/blob"] = registry.responses[blob]
+        registry.responses[blob] = (307, {"Location": f"http://{storage.host}/blob"}, "")
+        assert checked(cluster, target, image).status == "pass"
+    assert storage.requests == [("/blob", "")]
+
+
+@pytest.mark.parametrize(
+    ("real", "aws", "offline", "looked_up"),
+    [
+        (False, "", "", False),
+        (True, "http://127.0.0.1:1", "", False),
+        (True, "", "1", False),
+        (True, "", "", True),
+    ],
+)
+def test_remote_registries_are_for_real_targets_only(
+    cluster: Topology,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    real: bool,
+    aws: str,
+    offline: str,
+    looked_up: bool,
+) -> None:
+    asked: list[ImageReference] = []
+    monkeypatch.setattr(images, "architectures", lambda image, *_, **__: asked.append(image) or {"amd64"})
+    monkeypatch.setenv(images.OFFLINE, offline)
+    target = Target("t", tmp_path, real=real, aws_endpoint=aws)
+    results = images.image_checks(context(target), Draft(cluster, target))
+    assert bool(asked) is looked_up
+    assert {one.status for one in results} == {"pass" if looked_up else "unknown"}
+
+
+def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) -> None:
+    target = Target("live", tmp_path)
+    required = images.required_images(Draft(cluster, target))
+    manifests = [
+        step.settings.get("manifest", {}) for step in plan_bringup(cluster, target, "direct", looked=False)
+    ]
+    pods = [one["spec"]["template"]["spec"] for one in manifests if one.get("kind") == "StatefulSet"]
+    planned = {one["image"] for pod in pods for one in (*pod["containers"], *pod.get("initContainers", ()))}
+    assert len(planned) == 5 and planned <= required.keys()
+    assert {one.rpartition("/")[2].partition(":")[0] for one in required.keys() - planned} == {
+        *("installer", "kubelet", "etcd", "coredns", "flannel", "pause", "busybox"),
+        *("kube-proxy", "kube-apiserver", "kube-scheduler", "kube-controller-manager"),
+    }
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '["canary"]',
+        '{"auths": {"r.example": {"password": canary}}}',
+        '{"auths": {"r.example": {}}, "credsStore": "desktop"}',
+        '{"auths": {"r.example": {"auth": "canary"}}}',
+        '{"auths": {"r.example": {"auth": 5}}}',
+        '{"auths": {"https://me:canary@r.example": {"auth": "YTpi"}}}',
+        '{"auths": {"docker.io": {"auth": "YTpi"}, "https://index.docker.io/v1/": {"auth": "YTpj"}}}',
+    ],
+)
+def test_an_unusable_auth_file_is_named_but_not_quoted(tmp_path: Path, text: str) -> None:
+    (path := tmp_path / "auth.json").write_text(text)
+    with pytest.raises(InputError, match=r"auth\.json") as refused:
+        read_logins(str(path))
+    assert "canary" not in str(refused.value)
+
+
+def test_the_auth_file_is_relative_to_the_target_and_survives_saving(tmp_path: Path) -> None:
+    path = auth_file(tmp_path, "https://index.docker.io/v1/", PASSWORD)
+    (tmp_path / "t.json").write_text(json.dumps({"name": "t", "registry_auth_file": Path(path).name}))
+    Target.load(tmp_path / "t.json").save(tmp_path / "saved.json")
+    logins = read_logins(Target.load(tmp_path / "saved.json").registry_auth_file)
+    assert logins[DOCKER_HUB].password.reveal() == PASSWORD and "canary" not in repr(logins)
+
+
+def passwords(config: ConfigView | None) -> list[str]:
+    return [one["password"] for one in config.documents_of("RegistryAuthConfig")] if config else []
+
+
+def assert_masked_drift(probe: Probe) -> None:
+    assert isinstance(probe, Found) and probe.differs
+    assert "canary" not in probe.reason + repr([edit.masked() for edit in probe.differs])
+
+
+def test_logins_reach_a_node_directly_and_rotate_unseen(
+    cluster: Topology, target: Target, tmp_path: Path
+) -> None:
+    target = replace(target, registry_auth_file=auth_file(tmp_path, "r.example", PASSWORD))
+    plan = plan_bringup(cluster, target, looked=False)
+    assert "canary" not in json.dumps(plan.to_dict())
+
+    async def story(site: Cluster, context: Context, step: Step) -> None:
+        await one_master.looked(step, context, Found, lambda probe: not probe.differs)
+        assert passwords(site.site.machines["master-2"].config) == [PASSWORD]
+        auth_file(tmp_path, "r.example", ROTATED)
+        assert_masked_drift(await one_master.looked(step, context, Found))
+        await call(operation_for(step).perform, context)
+        assert passwords(site.site.machines["master-2"].config) == [ROTATED]
+
+    one_master.told(tmp_path, target, plan["talos/master-2-config"], story)
+
+
+@pytest.mark.long
+def test_logins_reach_nodes_through_omni_and_leave_with_the_cluster(
+    cluster: Topology, target: Target, tmp_path: Path
+) -> None:
+    target = replace(target, registry_auth_file=auth_file(tmp_path, "r.example", PASSWORD))
+    step = asking_for(cluster, target, "master-1", "worker-1")
+
+    def story(here: Joined, context: Context) -> None:
+        operation_for(step).perform(context)
+        until(
+            lambda: passwords(here.master.config) == passwords(here.worker.config) == [PASSWORD], "the login"
+        )
+        auth_file(tmp_path, "r.example", ROTATED)
+        assert_masked_drift(operation_for(step).probe(context))
+        operation_for(replace(step, intent="remove")).undo(context)
+        assert not any("canary" in one.spec.data for one in here.client.resources(types.CONFIG_PATCH))
+
+    with_omni(tmp_path, target, story)
+
+
+@pytest.mark.parametrize(
+    ("image", "status"),
+    [
+        ("openbao/openbao:2.7.2", "fail"),
+        ("r.example:5000/openbao-ubi", "fail"),
+        ("openbao/openbao:latest", "fail"),
+        ("openbao/openbao:2.6.2", "pass"),
+        ("hashicorp/vault:2.0.4", "pass"),
+        (f"openbao/openbao@{DIGEST}", "unknown"),
+        ("r.example/secrets:1.0", "unknown"),
+    ],
+)
+def test_the_kms_seal_is_refused_for_an_image_without_it(
+    cluster: Topology, target: Target, image: str, status: str
+) -> None:
+    sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms", image=image))
+    assert [one.status for one in seal_checks(context(target), Draft(sealed, target))] == [status]
+    if status == "fail":
+        with pytest.raises(CannotPlan, match="awskms"):
+            plan_bringup(sealed, target, looked=False)
+    else:
+        assert plan_bringup(sealed, target, looked=False)["vault/init"].settings["seal"] == "awskms"
+
+
+def test_an_image_without_a_shell_is_refused(cluster: Topology, target: Target) -> None:
+    bare = replace(cluster.workload("vault-server"), image="openbao/openbao-distroless:2.7.2")
+    with pytest.raises(CannotPlan, match="openbao-distroless"):
+        plan_bringup(cluster.with_component(bare), target, looked=False)
