@@ -192,7 +192,7 @@ class Attempt:
                 pause = self._pause(pause, str(error))
 
     def _admitted(self) -> AbstractContextManager[None]:
-        if self._gate is None:
+        if self._gate is None or not self._operation.disruptive(self._ready()):
             return nullcontext()
         return self._gate.act(self._step, self._context.stop, self._context.say)
 
