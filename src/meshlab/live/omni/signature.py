@@ -8,6 +8,7 @@ import json
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any
 
 from meshlab.live.secret import Secret
@@ -102,16 +103,31 @@ class ServiceAccount:
         timestamp = str(int(time.time() if now is None else now))
         headers = _headers([*metadata, ("x-sidero-timestamp", timestamp)])
         payload = json.dumps({"headers": headers, "method": method}, sort_keys=True)
-        key = self._key()
+        signer, fingerprint = _signer(self.private_key.reveal())
         detached = pysequoia.SignatureMode.DETACHED
-        signature = pysequoia.sign(key.signer(), payload.encode(), mode=detached, armor=False)
+        signature = pysequoia.sign(signer, payload.encode(), mode=detached, armor=False)
         encoded = base64.b64encode(signature).decode()
-        fingerprint = key.extract_certificate().fingerprint
         return [
             ("x-sidero-timestamp", timestamp),
             ("x-sidero-payload", payload),
             ("x-sidero-signature", f"siderov1 {self.identity} {fingerprint} {encoded}"),
         ]
+
+
+@lru_cache(maxsize=4)
+def _signer(private_key: str) -> tuple[Any, str]:
+    """Return a key's signer and fingerprint. Parsing and validating the key costs more than a signature."""
+    import pysequoia
+
+    key = pysequoia.Tsk.from_bytes(private_key.encode())
+    return key.signer(), key.extract_certificate().fingerprint
+
+
+@lru_cache(maxsize=64)
+def _certificate(public_key: str) -> Any:
+    import pysequoia
+
+    return pysequoia.Cert.from_bytes(public_key.encode())
 
 
 def _headers(metadata: Sequence[tuple[str, str]]) -> dict[str, list[str] | None]:
@@ -152,7 +168,7 @@ def verify(
     if any(headers.get(name) != actual[name] for name in SIGNED_HEADERS):
         raise InvalidSignature("invalid signature")
     # By its fingerprint alone, as Omni does: omnictl calls a service account by its short name.
-    known = {name: pysequoia.Cert.from_bytes(key.encode()) for name, key in keys.items()}
+    known = {name: _certificate(key) for name, key in keys.items()}
     found = [(n, c) for n, c in known.items() if c.fingerprint.lower() == fingerprint.lower()]
     if not found:
         raise InvalidSignature("invalid signature")
