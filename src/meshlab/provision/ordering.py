@@ -32,18 +32,19 @@ def free_steps_first(draft: Draft, settled: Collection[str]) -> list[Step]:
         and not ("talos/etcd-voters" in settled and added.format(machine.name) in settled)
     )
     account = ("omni/account",) if omni else ()
+    clients = draft.target.clients
+    # With only an AWS client bound, the free network can still be created step by step.
+    first = () if clients is not None and clients.aws is not None and clients.omni is None else account
 
     def ordered(step: Step) -> Step:
         if step.system != "aws" or step.operation == "aws.preflight":
             return step
         # Direct edges: a step that is found in place completes early, and so holds nothing back.
-        gates = account if step.operation in AWS_NETWORK else (*account, *inspections)
+        gates = first if step.operation in AWS_NETWORK else (*account, *inspections)
         return replace(step, needs=tuple(dict.fromkeys((*step.needs, *gates))))
 
     def position(step: Step) -> int:
         """The listed order is the one in which a run is stepped through."""
-        return (
-            0 if step.operation in AWS_NETWORK or step.id in account else 1 if prepares_machines(step) else 2
-        )
+        return 0 if step.operation in AWS_NETWORK or step.id in first else 1 if prepares_machines(step) else 2
 
     return sorted(map(ordered, draft.steps), key=position)

@@ -21,7 +21,7 @@ AWS_NETWORK = frozenset(
     for name in ("preflight", "vpc", "vpc-dns", "subnet", "gateway", "route-table", "security-group")
 )
 """AWS operations that cost nothing, and so need not wait for the on-premises machines."""
-_PREPARATION = ("omni.join-token", "omni.joined", "omni.inspected", "talos.waits-for-config")
+_PREPARATION = ("omni.account", "omni.join-token", "omni.joined", "omni.inspected", "talos.waits-for-config")
 
 
 def prepares_machines(step: Step) -> bool:
