@@ -184,6 +184,24 @@ def test_a_machine_that_misses_the_first_question_is_asked_again(cluster: Topolo
     assert (tmp_path / "worker-1" / "dmesg.log").read_text() == "booted\n"
 
 
+@pytest.mark.parametrize(
+    ("message", "outcome"), [('log "etcd" was not registered', "empty"), ("input/output error", "refused")]
+)
+def test_an_unregistered_log_is_empty_but_other_unknown_errors_are_reported(
+    cluster: Topology, tmp_path: Path, message: str, outcome: str
+) -> None:
+    def read_log(name: str) -> Iterator[bytes]:
+        raise TalosError("UNKNOWN", message, "worker-1")
+
+    client = SimpleNamespace(
+        patient=lambda _: client, close=lambda: None, log_names=lambda: ["etcd"], read_log=read_log
+    )
+    found = collect(
+        Sources(Topology("one", [cluster.machine("worker-1")]), talos=lambda name: client), tmp_path
+    )
+    assert [one.outcome for one in found.results if one.file == "etcd-worker-1.log"] == [outcome]
+
+
 def test_events_are_listened_to_for_longer_where_they_come_late(
     cluster: Topology, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -118,7 +118,8 @@ def _log(client: TalosClient, log: str) -> Iterator[bytes]:
     try:
         yield from client.read_log(log)
     except TalosError as error:
-        if error.code == "NOT_FOUND":
+        # Talos 1.13.9 returns a plain error, which gRPC sends as UNKNOWN (runtime/logging/circular.go).
+        if error.code == "NOT_FOUND" or (error.code == "UNKNOWN" and "was not registered" in error.message):
             raise Nothing(error.message) from None
         raise
 
