@@ -20,7 +20,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 from meshlab.incident.collect.observe.api_client import ApiProbeClient, Reply, hedge_after
-from meshlab.incident.collect.observe.live_probes import ChainProbe, PodLine, VaultProbe, WriteProbe
+from meshlab.incident.collect.observe.live_probes import ChainProbe, PodLine, WriteProbe, probe_vault
 from meshlab.incident.collect.observe.probes import NoPath, Refused, Silent
 from meshlab.live.no_way import NoWay
 from meshlab.live.secret import Secret
@@ -298,7 +298,7 @@ def test_a_sealed_vault_answers_503_and_is_sealed_not_silent(certificate):
         return json_answer(503, body)
 
     with serving(certificate, {GOOD: api}) as door:
-        answer = VaultProbe("master-2", PodLine(door, "vault", "vault-1", 8200, "https"), "vault-1").ask()
+        answer = probe_vault(PodLine(door, "vault", "vault-1", 8200, "https"), "vault-1")
     assert answer == {"pod": "vault-1", **body}
     assert paths == ["/api/v1/namespaces/vault/pods/https:vault-1:8200/proxy/v1/sys/health"]
 

@@ -9,6 +9,8 @@ from pathlib import Path
 from meshlab.incident.collect.collectors.formats import line
 from meshlab.incident.collect.collectors.interface import Holder, Piece, Sources
 
+_FIELDS = ("run", "step", "kind", "time", "text", "request_id")
+
 
 def journal(sources: Sources) -> Iterable[Holder]:
     """Gives the journal, where there is one."""
@@ -24,13 +26,4 @@ def _journal(path: Path, since: float) -> Iterator[bytes]:
     with Journal(path, read_only=True) as journal:
         for record in journal.records():
             if record.time >= since:
-                yield line(
-                    {
-                        "run": record.run,
-                        "step": record.step,
-                        "kind": str(record.kind),
-                        "time": record.time,
-                        "text": record.text,
-                        "request_id": record.request_id,
-                    }
-                )
+                yield line({name: getattr(record, name) for name in _FIELDS})

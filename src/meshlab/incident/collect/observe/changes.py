@@ -7,7 +7,7 @@ from itertools import pairwise
 
 from meshlab.incident.collect.observe import readings
 from meshlab.incident.collect.observe.credible import FOREIGN, LIVES
-from meshlab.incident.collect.observe.parts import disks_of, widths
+from meshlab.incident.collect.observe.parts import disks_of, tunnels_down, widths
 from meshlab.incident.collect.observe.samples import Sample, Samples
 from meshlab.model import Event, State, Topology
 
@@ -21,10 +21,9 @@ def listed(samples: Samples, names: Mapping[str, str]) -> Iterator[tuple[Sample,
     A member that has never answered goes by its id.
     """
     before = None
-    for sample in _by_time(samples.of("etcd")):
-        answer = sample.answer
-        if "voters" in answer and answer.get("leader") == answer.get("member_id"):
-            now = frozenset(names.get(str(one), str(one)) for one in answer["voters"])
+    for sample in samples.of_etcd_leaders():
+        if "voters" in sample.answer:
+            now = frozenset(names.get(str(one), str(one)) for one in sample.answer["voters"])
             if now != before:
                 yield sample, (before := now)
 
@@ -33,10 +32,6 @@ def strangers(voters: Iterable[object], names: Mapping[str, str], topology: Topo
     """Counts the voters of etcd, given by id, that no machine can be; one that never answered may be any of them."""
     own = {name for group in topology.raft_groups if group.name == "etcd" for name in group.voters}
     return max(0, sum(str(one) not in names for one in voters) - len(own - {*names.values()}))
-
-
-def _by_time(asked: Mapping[str, Sequence[Sample]]) -> list[Sample]:
-    return sorted((one for own in asked.values() for one in own if one.answered), key=lambda one: one.got)
 
 
 class Changes:
@@ -83,7 +78,7 @@ class Changes:
     def _elections(self) -> Iterator[Event]:
         """Who led etcd at the start, and each change of leader since, from the highest term anyone reports."""
         known, before = (0, ""), None
-        for sample in _by_time(self._samples.of("etcd")):
+        for sample in self._samples.answers("etcd"):
             term, leader = int(sample.answer.get("term", 0)), str(sample.answer.get("leader") or "0")
             if leader == "0" or term < known[0]:
                 continue
@@ -94,7 +89,7 @@ class Changes:
 
     def _activations(self) -> Iterator[Event]:
         before = None
-        for sample in _by_time(self._samples.of("vault")):
+        for sample in self._samples.answers("vault"):
             answer = sample.answer
             if answer.get("sealed") or answer.get("standby", True) or not answer.get("initialized", True):
                 continue
@@ -147,8 +142,7 @@ class Changes:
 
     def _members(self) -> Iterator[Event]:
         """Who says that it is a learner, whom the leader has as a member no more, and whom without a machine."""
-        lists = [one for one in _by_time(self._samples.of("etcd")) if "voters" in one.answer]
-        lists = [one for one in lists if one.answer.get("leader") == one.answer.get("member_id")]
+        lists = [one for one in self._samples.of_etcd_leaders() if "voters" in one.answer]
         for name, asked in self._samples.of("etcd").items():
             told = ((one, bool(one.answer.get("learner"))) for one in asked if one.answered)
             words = ("learner", f"{name} is a learner of etcd"), ("voter", f"{name} votes in etcd")
@@ -182,11 +176,7 @@ class Changes:
             yield from self._turns("etcd", told, (("dead-voter", comes), ("live-voters", goes)))
 
     def _alarms(self) -> Iterator[Event]:
-        leading = (
-            s
-            for s in _by_time(self._samples.of("etcd"))
-            if s.answer.get("leader") == s.answer.get("member_id")
-        )
+        leading = self._samples.of_etcd_leaders()
         words = ("alarm", "etcd raised the NOSPACE alarm"), ("disarm", "etcd has no alarm")
         return self._turns("etcd", ((one, readings.is_full(one)) for one in leading), words)
 
@@ -207,16 +197,7 @@ class Changes:
 
     def _tunnels(self) -> Iterator[Event]:
         """Which pair has no tunnel, by the word of either end; of one that is silent that is no news."""
-        said: dict[tuple[str, ...], dict[str, bool]] = {}
-        told: dict[tuple[str, ...], list[tuple[Sample, bool]]] = {}
-        for sample in _by_time(self._samples.of("mesh")):
-            for peer, state in sample.answer.get("peers", {}).items():
-                if peer in self._topology:
-                    pair = tuple(sorted((sample.component, str(peer))))
-                    ends = said.setdefault(pair, {})
-                    ends[sample.component] = state == "down" and peer not in self._silent(sample.got)
-                    told.setdefault(pair, []).append((sample, any(ends.values())))
-        for pair, own in sorted(told.items()):
+        for pair, own in sorted(tunnels_down(self._samples, self._topology, self._silent).items()):
             both = " and ".join(pair)
             words = ("tunnel-down", f"{both} have no tunnel"), ("tunnel-up", f"{both} have a tunnel")
             yield from self._turns("--".join(pair), own, words)

@@ -5,27 +5,15 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from types import TracebackType
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
+from meshlab.incident.collect.observe import live_probes as live
 from meshlab.incident.collect.observe.api_client import PATIENCE_S, ApiProbeClient
-from meshlab.incident.collect.observe.live_probes import (
-    ApiServerProbe,
-    ChainProbe,
-    DisksProbe,
-    EtcdProbe,
-    MachineProbe,
-    ManagementProbe,
-    MeshProbe,
-    NodesProbe,
-    PodLine,
-    TalosLine,
-    VaultProbe,
-    WidthProbe,
-    WriteProbe,
-)
-from meshlab.incident.collect.observe.probes import NoPath, Probe, Silent
+from meshlab.incident.collect.observe.live_probes import PodLine, TalosLine
+from meshlab.incident.collect.observe.probes import CallProbe, NoPath, Probe, Silent
 from meshlab.live.kubeconfig import Kubeconfig
 from meshlab.live.omni.reach import management_call
 from meshlab.live.reach.ways import Ways
@@ -81,33 +69,35 @@ class Connections:
         masters = {machine.name for machine in self.topology.control_plane}
         if self.talos is not None:
             for machine in self.topology.machines:
-                found.append(MachineProbe(machine.name, self._line(machine.name)))
+                found.append(live.MachineProbe(machine.name, self._line(machine.name)))
                 seldom = self._line(machine.name)
-                found.append(MeshProbe(machine.name, seldom))
+                found.append(CallProbe("mesh", machine.name, partial(live.probe_peers, seldom)))
                 if any(not disk.system for disk in machine.disks):
-                    found.append(DisksProbe(machine.name, seldom))
+                    found.append(CallProbe("disks", machine.name, partial(live.probe_disks, seldom)))
                 if machine.name in masters:
-                    found.append(EtcdProbe(machine.name, self._line(machine.name)))
+                    found.append(live.EtcdProbe(machine.name, self._line(machine.name)))
         if self.door is not None:
-            found += (WriteProbe(self.door), NodesProbe(self.door))
-            found += (ApiServerProbe(name, self.door) for name in self.door.servers)
+            found.append(live.WriteProbe(self.door))
+            found.append(CallProbe("nodes", "kubernetes-api", partial(live.probe_nodes, self.door)))
+            for name in self.door.servers:
+                found.append(CallProbe("api-server", name, partial(live.probe_api_server, self.door, name)))
             found += self._pods(self.door)
         if self.omni is not None:
-            found.append(ManagementProbe(self.omni))
+            found.append(CallProbe("management", "management", partial(live.probe_omni, self.omni)))
         return tuple(found)
 
     def _pods(self, door: ApiProbeClient) -> Iterable[Probe]:
         for pod, machine in self.vault_pods.items():
             line = PodLine(door, manifests_vault.NAMESPACE, pod, manifests_vault.PORT, "https")
-            yield VaultProbe(machine, line, pod)
+            yield CallProbe("vault", machine, partial(live.probe_vault, line, pod))
         ways: dict[str, PodLine] = {}
         for workload in self.topology.workloads:
             chain = manifests_chains.CHAINS.get(workload.role)
             if chain is not None:
                 line = PodLine(door, manifests_chains.NAMESPACE, f"{workload.name}-0", chain.port)
-                yield ChainProbe(workload.name, workload.role, line)
+                yield live.ChainProbe(workload.name, workload.role, line)
                 ways |= dict.fromkeys(workload.machines[:1], line)
-        yield from (WidthProbe(machine, line) for machine, line in ways.items())
+        yield from (CallProbe("width", name, partial(live.probe_width, line)) for name, line in ways.items())
 
     def _line(self, machine: str) -> TalosLine:
         make = self.talos
@@ -165,15 +155,8 @@ def connect(
         return ways.talos(topology.machine(machine).address, config, timeout_s=TIMEOUT_S)
 
     if strongbox.get(KUBECONFIG) is None:
-        return Connections(
-            topology,
-            talos,
-            None,
-            omni,
-            notes=("no kubeconfig yet: the API and its pods are not probed",),
-            ways=ways,
-            through_omni=config.through_omni,
-        )
+        note = "no kubeconfig yet: the API and its pods are not probed"
+        return Connections(topology, talos, None, omni, {}, (note,), ways, config.through_omni)
     with ExitStack() as opened:  # closed here, unless it is handed on
         opened.callback(ways.close)
         door = door_to(topology, strongbox, ways, anyway=anyway)

@@ -92,9 +92,7 @@ def spare_of_etcd(voters: Collection[str], seen: EtcdSeen, silent: Collection[st
 
 def spare_of_vault(voters: Collection[str], seen: VaultSeen, silent: Collection[str]) -> int:
     """Gives the same of Vault, whose sealed pods do not vote."""
-    there = {
-        name: piece.value.role in ("active", "standby") for name, piece in seen.items() if piece is not None
-    }
+    there = {name: piece.value in ("active", "standby") for name, piece in seen.items() if piece is not None}
     return _spare([there.get(name, name not in silent) for name in voters])
 
 
@@ -104,7 +102,7 @@ def _spare(voting: list[bool]) -> int:
 
 def judge_vault(group: RaftGroup, seen: VaultSeen) -> tuple[State | None, str]:
     """Gives the state of Vault as its clients meet it, from the health calls of its pods."""
-    roles = {name: piece.value.role for name, piece in seen.items() if piece is not None}
+    roles = {name: piece.value for name, piece in seen.items() if piece is not None}
     if not roles:
         return None, ""
     by_role: dict[str, list[str]] = {}

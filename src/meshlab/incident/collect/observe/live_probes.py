@@ -118,17 +118,9 @@ class MachineProbe:
             raise
 
 
-class DisksProbe:
+def probe_disks(line: TalosLine) -> Mapping[str, Any]:
     """Which disks a machine has."""
-
-    kind = "disks"
-
-    def __init__(self, machine: str, line: TalosLine) -> None:
-        self.component = machine
-        self._line = line
-
-    def ask(self) -> Mapping[str, Any]:
-        return {"disks": sorted(one.id for one in self._line.ask(lambda client: client.list("Disks")))}
+    return {"disks": sorted(one.id for one in line.ask(lambda client: client.list("Disks")))}
 
 
 class EtcdProbe:
@@ -169,22 +161,11 @@ class EtcdProbe:
         }
 
 
-class MeshProbe:
+def probe_peers(line: TalosLine) -> Mapping[str, Any]:
     """What one machine says of its KubeSpan peers."""
-
-    kind = "mesh"
-
-    def __init__(self, machine: str, line: TalosLine) -> None:
-        self.component = machine
-        self._line = line
-
-    def ask(self) -> Mapping[str, Any]:
-        found = self._line.ask(lambda client: client.list("KubeSpanPeerStatuses"))
-        peers = {}
-        for resource in found:
-            data = resource.data
-            peers[str(data.get("label"))] = str(data.get("state", "unknown"))
-        return {"peers": peers}
+    found = line.ask(lambda client: client.list("KubeSpanPeerStatuses"))
+    specs = (resource.data for resource in found)
+    return {"peers": {str(spec.get("label")): str(spec.get("state", "unknown")) for spec in specs}}
 
 
 class WriteProbe:
@@ -227,39 +208,23 @@ class WriteProbe:
                 raise Refused(f"{reply.endpoint}: {reply.message}", {"code": reply.status})
 
 
-class ApiServerProbe:
+def probe_api_server(door: ApiProbeClient, machine: str) -> Mapping[str, Any]:
     """Whether the API server of one machine is ready."""
-
-    kind = "api-server"
-
-    def __init__(self, machine: str, door: ApiProbeClient) -> None:
-        self.component = machine
-        self._door = door
-
-    def ask(self) -> Mapping[str, Any]:
-        reply = self._door.read("/readyz", self.component)
-        if reply.status in (401, 403):
-            raise NoPath(reply.message)
-        return {"ready": reply.status == 200}
+    reply = door.read("/readyz", machine)
+    if reply.status in (401, 403):
+        raise NoPath(reply.message)
+    return {"ready": reply.status == 200}
 
 
-class NodesProbe:
+def probe_nodes(door: ApiProbeClient) -> Mapping[str, Any]:
     """Which machines have a Node object, by what an API server has in its cache."""
-
-    kind = "nodes"
-    component = "kubernetes-api"
-
-    def __init__(self, door: ApiProbeClient) -> None:
-        self._door = door
-
-    def ask(self) -> Mapping[str, Any]:
-        try:
-            reply = self._door.ask("GET", "/api/v1/nodes?resourceVersion=0")
-        except Silent as error:
-            raise NoPath(f"the API is away: {error}") from None
-        if reply.status != 200:
-            raise NoPath(reply.message)
-        return {"nodes": sorted(str(one["metadata"]["name"]) for one in reply.data.get("items") or ())}
+    try:
+        reply = door.ask("GET", "/api/v1/nodes?resourceVersion=0")
+    except Silent as error:
+        raise NoPath(f"the API is away: {error}") from None
+    if reply.status != 200:
+        raise NoPath(reply.message)
+    return {"nodes": sorted(str(one["metadata"]["name"]) for one in reply.data.get("items") or ())}
 
 
 class PodLine:
@@ -340,40 +305,23 @@ class PodLine:
         return False
 
 
-class WidthProbe:
+def probe_width(line: PodLine) -> Mapping[str, Any]:
     """Whether large packets pass from the API servers to a machine, where small ones do."""
-
-    kind = "width"
-
-    def __init__(self, machine: str, line: PodLine) -> None:
-        self.component = machine
-        self._line = line
-
-    def ask(self) -> Mapping[str, Any]:
-        return {"large": self._line.takes_large()}
+    return {"large": line.takes_large()}
 
 
-class VaultProbe:
+def probe_vault(line: PodLine, pod: str) -> Mapping[str, Any]:
     """Health of one Vault pod; the component is the machine that it runs on."""
-
-    kind = "vault"
-
-    def __init__(self, machine: str, line: PodLine, pod: str = "") -> None:
-        self.component = machine
-        self.pod = pod
-        self._line = line
-
-    def ask(self) -> Mapping[str, Any]:
-        reply = self._line.ask("GET", "/v1/sys/health")
-        data = reply.data
-        if "sealed" not in data:
-            raise Refused(f"no health status in the response (HTTP {reply.status})")
-        return {
-            "pod": self.pod,
-            "initialized": bool(data.get("initialized")),
-            "sealed": bool(data.get("sealed")),
-            "standby": bool(data.get("standby")),
-        }
+    reply = line.ask("GET", "/v1/sys/health")
+    data = reply.data
+    if "sealed" not in data:
+        raise Refused(f"no health status in the response (HTTP {reply.status})")
+    return {
+        "pod": pod,
+        "initialized": bool(data.get("initialized")),
+        "sealed": bool(data.get("sealed")),
+        "standby": bool(data.get("standby")),
+    }
 
 
 class ChainProbe:
@@ -447,18 +395,10 @@ TRON_BEHIND = 20
 """Blocks behind which a Tron node counts as syncing: about the distance to the solid block (parameters.md H)."""
 
 
-class ManagementProbe:
+def probe_omni(ping: Callable[[], object]) -> Mapping[str, Any]:
     """Whether Omni is reached; `ping` is one cheap call to it."""
-
-    kind = "management"
-    component = "management"
-
-    def __init__(self, ping: Callable[[], object]) -> None:
-        self._ping = ping
-
-    def ask(self) -> Mapping[str, Any]:
-        try:
-            self._ping()
-        except Exception as error:  # whatever it is, Omni was not reached
-            raise Silent(f"{type(error).__name__}: {error}"[:200]) from None
-        return {"reachable": True}
+    try:
+        ping()
+    except Exception as error:  # whatever it is, Omni was not reached
+        raise Silent(f"{type(error).__name__}: {error}"[:200]) from None
+    return {"reachable": True}

@@ -106,12 +106,7 @@ class _View:
         self.machines = {
             name: self._pieces(readings.machine_marks(asked)) for name, asked in samples.of("machine").items()
         }
-        heard = sorted(
-            sample.got
-            for asked in samples.of("etcd").values()
-            for sample in asked
-            if sample.answered and sample.answer.get("leader") == sample.answer.get("member_id")
-        )
+        heard = [sample.got for sample in samples.of_etcd_leaders()]
         self.member_names = {
             str(sample.answer["member_id"]): name
             for name, asked in samples.of("etcd").items()

@@ -83,7 +83,7 @@ def _member(mark: Mark[readings.EtcdAnswer]) -> State | None:
 def _servers(samples: Samples) -> Told:
     for name, asked in samples.of("vault").items():
         marks = readings.vault_marks(asked)
-        states = (_PODS.get(one.value.role, State.UP) if one.value else None for one in marks)
+        states = (_PODS.get(one.value, State.UP) if one.value else None for one in marks)
         both = zip(marks, states, strict=True)
         yield Part.of("vault", name), [Mark(m.first, m.last, state, m.sample, m.why) for m, state in both]
     for name, asked in samples.of("api-server").items():
@@ -91,8 +91,6 @@ def _servers(samples: Samples) -> Told:
 
 
 def _server(sample: Sample) -> tuple[State | None, str]:
-    if sample.outcome == "no-path":
-        return None, ""
     if sample.answered:
         return (State.UP, "") if sample.answer.get("ready") else (State.DEGRADED, "it is not ready")
     return State.DEGRADED if sample.latency > WAITED_S else State.DOWN, sample.error
@@ -118,10 +116,7 @@ def _lists(samples: Samples, names: Mapping[str, str]) -> Told:
     """Gives how each member stands in the lists of those who lead; each list holds until its leader's next."""
     told: dict[str, list[tuple[Sample, State, str]]] = {name: [] for name in names.values()}
     listed = None
-    answers = (one for own in samples.of("etcd").values() for one in own if one.answered)
-    for one in sorted(answers, key=lambda one: one.got):
-        if one.answer.get("leader") != one.answer.get("member_id"):
-            continue
+    for one in samples.of_etcd_leaders():
         listed = one if "voters" in one.answer else listed
         if listed is not None and listed.component == one.component:
             voters, learners = (
@@ -173,8 +168,7 @@ def _own_waits(samples: Samples, topology: Topology) -> list[tuple[float, float]
 
     Through Omni no single API server is asked. Then it is Vault's pods on the masters, beyond the least that they take.
     """
-    servers = (one for own in samples.of("api-server").values() for one in own if one.answered)
-    if waits := sorted((one.got, one.latency) for one in servers):
+    if waits := sorted((one.got, one.latency) for one in samples.answers("api-server")):
         return waits
     vaults = samples.of("vault")
     pods = [one for master in topology.control_plane for one in vaults.get(master.name, ()) if one.answered]
@@ -213,15 +207,20 @@ def disks_of(samples: Samples, topology: Topology) -> Told:
 
 def _tunnels(samples: Samples, topology: Topology) -> Told:
     """Gives which pair has no tunnel, by the word of either end."""
-    said: dict[Part, dict[str, bool]] = {}
-    told: dict[Part, list[tuple[Sample, State, str]]] = {}
-    answers = (one for own in samples.of("mesh").values() for one in own if one.answered)
-    for sample in sorted(answers, key=lambda one: one.got):
+    for pair, own in tunnels_down(samples, topology).items():
+        yield Part.of("tunnel", *pair), _said((one, _unless(down), "its peer is down") for one, down in own)
+
+
+def tunnels_down(
+    samples: Samples, topology: Topology, silent: Callable[[float], Iterable[str]] = lambda _: ()
+) -> dict[tuple[str, ...], list[tuple[Sample, bool]]]:
+    """Return for each pair of machines whether either end reports the tunnel as down, ignoring `silent` peers."""
+    down: dict[tuple[str, str], bool] = {}
+    found: dict[tuple[str, ...], list[tuple[Sample, bool]]] = {}
+    for sample in samples.answers("mesh"):
         for peer, state in sample.answer.get("peers", {}).items():
-            if peer in topology and peer != sample.component:
-                pair = Part.of("tunnel", sample.component, str(peer))
-                ends = said.setdefault(pair, {})
-                ends[sample.component] = state == "down"
-                told.setdefault(pair, []).append((sample, _unless(any(ends.values())), "its peer is down"))
-    for pair, own in told.items():
-        yield pair, _said(own)
+            if peer in topology and peer != (own := sample.component):
+                down[own, peer] = state == "down" and peer not in silent(sample.got)
+                either = down[own, peer] or down.get((peer, own), False)
+                found.setdefault(tuple(sorted((own, peer))), []).append((sample, either))
+    return found

@@ -43,10 +43,11 @@ def answered_marks(
 
     A silent question counts until one second before it was given up: something that comes back answers an open
     question, save that a lost connection attempt is repeated only after a second (TCP's first retransmission).
+    A probe that found no path has no value.
     """
     marks: list[Mark[V]] = []
     for sample in samples:
-        found, why = value(sample)
+        found, why = (None, "") if sample.outcome == "no-path" else value(sample)
         last = max(sample.sent, sample.got - 1.0) if sample.outcome == "silent" else sample.got
         marks.append(Mark(sample.sent, last, found, sample, why))
     return marks

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import Any, Protocol
 
 
@@ -37,6 +38,15 @@ class Probe(Protocol):
     def component(self) -> str: ...
 
     def ask(self) -> Mapping[str, Any]: ...
+
+
+@dataclass(frozen=True)
+class CallProbe:
+    """A probe that keeps no state between calls."""
+
+    kind: str
+    component: str
+    ask: Callable[[], Mapping[str, Any]]
 
 
 # What each probe's answer holds; `observed` reads these keys and nothing else.

@@ -5,6 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
+from typing import Literal
 
 from meshlab.incident.collect.observe.pieces import Mark, answered_marks
 from meshlab.incident.collect.observe.samples import Sample
@@ -27,8 +29,6 @@ def machine_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
 def _machine(sample: Sample) -> tuple[State | None, str]:
     if sample.outcome == "silent":
         return State.UNREACHABLE, f"its Talos API is silent ({sample.error or 'no answer'})"
-    if sample.outcome == "no-path":
-        return None, ""
     if sample.outcome == "refused":
         return State.DEGRADED, f"its Talos API answers with an error: {sample.error}"
     stage = str(sample.answer.get("stage", ""))
@@ -84,15 +84,8 @@ def is_full(sample: Sample) -> bool:
 
 def growth(samples: Sequence[Sample]) -> list[float]:
     """Gives when a member's answers showed a longer log than the ones before, in seconds."""
-    found: list[float] = []
-    height = None
-    for sample in samples:
-        if sample.answered:
-            now = int(sample.answer.get("index", 0))
-            if height is not None and now > height:
-                found.append(sample.got)
-            height = now
-    return found
+    heights = [(one.got, int(one.answer.get("index", 0))) for one in samples if one.answered]
+    return [got for (_, before), (got, now) in pairwise(heights) if now > before]
 
 
 def standing(samples: Sequence[Sample], others: Sequence[float]) -> list[bool]:
@@ -189,12 +182,8 @@ def write_marks(
     """
     marks: list[Mark[State]] = []
     for sample in samples:
-        if sample.outcome == "no-path":
-            marks.append(Mark(sample.sent, sample.got, None, sample))
-        elif not sample.answered:
-            why = f"a write failed after {sample.latency:.2g} s: {sample.error or 'no answer'}"
-            last = max(sample.sent, sample.got - 1.0) if sample.outcome == "silent" else sample.got
-            marks.append(Mark(sample.sent, last, State.DOWN, sample, why))
+        if not sample.answered:
+            marks += answered_marks([sample], _failed_write)
         elif sample.latency > patience_s + _own_delay(sample, busy):
             why = f"a write waited {sample.latency:.2g} s for its answer"
             marks.append(Mark(sample.sent, sample.got, State.DEGRADED, sample, why))
@@ -202,6 +191,10 @@ def write_marks(
         else:
             marks.append(Mark(sample.sent, sample.got, State.UP, sample, "writes are answered"))
     return marks
+
+
+def _failed_write(sample: Sample) -> tuple[State, str]:
+    return State.DOWN, f"a write failed after {sample.latency:.2g} s: {sample.error or 'no answer'}"
 
 
 def _own_delay(sample: Sample, busy: Sequence[Sample]) -> float:
@@ -214,29 +207,21 @@ def own_delay(sample: Sample) -> float:
     return float(sample.answer.get("late_s", 0.0))
 
 
-@dataclass(frozen=True)
-class VaultAnswer:
-    """What one Vault pod says of itself: ``active``, ``standby``, ``sealed``, ``fresh``, ``silent`` or ``gone``.
-
-    ``gone``: the API says that there is no such pod, or that nothing listens in it.
-    """
-
-    role: str
+VaultAnswer = Literal["active", "standby", "sealed", "fresh", "silent", "gone"]
+"""The state of a Vault pod. ``gone``: the pod does not exist, or nothing listens in it."""
 
 
 def vault_marks(samples: Sequence[Sample]) -> list[Mark[VaultAnswer]]:
     """One pod by its health call; where the API through which it is asked is away, nothing is known of it."""
 
     def value(sample: Sample) -> tuple[VaultAnswer | None, str]:
-        if sample.outcome == "no-path":
-            return None, ""
         if not sample.answered:
-            return VaultAnswer("silent" if sample.outcome == "silent" else "gone"), sample.error
+            return "silent" if sample.outcome == "silent" else "gone", sample.error
         if not sample.answer.get("initialized", True):
-            return VaultAnswer("fresh"), ""
+            return "fresh", ""
         if sample.answer.get("sealed"):
-            return VaultAnswer("sealed"), ""
-        return VaultAnswer("standby" if sample.answer.get("standby") else "active"), ""
+            return "sealed", ""
+        return "standby" if sample.answer.get("standby") else "active", ""
 
     return answered_marks(samples, value)
 
@@ -267,8 +252,6 @@ def stands_after(block_s: float) -> float:
 
 
 def _chain(sample: Sample) -> tuple[State | None, str]:
-    if sample.outcome == "no-path":
-        return None, ""
     if sample.outcome == "silent":
         return State.UNREACHABLE, f"its pod is unresponsive ({sample.error or 'no answer'})"
     if sample.outcome == "refused":
@@ -289,8 +272,6 @@ def management_marks(samples: Sequence[Sample]) -> list[Mark[State]]:
     """Omni, as its users reach it."""
 
     def value(sample: Sample) -> tuple[State | None, str]:
-        if sample.outcome == "no-path":
-            return None, ""
         if TOO_SLOW in sample.answer:
             return State.DEGRADED, "Omni is so slow that machines cannot answer in time"
         if sample.answered and sample.answer.get("reachable", True):

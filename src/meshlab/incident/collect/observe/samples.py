@@ -6,7 +6,7 @@ import json
 import math
 import threading
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from types import TracebackType
 from typing import IO, Any, Literal, get_args
@@ -90,6 +90,15 @@ class Samples:
                 found.setdefault(sample.component, []).append(sample)
         return {name: sorted(found[name], key=lambda s: (s.sent, s.got)) for name in sorted(found)}
 
+    def answers(self, probe: str) -> list[Sample]:
+        """Return one probe's answered samples of all components, in order of arrival."""
+        answered = (one for own in self.of(probe).values() for one in own if one.answered)
+        return sorted(answered, key=lambda one: one.got)
+
+    def of_etcd_leaders(self) -> list[Sample]:
+        """Return the answers of etcd members that reported themselves as the leader, in order of arrival."""
+        return [s for s in self.answers("etcd") if s.answer.get("leader") == s.answer.get("member_id")]
+
     def evidence(self, sample: Sample) -> str:
         """Where a sample can be read: file and line."""
         return f"{self.source}:{sample.line}"
@@ -123,17 +132,7 @@ class SampleLog:
             "answer": dict(sample.answer),
             "error": sample.error,
         }
-        line = self._write(row)
-        return Sample(
-            sample.probe,
-            sample.component,
-            sample.sent,
-            sample.got,
-            sample.outcome,
-            sample.answer,
-            sample.error,
-            line,
-        )
+        return replace(sample, line=self._write(row))
 
     def close(self, ended: float | None = None) -> None:
         """Closes the file; `ended` (seconds since zero) is written as its last line."""
