@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 
 _BEGIN = re.compile(r"Name:(?: {2,}|\t+)\S")
 _KEY = re.compile(r"\s*(?P<key>[^\s:][^:]{0,80}):(?:\s+(?P<value>.*))?$")
@@ -16,20 +16,11 @@ _DEEPEST = 30
 """Keys within each other; kubectl needs fewer than ten, and what stands deeper is rows."""
 
 
-class Description:
+class Description(Block):
     """The description of one object, from its ``Name:`` up to an empty line."""
 
-    raw = False
-    closed = False
-
-    def __init__(self, text: str) -> None:
-        self._lines = [text]
-
-    def take(self, text: str) -> bool:
-        if not text.strip() or not (text[0].isspace() or _KEY.match(text)) or _BEGIN.match(text):
-            return False
-        self._lines.append(text)
-        return True
+    def _continues(self, text: str) -> object:
+        return text.strip() and (text[0].isspace() or _KEY.match(text)) and not _BEGIN.match(text)
 
     def records(self) -> Iterator[Record]:
         """Gives the object as a tree, and each of its events with what the object is called."""

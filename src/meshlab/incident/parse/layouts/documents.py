@@ -12,44 +12,37 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 from meshlab.model.reading import JSON
 
 _DECODER = json.JSONDecoder()
 _LINE = re.compile(r"\s*(?:$|[\"{}\[\],:\d-]|true|false|null)")
 _SPECIAL = re.compile(r"[][{}\\]")
+_STRING = re.compile(r'"(?>[^"\\]++|\\.)*+"|(").*', re.S)
 _MOST_BROKEN = 20
 """Lines over which an object may be broken; one that was only cut must not take what comes after it."""
 
 
-class Document:
+class Document(Block):
     """A JSON document that begins with the line it was made of."""
 
-    raw = False
-
     def __init__(self, text: str) -> None:
-        self._lines: list[str] = []
+        super().__init__(text)
         self._open = self._size = 0
         self._quoted = self._broken = False
         self._most = int(JSON.raised().size)
-        self.take(text)
+        self._continues(text)
 
-    @property
-    def closed(self) -> bool:
-        return bool(self._lines) and self._open <= 0
-
-    def take(self, text: str) -> bool:
-        if self.closed or self._size > self._most or not self._goes_on(text):
+    def _continues(self, text: str) -> object:
+        if self._size > self._most or not self._goes_on(text):
             return False
-        self._lines.append(text)
         self._size += len(text) + 1
-        if not self._quoted and not _SPECIAL.search(text) and not text.count('"') % 2:
-            return True
-        bare = text
-        if '"' in text or self._quoted:
-            bare, self._quoted = _without_strings(text, self._quoted)
+        if self._quoted or _SPECIAL.search(text) or text.count('"') % 2:
+            bare, unclosed, _ = _STRING.sub(r"\1", '"' * self._quoted + text).partition('"')
+            self._quoted = bool(unclosed)
             self._broken |= self._quoted
-        self._open += bare.count("{") + bare.count("[") - bare.count("}") - bare.count("]")
+            self._open += bare.count("{") + bare.count("[") - bare.count("}") - bare.count("]")
+            self.closed = self._open <= 0
         return True
 
     def _goes_on(self, text: str) -> bool:
@@ -124,24 +117,3 @@ def _bytes(text: str) -> int:
 
 def _objects(value: list[Any]) -> bool:
     return bool(value) and isinstance(value[0], dict)
-
-
-def _without_strings(text: str, quoted: bool) -> tuple[str, bool]:
-    """Gives a line of JSON without what stands in quotes, and whether a string is still open at its end."""
-    parts, at = [], 0
-    while quoted or (start := text.find('"', at)) >= 0:
-        if not quoted:
-            parts.append(text[at:start])
-            at = start + 1
-        while (end := text.find('"', at)) >= 0:
-            escapes = end - 1
-            while escapes >= 0 and text[escapes] == "\\":
-                escapes -= 1
-            at = end + 1
-            if (end - escapes) % 2:
-                break
-        else:
-            return "".join(parts), True
-        quoted = False
-    parts.append(text[at:])
-    return "".join(parts), False

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 
 _SHEET = re.compile(r"Key {2,}Value$|NODE(?: {2,}\S+)?$|ID {2,}[a-z][\w.-]*$")
 _SHEET_LINE = re.compile(r"\S+(?: \S+)* {2,}\S| {3,}\S")
@@ -15,20 +15,11 @@ _OUTLINE_LINE = re.compile(r"\s+\S|[A-Z][\w ]*:(?: +\S.*)?$")
 _LABEL = re.compile(r"([^:]+):(?: +(.*))?$")
 
 
-class Sheet:
+class Sheet(Block):
     """Labels and values in two columns. What is indented goes on with the value above; the first label begins anew."""
 
-    raw = False
-    closed = False
-
-    def __init__(self, text: str) -> None:
-        self._lines = [text]
-
-    def take(self, text: str) -> bool:
-        if not _SHEET_LINE.match(text):
-            return False
-        self._lines.append(text)
-        return True
+    def _continues(self, text: str) -> object:
+        return _SHEET_LINE.match(text)
 
     def records(self) -> Iterator[Record]:
         opening = self._lines[0].split("  ")[0]
@@ -52,20 +43,11 @@ class Sheet:
                 yield Record(start, end - start, item=item)
 
 
-class Outline:
+class Outline(Block):
     """Labels with a colon, and below them, indented, what they hold. A line without a colon is a name."""
 
-    raw = False
-    closed = False
-
-    def __init__(self, text: str) -> None:
-        self._lines = [text]
-
-    def take(self, text: str) -> bool:
-        if not _OUTLINE_LINE.match(text):
-            return False
-        self._lines.append(text)
-        return True
+    def _continues(self, text: str) -> object:
+        return _OUTLINE_LINE.match(text)
 
     def records(self) -> Iterator[Record]:
         top: dict[str, Any] = {}

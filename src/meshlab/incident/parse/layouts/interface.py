@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 
 class Record(NamedTuple):
@@ -21,21 +22,30 @@ class Record(NamedTuple):
     span: tuple[int, int] | None = None
 
 
-class Block(Protocol):
-    """Lines that say something only together."""
+class Block(ABC):
+    """Consecutive lines that can only be parsed together."""
 
-    raw: bool
-    """Whether it takes lines as they stand in the file, with all that is only for a terminal or an editor."""
+    raw = False
+    """Whether it takes lines with their control characters and trailing whitespace."""
+    closed = False
+    """Whether it is complete, whatever comes next."""
 
-    @property
-    def closed(self) -> bool:
-        """Whether the block is complete by itself, whatever comes next."""
+    def __init__(self, text: str) -> None:
+        self._lines = [text]
 
     def take(self, text: str) -> bool:
-        """Tells whether a further line is of the block, and keeps it."""
+        """Add the next line if it belongs to the block, and return whether it does."""
+        if taken := not self.closed and bool(self._continues(text)):
+            self._lines.append(text)
+        return taken
 
+    @abstractmethod
+    def _continues(self, text: str) -> object:
+        """Return a true value if the next line belongs to the block."""
+
+    @abstractmethod
     def records(self) -> Iterator[Record]:
-        """Gives what the block holds; nothing where it turns out to be none."""
+        """Yield the records of the block, or nothing if it turns out to be something else."""
 
 
 Begin = Callable[[str], Block | None]

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 
 _KEY = re.compile(r"[A-Z_][A-Z0-9_]*(?==|$)")
 _BEGIN = re.compile(r"__?[A-Z][A-Z_]*=|(?:MESSAGE|PRIORITY|SYSLOG_[A-Z]+)=")
@@ -17,32 +17,27 @@ _MOST = 1 << 26
 _CONTROL = bytes(range(32))
 
 
-class Entry:
+class Entry(Block):
     """An entry of the journal, from its first line."""
 
     raw = True
-    closed = False
 
     def __init__(self, text: str) -> None:
+        super().__init__(text)
         self._item: dict[str, object] = {}
-        self._lines = 0
-        self._binary = ""
-        self._bytes = b""
-        self.take(text)
+        self._binary, self._bytes = "", b""
+        self._continues(text)
 
-    def take(self, text: str) -> bool:
+    def _continues(self, text: str) -> object:
         if self._binary:
             self._bytes += text.encode("utf-8", "surrogateescape") + b"\n"
             self._end_binary()
+        elif (key := _KEY.match(text)) is None:
+            return False
+        elif key.end() == len(text):
+            self._binary, self._bytes = text, b""
         else:
-            key = _KEY.match(text)
-            if key is None:
-                return False
-            if key.end() == len(text):
-                self._binary, self._bytes = text, b""
-            else:
-                self._item[key[0]] = text[key.end() + 1 :]
-        self._lines += 1
+            self._item[key[0]] = text[key.end() + 1 :]
         return True
 
     def _end_binary(self) -> None:
@@ -56,7 +51,7 @@ class Entry:
         self._item[self._binary], self._binary = value.decode("utf-8", "replace"), ""
 
     def records(self) -> Iterator[Record]:
-        yield Record(0, self._lines, item=self._item)
+        yield Record(0, len(self._lines), item=self._item)
 
 
 def begin_entry(text: str) -> Entry | None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 
 _GAP = re.compile(r"\s{2,}|\t+")
 _HEADING = re.compile(r"(?:[A-Z][A-Za-z0-9()%/-]*(?: [A-Z][A-Za-z0-9()%/-]*)*|\*)$")
@@ -14,35 +14,23 @@ _UNDERLINE = re.compile(r"--+(?: +--+)+$")
 """What vault prints below its headings."""
 
 
-class Columns:
+class Columns(Block):
     """Rows under a line of headings that at least two blanks part."""
 
-    raw = False
-    closed = False
-
     def __init__(self, text: str) -> None:
+        super().__init__(text)
         self._heads = [(m.start(), m.group().lower()) for m in re.finditer(r"\S+(?: \S+)*", text)]
-        self._head = text.strip()
-        self._again = [0]
-        self._rows: list[tuple[int, str]] = []
-        self._taken = 1
 
-    def take(self, text: str) -> bool:
-        if text.strip() == self._head or _UNDERLINE.match(text):
-            self._again.append(self._taken)
-        elif text.strip() and self._cells(text):
-            self._rows.append((self._taken, text))
-        else:
-            return False
-        self._taken += 1
-        return True
+    def _continues(self, text: str) -> object:
+        return self._is_heading(text) or (text.strip() and self._cells(text))
+
+    def _is_heading(self, text: str) -> bool:
+        return text.strip() == self._lines[0].strip() or bool(_UNDERLINE.match(text))
 
     def records(self) -> Iterator[Record]:
-        if not self._rows:
-            return
-        yield from (Record(number, 1) for number in self._again)
-        for number, text in self._rows:
-            yield Record(number, 1, cells=self._cells(text))
+        if not all(map(self._is_heading, self._lines)):
+            for number, text in enumerate(self._lines):
+                yield Record(number, 1, cells=None if self._is_heading(text) else self._cells(text))
 
     def _cells(self, text: str) -> dict[str, str]:
         """Gives a row's cells: as many as headings where the gaps tell, else what stands under each heading."""
@@ -63,55 +51,39 @@ class Columns:
         return dict(zip(names, cells, strict=True)) if cells[0] and any(cells[1:]) else {}
 
 
-class Narrow:
+class Narrow(Block):
     """Rows whose cells only one blank may part, as ``df`` and ``iostat`` print them; the last cell may have blanks."""
 
-    raw = False
-    closed = False
-
     def __init__(self, text: str) -> None:
-        self._heads = text.lower().replace("mounted on", "mounted_on").split()
-        self._rows: list[list[str]] = []
+        super().__init__(text)
+        self._heads = re.findall(r"mounted on|\S+", text.lower())
 
-    def take(self, text: str) -> bool:
+    def _continues(self, text: str) -> object:
         cells = text.split(None, len(self._heads) - 1)
-        if not 3 < len(cells) == len(self._heads) or not (cells[3][0].isdigit() or cells[3] == "-"):
-            return False
-        self._rows.append(cells)
-        return True
+        return 3 < len(cells) == len(self._heads) and (cells[3][0].isdigit() or cells[3] == "-")
 
     def records(self) -> Iterator[Record]:
-        heads = [head.replace("_on", " on") for head in self._heads]
         yield Record(0, 1)
-        for number, cells in enumerate(self._rows, 1):
-            yield Record(number, 1, cells=dict(zip(heads, cells, strict=True)))
+        for number, line in enumerate(self._lines[1:], 1):
+            cells = line.split(None, len(self._heads) - 1)
+            yield Record(number, 1, cells=dict(zip(self._heads, cells, strict=True)))
 
 
-class Box:
+class Box(Block):
     """A table in a box of ``+``, ``-`` and ``|``; a cell may go on in the next row.
 
     The AWS CLI begins it with a line of dashes and a title. Where the columns have no headings (its query gave a
     list), their places are the names: ``0``, ``1`` …
     """
 
-    raw = False
-    closed = False
-
-    def __init__(self, _text: str) -> None:
-        self._lines = [_text]
-        self._titled = _text[:1] == "-"
-
-    def take(self, text: str) -> bool:
-        if text[:1] not in ("+", "|"):
-            return False
-        self._lines.append(text)
-        return True
+    def _continues(self, text: str) -> object:
+        return text[:1] in ("+", "|")
 
     def records(self) -> Iterator[Record]:
         heads: list[str] = []
         rows: list[tuple[int, int, list[str]]] = []
-        start = 2 if self._titled else 0
-        if self._titled:
+        start = 2 if self._lines[0][:1] == "-" else 0
+        if start:
             if len(self._lines) < 4:  # a line of dashes alone is no table
                 return
             yield from (Record(0, 1), Record(1, 1))

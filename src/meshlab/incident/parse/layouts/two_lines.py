@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 
 _DATE = re.compile(r"\d\d/\d\d/\d{4},? \d\d?:\d\d:\d\d$")
 _HEADINGS = re.compile(r"NODE +ID +EVENT +(?:ACTOR +)?SOURCE +MESSAGE$")
@@ -13,48 +13,26 @@ _EVENT = re.compile(r"(?:(\S+) +)?([0-9a-v]{20}) +(talos/runtime/\S+)(?: +(.*))?
 _GAP = re.compile(r" {2,}")
 
 
-class Dated:
+class Dated(Block):
     """A date on a line of its own, and the line below it."""
 
-    raw = False
-
-    def __init__(self, text: str) -> None:
-        self._lines = [text]
-
-    @property
-    def closed(self) -> bool:
-        return len(self._lines) == 2
-
-    def take(self, text: str) -> bool:
-        if self.closed or not text.strip() or _DATE.match(text):
-            return False
-        self._lines.append(text)
-        return True
+    def _continues(self, text: str) -> object:
+        return len(self._lines) == 1 and text.strip() and not _DATE.match(text)
 
     def records(self) -> Iterator[Record]:
         date, *text = self._lines
         yield Record(0, len(self._lines), cells={"date": date, "dated": text[0] if text else ""})
 
 
-class Events:
+class Events(Block):
     """What ``talosctl events`` prints: node, id and type, and below them who asked, the source and the message.
 
     Until Talos 1.1 all of it was on one line.
     """
 
-    raw = False
-    closed = False
-
-    def __init__(self, text: str) -> None:
-        self._lines = [text]
-
-    def take(self, text: str) -> bool:
+    def _continues(self, text: str) -> object:
         above = _EVENT.match(self._lines[-1])
-        below = above is not None and not above[4] and bool(text.strip())
-        if not below and not _EVENT.match(text) and not _HEADINGS.match(text):
-            return False
-        self._lines.append(text)
-        return True
+        return (above and not above[4] and text.strip()) or _EVENT.match(text) or _HEADINGS.match(text)
 
     def records(self) -> Iterator[Record]:
         for number, line in enumerate(self._lines):

@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any
 
 from meshlab.incident.parse.layouts.documents import with_kind
-from meshlab.incident.parse.layouts.interface import Record
+from meshlab.incident.parse.layouts.interface import Block, Record
 from meshlab.model import InputError
 from meshlab.model.reading import Limits, parse_yaml
 
@@ -19,25 +19,16 @@ _MANAGED_FIELDS = re.compile(r"^( +)managedFields:\n(?:\1[ -].*\n)+", re.M)
 _MOST = 1_000_000
 
 
-class Documents:
+class Documents(Block):
     """YAML documents, from the line that begins the first."""
 
-    raw = False
-    closed = False
-
-    def __init__(self, text: str) -> None:
-        self._lines = [text]
-
-    def take(self, text: str) -> bool:
+    def _continues(self, text: str) -> object:
         last = self._lines[-1]
-        if text and last:
-            continues = text[0] == " " or _WITHIN.match(text) is not None
-        else:  # block scalars contain blank lines
-            continues = (text or last)[:1] in ("", " ") or text == "---"
-        if not continues or len(self._lines) >= _MOST:
+        if len(self._lines) >= _MOST:
             return False
-        self._lines.append(text)
-        return True
+        if text and last:
+            return text[0] == " " or _WITHIN.match(text)
+        return (text or last)[:1] in ("", " ") or text == "---"  # block scalars contain blank lines
 
     def records(self) -> Iterator[Record]:
         first = 0

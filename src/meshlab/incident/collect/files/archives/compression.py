@@ -6,9 +6,11 @@ What is damaged or cut gives what it has. Memory stays small whatever a file cla
 from __future__ import annotations
 
 import bz2
+import io
 import lzma
 import zlib
 from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, NamedTuple
 
 from meshlab.incident.collect.files.streams import CUT, PART, Damaged, Stream
@@ -83,42 +85,28 @@ def _by_arrow(name: str) -> Unpack:
     return unpack
 
 
-class _File:
+class _File(io.BufferedIOBase):
     """As much of a file as pyarrow asks for."""
-
-    closed = False
 
     def __init__(self, source: Stream) -> None:
         self._source = source
 
-    def read(self, size: int = PART) -> bytes:
-        return self._source.take(size)
+    def read(self, size: int | None = None) -> bytes:
+        return self._source.take(PART if size is None else size)
 
     def readable(self) -> bool:
         return True
 
-    def writable(self) -> bool:
-        return False
 
-    def seekable(self) -> bool:
-        return False
-
-    def close(self) -> None:
-        self.closed = True
-
-
-class _errors:
-    """Tells what an engine does not like as damage."""
-
-    def __enter__(self) -> None:
-        return None
-
-    def __exit__(self, kind: object, error: BaseException | None, trace: object) -> None:
+@contextmanager
+def _errors() -> Iterator[None]:
+    """Report the errors of a decompressor as damage."""
+    try:
+        yield
+    except (zlib.error, lzma.LZMAError, OSError, ValueError) as error:
         if isinstance(error, lzma.LZMAError) and "limit" in str(error).lower():
             raise Damaged("it takes more than 256 MiB of memory to unpack") from None
-        if isinstance(error, (zlib.error, lzma.LZMAError, OSError, ValueError)):
-            cut = "truncated" in str(error).lower()
-            raise Damaged(CUT if cut else "the remaining data is damaged") from None
+        raise Damaged(CUT if "truncated" in str(error).lower() else "the remaining data is damaged") from None
 
 
 PACKINGS = (
