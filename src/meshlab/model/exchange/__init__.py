@@ -2,11 +2,16 @@
 
 from __future__ import annotations
 
+from importlib import import_module
+from typing import TYPE_CHECKING, Any
+
 from meshlab.model.exchange.graphml import to_graphml
 from meshlab.model.exchange.interface import Gap, Imported
 from meshlab.model.exchange.node_link import to_node_link
-from meshlab.model.exchange.table import EXPORTERS, IMPORTERS, import_design, notation_of
 from meshlab.model.exchange.to_mermaid import to_mermaid
+
+if TYPE_CHECKING:
+    from meshlab.model.exchange.table import EXPORTERS, IMPORTERS, import_design, notation_of
 
 __all__ = [
     "EXPORTERS",
@@ -19,3 +24,10 @@ __all__ = [
     "to_mermaid",
     "to_node_link",
 ]
+
+
+def __getattr__(name: str) -> Any:
+    """Load the importers on first use: they take a second, and `triage` needs only other modules of this package."""
+    if name not in __all__:
+        raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+    return getattr(import_module(f"{__name__}.table"), name)
