@@ -16,11 +16,12 @@ from hypothesis import strategies as st
 from meshlab.incident.parse import parallel as beside
 from meshlab.incident.parse import records as of_pieces
 from meshlab.incident.parse.blocks import Lines
-from meshlab.incident.parse.parsers import etcd, failures, vault
+from meshlab.incident.parse.parsers import containers, etcd, vault
+from meshlab.incident.parse.parsers.containers import Containers
 from meshlab.incident.parse.parsers.etcd import Etcd
 from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, LogRecord, Reader
 from meshlab.incident.parse.parsers.kubernetes import Kubernetes, messages
-from meshlab.incident.parse.parsers.shapes import NUMBERS_THAT_TELL, Shapes
+from meshlab.incident.parse.parsers.shapes import NUMBERS_THAT_TELL, Shapes, alike
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.parsers.talos import Talos
 from meshlab.incident.parse.parsers.vault import Vault
@@ -29,7 +30,9 @@ from meshlab.incident.parse.records import Pieces
 from meshlab.incident.parse.timestamps import Stamp
 from meshlab.incident.store.events import events, rows
 from meshlab.incident.store.ingest import ingest
+from meshlab.incident.store.search import search
 from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, Entry, table
+from meshlab.incident.store.templates import templates
 from spoiled_lines import misfitting, spoiled
 
 ETCD = (
@@ -53,11 +56,16 @@ TALOS = (
     "2026/07/01 08:00:09.000002 log.go:94: OK [/machine.MachineService/Memory] 41.5µs unary Success (peer=a)",
     "type=BPF msg=audit(1782892810.100:7): prog-id=5 op=LOAD",
 )
+RUNTIME = (
+    'time="2026-07-01T08:00:11.2Z" level=info msg="Endpoint \\"web\\" updated" id=4be1a09c77d2',
+    '{"level":"info","msg":"StopPodSandbox for 4be1a09c77d2","time":"2026-07-01T08:00:12.300000001+02:00"}',
+)
 LINES = (
     [(Etcd(), line) for line in ETCD]
     + [(Kubernetes(), line) for line in KLOG]
     + [(Vault(), line) for line in VAULT]
     + [(Talos(), line) for line in TALOS]
+    + [(Containers(), line) for line in RUNTIME]
 )
 
 
@@ -113,7 +121,10 @@ def test_a_line_that_names_somebody_or_tells_of_an_error_is_read(reader: Reader,
 
 
 @settings(max_examples=300)
-@given(st.sampled_from((Etcd(), Kubernetes(), Vault(), Talos())), spoiled([line for _, line in LINES]))
+@given(
+    st.sampled_from((Etcd(), Kubernetes(), Vault(), Talos(), Containers())),
+    spoiled([line for _, line in LINES]),
+)
 def test_a_glance_never_contradicts_reading(reader: Reader, line: str) -> None:
     line = line.replace("\n", " ")  # a line has no end within
     if glance := glanced(reader, line):
@@ -146,8 +157,8 @@ def test_lines_of_one_shape_are_understood_by_the_first(of: tuple[Reader, str], 
 
 
 def test_only_numbers_that_are_known_to_tell_are_looked_for_by_readers() -> None:
-    tables = [words for of in (etcd, vault, failures, messages) for words in vars(of).values()]
-    patterns = [pattern for words in tables if isinstance(words, Words) for pattern in words.patterns]
+    tables = [words for of in (etcd, vault, containers, messages) for words in vars(of).values()]
+    patterns = [pattern for words in tables if isinstance(words, Words) for pattern, _, _ in words.rows]
     assert len(patterns) > 100
     for pattern in (*patterns, *map(re.escape, messages.PROGRAMS)):
         for word in NUMBERS_THAT_TELL:
@@ -209,3 +220,38 @@ def test_lines_in_columns_and_read_by_other_processes_are_kept_as_they_are_one_b
     assert kept("without helpers") == in_columns
     monkeypatch.setattr(of_pieces, "MANY", len(lines))
     assert kept("singly") == in_columns
+
+
+def test_only_whole_hexadecimal_words_share_a_shape() -> None:
+    assert alike(b"4be1a09c id=web-0123456789a") == alike(b"ffe0001d id=web-abcdef01234")
+    assert alike(b"n=12345678") != alike(b"n=1234567a")
+    assert alike(b"12345678failed") != alike(b"12345678bailed")
+    assert alike(b"added") != alike(b"faded")
+
+
+def test_container_logs_give_the_same_results_with_and_without_shapes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The program logs local time, so its zone and year must come from the runtime's timestamps."""
+    dice, lines = random.Random(2), []
+    for n in range(600):
+        clock = f"{n // 60:02}:{n % 60:02}"
+        line = dice.choices((KLOG[0], *RUNTIME, KLOG[1], "\tcontinued"), (40, 30, 30, 1, 1))[0]
+        line = re.sub(r"08:00:\d\d", f"10:{clock}", line).replace("2Z", "2+02:00")
+        part = "P" if n == 300 else "F"
+        lines.append(
+            f"2021-07-01T08:{clock}.5Z stderr {part} " + line.replace("4be1a09c", dice.randbytes(4).hex())
+        )
+    log = tmp_path / "0.log"
+    log.write_text("\n".join(lines))
+
+    def results(folder: Path) -> tuple[object, ...]:
+        read = ingest([log], folder)
+        found = [one.searchable for one in search(folder, [re.compile(b"Endpoint")], ())]
+        groups = [(one.text, one.lines.tolist()) for one in templates(folder)]
+        return read.tallies, read.clocks, list(rows(folder, of_note=False)), found, groups
+
+    shaped = results(tmp_path / "shaped")
+    assert table(tmp_path / "shaped" / FILE, ["reader"])["reader"].to_pylist().count("") < 60
+    monkeypatch.setattr(Shapes, "LONGEST", 0)
+    assert results(tmp_path / "parsed") == shaped

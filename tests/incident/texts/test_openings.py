@@ -8,15 +8,15 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.parsers.chains.openings import Openings
 from meshlab.incident.parse.parsers.chains.pairs import entries, number, pairs
+from meshlab.incident.parse.parsers.words import Words
 
 TABLE = (
     ("old", "warning", (r"Imported block (?P<block>\d+) age=", r"Lost (?P<peer>\S+)")),
     ("new", "", (r"Imported block", r"Lost")),
     ("bracket", "", (r"\[\d+\] Unwind", r"(?:a|b) c")),
 )
-WORDS = Openings(TABLE)
+WORDS = Words([(f"^{pattern}", kind, level) for kind, level, patterns in TABLE for pattern in patterns])
 
 
 def test_the_first_row_that_matches_from_the_beginning_counts():
@@ -31,7 +31,7 @@ def test_the_first_row_that_matches_from_the_beginning_counts():
         max_size=5,
     )
 )
-def test_looking_only_at_the_first_word_misses_nothing(words):
+def test_the_literal_prefilter_misses_nothing(words):
     message = " ".join(words)
     every = [(kind, pattern) for kind, _, patterns in TABLE for pattern in patterns]
     assert WORDS.of(message).kind == next((kind for kind, pattern in every if re.match(pattern, message)), "")

@@ -8,7 +8,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.timestamps import dateless, full, in_year, span, time_of_day, utc, yearless
+from meshlab.incident.parse.blocks import Lines
+from meshlab.incident.parse.parsers.containers import Containers
+from meshlab.incident.parse.parsers.shapes import Shapes
+from meshlab.incident.parse.timestamps import dateless, full, in_year, span, time_of_day, yearless
 
 
 @pytest.mark.parametrize(
@@ -37,10 +40,12 @@ def test_what_is_no_time_is_none(text):
 
 
 @given(st.datetimes(datetime(1971, 1, 1), datetime(2200, 1, 1)), st.integers(0, 9))
-def test_the_quick_way_gives_what_the_full_one_gives(moment, places):
+def test_timestamps_converted_in_columns_equal_parsed_ones(moment, places):
     text = moment.strftime("%Y-%m-%dT%H:%M:%S")
     text += (f".{moment.microsecond:06d}000"[: places + 1] if places else "") + "Z"
-    assert utc(text) == utc(text) == pytest.approx(full(text))
+    line = f"time={text} level=info msg=ready".encode()
+    found = Shapes([Containers().glance]).glance(Lines(line, 1, 0, False))
+    assert (found.seconds[0], found.shapes[0].resolution, found.shapes[0].lacks) == full(text)
 
 
 def test_a_stamp_without_a_year_is_put_into_one():

@@ -5,10 +5,13 @@ from __future__ import annotations
 import re
 
 import pytest
+import yaml
 from hypothesis import given
 from hypothesis import strategies as st
 
-from meshlab.incident.parse.parsers.words import Words, plain_texts
+from meshlab.incident.parse.kinds import KINDS
+from meshlab.incident.parse.parsers.words import Words, level_of, plain_texts
+from meshlab.model.spec.bundled import data_file
 
 TABLE = Words(
     (
@@ -52,3 +55,14 @@ def test_a_patterns_plain_text_stands_in_all_that_it_matches(pattern):
 
     assert all(plain_texts(pattern))
     holds()
+
+
+def test_bundled_tables_compile_and_name_known_kinds_and_levels():
+    fragments = data_file("messages/fragments.yaml")
+    files = set(fragments.parent.iterdir()) - {fragments}
+    tables = [Words(f"{file.stem}.{name}") for file in files for name in yaml.safe_load(file.read_text())]
+    assert len(tables) > 20
+    for pattern, kind, level in (row for table in tables for row in table.rows):
+        assert not re.search(pattern, "")
+        assert not kind or kind in KINDS
+        assert not level or level_of(level, "unknown") == level

@@ -9,7 +9,7 @@ from collections import defaultdict
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from meshlab.incident.clocks.dates import ASIDE_S, Given
+from meshlab.incident.clocks.dates import Given
 from meshlab.incident.clocks.ledger import Ledger, Moment
 from meshlab.incident.clocks.settled import Settled
 from meshlab.incident.clocks.solve import ClockSolver
@@ -52,7 +52,7 @@ class Clocks:
         self._zone, self._year = zone_of(zone), year
         self._now = time.time() if now is None else now
         self._ledger = Ledger()
-        self._streams: dict[tuple[str, str], dict[_Form, Stream]] = {}
+        self._streams: dict[tuple[str, str], dict[_Form, Stream]] = defaultdict(dict)
         self._names: set[str] = set()
         self._headers: dict[str, float] = {}
         self._kinds: dict[str, list[Witness]] = defaultdict(list)
@@ -75,67 +75,60 @@ class Clocks:
         machine
             Whose clock wrote it, by any of its names; empty where that is not known.
         """
-        said, outer = piece.said, piece.outer
-        stamp, depth = said.stamp, len(outer)
-        if stamp is None:
-            while depth and stamp is None:
-                depth -= 1
-                stamp = outer[depth].stamp
-            if stamp is None:
-                self._undated(piece, source, machine)
-                return ""
-        seconds, resolution, lacks = stamp
-        streams = self._streams.get((source, machine))
-        if streams is None:
-            streams = self._streams[source, machine] = {}
-        shape = (depth, lacks, resolution) if lacks else depth
-        stream = streams.get(shape)
-        if stream is None:
-            stream = streams[shape] = self._stream(piece, depth, source, machine)
-        if stream.last <= seconds < stream.edge:
-            stream.last = seconds
-            stretch = stream.now
-        else:
-            stretch = stream.read(seconds, piece.line, piece.lines)
-        if depth:
-            self._aside(piece, depth, stretch, streams)
-        self._show(piece, Moment(stretch, seconds, resolution, piece.line))
-        return stretch.name
+        moment = None
+        for depth, layer in reversed(tuple(enumerate((*piece.outer, piece.said)))):
+            if stamp := layer.stamp:
+                stretch = self._stream(piece, depth, source, machine).read(
+                    stamp.seconds, piece.line, piece.lines
+                )
+                at = Moment(stretch, stamp.seconds, stamp.resolution, piece.line)
+                if moment and moment.stretch.stream.samples(at.seconds - moment.seconds):
+                    self._ledger.same(moment, at)
+                moment = moment or at
+        if moment is None:
+            self._undated(piece, source, machine)
+            return ""
+        self._show(piece, moment)
+        return moment.stretch.name
 
     def follow(self, run: Run, source: str, machine: str = "") -> pa.Array:
         """Takes note of many pieces at once; gives what `see` does for each of them."""
         import numpy as np
         import pyarrow as pa
 
-        codes, seconds = run.glances.codes[run.some], run.glances.seconds[run.some]
-        known, firsts = np.unique(codes, return_index=True)
-        of_stream: dict[Stream, list[int]] = defaultdict(list)
-        for first, code in sorted(zip(firsts.tolist(), known.tolist(), strict=True)):
-            of_stream[self._stream_of(run.piece(run.begin + first), source, machine)].append(code)
-        stretches: list[Stretch] = []
-        which, line = np.empty(len(codes), np.int32), run.block.number + run.begin
-        for stream, own in of_stream.items():
-            places = np.flatnonzero(np.isin(codes, own))
-            found, counts = stream.read_many(seconds[places], places + line)
-            which[places] = np.repeat(np.arange(len(found)) + len(stretches), counts)
-            stretches += found
-        for place in self._worth_a_look(run).tolist():
-            piece = run.piece(run.begin + place)
-            assert piece.said.stamp is not None
-            self._show(piece, Moment(stretches[which[place]], *piece.said.stamp[:2], piece.line))
-        return pa.array([one.name for one in stretches]).dictionary_encode().take(pa.array(which))
-
-    def _stream_of(self, piece: Piece, source: str, machine: str) -> Stream:
-        """Gives the stream of a piece that has nothing around it."""
-        assert piece.said.stamp is not None
-        _, resolution, lacks = piece.said.stamp
-        streams, form = (
-            self._streams.setdefault((source, machine), {}),
-            (0, lacks, resolution) if lacks else 0,
+        glances, line = run.glances, run.block.number + run.begin
+        codes, seconds = (
+            glances.codes[run.some],
+            np.stack((glances.seconds[run.some], glances.outer_seconds[run.some])),
         )
-        if form not in streams:
-            streams[form] = self._stream(piece, 0, source, machine)
-        return streams[form]
+        # Layer 0 is the program's own timestamp, and layer 1 that of the container runtime.
+        members: dict[Stream, np.ndarray] = defaultdict(lambda: np.zeros((len(glances.shapes), 2), bool))
+        for first in sorted(np.unique(codes, return_index=True)[1].tolist()):
+            piece = run.piece(run.begin + first)
+            for layer, depth in enumerate(range(len(piece.outer), -1, -1)):
+                members[self._stream(piece, depth, source, machine)][codes[first], layer] = True
+        stretches: list[Stretch] = []
+        which = np.full(seconds.shape, -1, np.int32)
+        for stream, own in members.items():
+            places, layers = own[codes].nonzero()
+            found, counts = stream.read_many(seconds[layers, places], places + line)
+            which[layers, places] = np.repeat(np.arange(len(found)) + len(stretches), counts)
+            stretches += found
+
+        def moment(place: int, layer: int) -> Moment:
+            shape = glances.shapes[codes[place]]
+            resolution = (shape.outer if layer and shape.outer else shape).resolution
+            return Moment(
+                stretches[which[layer, place]], seconds.item(layer, place), resolution, line + place
+            )
+
+        apart = seconds[1] - seconds[0]
+        for place in np.flatnonzero(which[1] >= 0).tolist():
+            if stretches[which.item(place)].stream.samples(apart.item(place)):
+                self._ledger.same(moment(place, 0), moment(place, 1))
+        for place in self._worth_a_look(run).tolist():
+            self._show(run.piece(run.begin + place), moment(place, 0))
+        return pa.array([one.name for one in stretches]).dictionary_encode().take(pa.array(which[0]))
 
     def _worth_a_look(self, run: Run) -> np.ndarray:
         """Gives the places in a run of the lines with which `_show` may do anything."""
@@ -179,32 +172,6 @@ class Clocks:
         if quarter < ledger.others.window and said.level != "debug":
             ledger.stands(piece.words().text, at, ledger.others)
 
-    def _aside(self, piece: Piece, depth: int, inner: Stretch, streams: dict[_Form, Stream]) -> None:
-        """Reads the stamps around the one that counts: all are of one moment."""
-        innermost = (piece.outer[depth] if depth < len(piece.outer) else piece.said).stamp
-        assert innermost is not None
-        own = inner.stream
-        for number in range(depth - 1, -1, -1):
-            stamp = piece.outer[number].stamp
-            if stamp is None:
-                continue
-            seconds, resolution, lacks = stamp
-            shape = (number, lacks, resolution) if lacks else number
-            stream = streams.get(shape)
-            if stream is None:
-                stream = streams[shape] = self._stream(piece, number, own.source, own.machine)
-            if stream.last <= seconds < stream.edge:
-                stream.last = seconds
-                stretch = stream.now
-            else:
-                stretch = stream.read(seconds, piece.line, piece.lines)
-            apart = seconds - innermost.seconds
-            own.asides += 1
-            if not own.asides & (own.asides - 1) or abs(apart - own.aside) > ASIDE_S:
-                own.aside = apart
-                here = Moment(inner, innermost.seconds, innermost.resolution, piece.line)
-                self._ledger.same(here, Moment(stretch, seconds, resolution, piece.line))
-
     def _undated(self, piece: Piece, source: str, machine: str) -> None:
         """Shows what has no time of its own to those whom it may tell of a clock all the same."""
         zone = str(piece.said.fields.get("zone", "")) if piece.said.program == "journald" else ""
@@ -217,12 +184,15 @@ class Clocks:
                     witness.look(piece.said, at, self._ledger)
 
     def _stream(self, piece: Piece, depth: int, source: str, machine: str) -> Stream:
-        """Begins the stream of a shape of stamps."""
+        """Return the stream of the timestamp at this depth of a record, creating it if necessary."""
         said = piece.outer[depth] if depth < len(piece.outer) else piece.said
         assert said.stamp is not None
         _, resolution, lacks = said.stamp
-        stream = Stream(source, machine, self._names, lacks, resolution, piece.said.program)
-        stream.printed = stream.printed or bool(said.inner)
+        streams, form = self._streams[source, machine], (depth, lacks, resolution) if lacks else depth
+        if (stream := streams.get(form)) is None:
+            printed = bool(said.inner) or (lacks == "year" and resolution == 1.0)
+            stream = Stream(source, machine, self._names, lacks, resolution, piece.said.program, printed)
+            streams[form] = stream
         return stream
 
     def settled(self, called: Callable[[str], str] = str) -> Settled:

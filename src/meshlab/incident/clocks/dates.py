@@ -11,12 +11,10 @@ from typing import NamedTuple
 
 from meshlab.incident.clocks.days import Dated, first_year, last_year
 from meshlab.incident.clocks.ledger import Ledger, Link, Moment
-from meshlab.incident.clocks.streams import Stream, Stretch
+from meshlab.incident.clocks.streams import ASIDE_S, Stream, Stretch
 from meshlab.incident.clocks.zones import Zone, quarter
 from meshlab.incident.parse.timestamps import DAY_S
 
-ASIDE_S = 5.0
-"""Two stamps that one clock made of one moment are hardly further apart, but for the zone."""
 Pairs = Sequence[tuple[Moment, Moment]]
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import math
 import zlib
 from collections.abc import Iterator
 from typing import Any, Generic, NamedTuple, TypeVar
@@ -197,8 +196,7 @@ class Ledger:
         stretch = self.clocks.get((machine, source))
         if stretch is None:
             stream = Stream(source, machine, set())
-            stretch = self.clocks[machine, source] = Stretch(stream, machine or source, 0, 0.0, 0, 0)
-            stretch.low, stretch.high = math.inf, -math.inf
+            stretch = self.clocks[machine, source] = Stretch(stream, machine or source)
             stream.stretches.append(stretch)
         return stretch
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_right
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.parse.timestamps import DAY_S, LEAP_YEAR, in_year
@@ -15,6 +16,8 @@ OUT_OF_ORDER_S = 5.0
 """Lines of several writers stand that much out of order in one file."""
 ONE_WRITER = {"etcd": 1.0}
 """The same for programs that stamp a line as they write it."""
+ASIDE_S = 5.0
+"""The largest difference between two timestamps of one line, apart from the time zone."""
 SILENCE_S = 60.0
 """How long a log may have said nothing around a step of its clock."""
 LEAP_S = 5.0
@@ -41,6 +44,7 @@ class Silence(NamedTuple):
     after: float
 
 
+@dataclass(eq=False, slots=True)
 class Stretch:
     """Stamps of a stream that one and the same shift turns into what the clock read, in UTC.
 
@@ -49,18 +53,16 @@ class Stretch:
     known; for stamps without a date the days are in it too.
     """
 
-    __slots__ = ("back", "high", "line", "low", "name", "shortest", "silences", "stream", "turn", "zone_s")
-
-    def __init__(self, stream: Stream, name: str, line: int, seconds: float, back: int, turn: int) -> None:
-        self.stream = stream
-        self.name = name
-        self.line = line
-        self.low = self.high = seconds
-        self.back = back
-        self.turn = turn
-        self.silences: list[Silence] = []
-        self.shortest = -math.inf
-        self.zone_s: float | None = None
+    stream: Stream = field(repr=False)
+    name: str
+    line: int = 0
+    low: float = math.inf
+    high: float = -math.inf
+    back: int = 0
+    turn: int = 0
+    silences: list[Silence] = field(default_factory=list)
+    shortest: float = -math.inf
+    zone_s: float | None = None
 
     @property
     def shift(self) -> float:
@@ -80,6 +82,7 @@ class Stretch:
             self.shortest = min(one.after - one.before for one in self.silences)
 
 
+@dataclass(eq=False, slots=True)
 class Stream:
     """The stamps of one shape in one source, made by one machine's clock.
 
@@ -88,49 +91,30 @@ class Stream:
     stamps of a line were, its own and the one around it, and `asides` counts them.
     """
 
-    __slots__ = (
-        "_before",
-        "aside",
-        "asides",
-        "edge",
-        "end",
-        "lacks",
-        "last",
-        "machine",
-        "names",
-        "now",
-        "printed",
-        "program",
-        "resolution",
-        "source",
-        "stretches",
-        "unordered",
-        "year",
-    )
+    source: str
+    machine: str
+    names: set[str]
+    lacks: str = ""
+    resolution: float = 0.0
+    program: str = ""
+    printed: bool = False
+    year: int | None = None
+    unordered: bool = False
+    stretches: list[Stretch] = field(default_factory=list)
+    now: Stretch = field(init=False, repr=False)
+    last: float = math.inf
+    end: float = -math.inf
+    aside: float = 0.0
+    asides: int = 0
+    _before: Stretch | None = None
 
-    def __init__(
-        self,
-        source: str,
-        machine: str,
-        names: set[str],
-        lacks: str = "",
-        resolution: float = 0.0,
-        program: str = "",
-    ) -> None:
-        self.source = source
-        self.machine = machine
-        self.names = names
-        self.lacks = lacks
-        self.resolution = resolution
-        self.program = program
-        self.printed = lacks == "year" and resolution == 1.0
-        self.year: int | None = None
-        self.unordered = False
-        self.stretches: list[Stretch] = []
-        self.now: Stretch
-        self.last, self.edge, self.end = math.inf, -math.inf, -math.inf
-        self.aside, self.asides = 0.0, 0
-        self._before: Stretch | None = None
+    def samples(self, apart: float) -> bool:
+        """Count a line with two timestamps. Return True at powers of two, and when their difference changes."""
+        self.asides += 1
+        if self.asides & (self.asides - 1) and abs(apart - self.aside) <= ASIDE_S:
+            return False
+        self.aside = apart
+        return True
 
     def read(self, seconds: float, line: int, lines: int = 1) -> Stretch:
         """Gives the stretch that a stamp is of. Stamps must come in the order of their lines.
@@ -141,7 +125,7 @@ class Stream:
             return self._begin(seconds, line, 0, 0)
         now, ahead = self.now, seconds - self.last
         if 0 <= ahead < LEAP_S and seconds < self.end:
-            self._go_on(seconds)
+            self.last = seconds
             return now
         slack = OUT_OF_ORDER_S if self.printed else ONE_WRITER.get(self.program, OUT_OF_ORDER_S)
         if -slack <= ahead < 0:
@@ -160,7 +144,7 @@ class Stream:
         now.silent(self.last, seconds)
         if seconds >= self.end or (self.lacks and ahead >= HOUR_S):
             return self._begin(seconds, line, now.back, now.turn)
-        self._go_on(seconds)
+        self.last = seconds
         return now
 
     def read_many(self, seconds: np.ndarray, lines: np.ndarray) -> tuple[list[Stretch], list[int]]:
@@ -173,15 +157,11 @@ class Stream:
             usual = odd[bisect_right(odd, place)]
             if usual > end and stretch is self.now and self.last == seconds[place]:
                 end += int(seconds[end:usual].searchsorted(self.end))
-                self._go_on(seconds.item(end - 1))
+                self.last = seconds.item(end - 1)
             found.append(stretch)
             counts.append(end - place)
             place = end
         return found, counts
-
-    def _go_on(self, seconds: float) -> None:
-        self.last = seconds
-        self.edge = min(seconds + LEAP_S, self.end)
 
     def afresh(self) -> None:
         """Forgets the year and the zones that were found, so that they can be found again."""
@@ -198,7 +178,7 @@ class Stream:
         now = self.now
         if self.unordered:
             now.high = max(now.high, self.last)
-            self._go_on(seconds)
+            self.last = seconds
         now.low = min(now.low, seconds)
         return now
 
@@ -213,15 +193,15 @@ class Stream:
     def _begin(self, seconds: float, line: int, back: int, turn: int) -> Stretch:
         self.close()
         if len(self.stretches) >= MOST_STRETCHES:
-            self._go_on(seconds)
+            self.last = seconds
             return self.now
         name = f"{self.source}:{line}" if self.source in self.names else self.source
         while name in self.names:
             name += "'"
         self.names.add(name)
         self._before = self.stretches[-1] if self.stretches else None
-        self.now = Stretch(self, name, line, seconds, back, turn)
+        self.now = Stretch(self, name, line, seconds, seconds, back, turn)
         self.stretches.append(self.now)
         self.end = _MARCH if self.lacks == "year" and seconds < _MARCH else math.inf
-        self._go_on(seconds)
+        self.last = seconds
         return self.now

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import copyreg
 import json
+import os
 import pickle
 import sys
 import tempfile
@@ -20,7 +21,6 @@ from queue import SimpleQueue
 from subprocess import DEVNULL, PIPE, Popen
 from typing import TYPE_CHECKING, NamedTuple
 
-from meshlab.incident.collect.files.cores import cores
 from meshlab.incident.parse.blocks import Lines
 from meshlab.incident.parse.parsers.table import READERS
 from meshlab.incident.parse.records import LineCounts, Piece, Pieces, Run
@@ -64,6 +64,11 @@ def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None
                 yield _reading(waiting.popleft(), begun)
         while waiting:
             yield _reading(waiting.popleft(), begun)
+
+
+def cores() -> int:
+    """Return the number of cores that this process may use."""
+    return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
 def _reading(source: Source, begun: dict[str, Future[Path | None]]) -> Reading:

@@ -17,8 +17,8 @@ from meshlab.incident.parse.layouts.interface import Block, Record
 from meshlab.incident.parse.layouts.table import LAYOUTS
 from meshlab.incident.parse.parsers.bare_errors import error
 from meshlab.incident.parse.parsers.fallback import unparsed
-from meshlab.incident.parse.parsers.interface import Family, LogRecord, Reader
-from meshlab.incident.parse.parsers.shapes import Glances, Shapes
+from meshlab.incident.parse.parsers.interface import Family, LogRecord, Reader, json_object
+from meshlab.incident.parse.parsers.shapes import CRI, Glances, Shapes
 from meshlab.incident.parse.timestamps import Stamp
 from meshlab.incident.parse.tolerant import TolerantReader
 
@@ -71,12 +71,13 @@ class Piece(NamedTuple):
 
 def again(reader: Reader, line: bytes, number: int) -> LogRecord:
     """Gives all that a line of a file says which its reader has only glanced at."""
-    return in_full(reader, clean(line.decode("utf-8", "surrogateescape"), number))
+    text = clean(line.decode("utf-8", "surrogateescape"), number)
+    return in_full(reader, text[prefix.end() :] if (prefix := CRI.match(text)) else text)
 
 
 def in_full(reader: Reader, text: str) -> LogRecord:
     """Gives what `again` does, for a line as it is read."""
-    item = _whole_object(text) if text[:1] == "{" else None
+    item = json_object(text)
     said = reader.line(text) if item is None else next(iter(reader.item(item) or ()), None)
     assert said is not None
     return _unpainted(said)
@@ -128,11 +129,16 @@ class Run(NamedTuple):
         """Gives one of them by itself, by its place in the block."""
         line, glances = self.block.line(place), self.glances
         shape, text = glances.shapes[glances.codes.item(place)], clean(line.text, line.number)
+        outer: tuple[LogRecord, ...] = ()
+        if shape.outer:
+            fields, text = {"stream": text.split(" ", 2)[1]}, text[shape.prefix :]
+            stamp = Stamp(glances.outer_seconds.item(place), shape.outer.resolution)
+            outer = (LogRecord(text, stamp, fields=fields, inner=text),)
         stamp = Stamp(glances.seconds.item(place), shape.resolution, shape.lacks)
         took = glances.took.item(place)
         said = LogRecord(text, stamp, shape.level, shape.program, shape.about(text), shape.kind, took=took)
         return Piece(
-            said, (), shape.reader, line.number, 1, line.offset, line.length, self.readers[shape.reader]
+            said, outer, shape.reader, line.number, 1, line.offset, line.length, self.readers[shape.reader]
         )
 
 
@@ -143,7 +149,7 @@ class Pieces:
         self.tally = LineCounts()
         self._max_listed = max_listed
         self._readers: tuple[Reader, ...] = tuple(TolerantReader(reader.afresh()) for reader in readers)
-        glancing = {reader.name for reader in readers if _glances(reader)}
+        glancing = {reader.name for reader in readers if type(reader).glance is not Family.glance}
         self._glancing = {reader.name: reader for reader in self._readers if reader.name in glancing}
         self._shapes = Shapes([reader.glance for reader in self._glancing.values()])
         self._before = [self._readers[0]] * (DEEPEST + 2)  # who read the line before, layer by layer
@@ -194,8 +200,9 @@ class Pieces:
         return (
             last is not None
             and last.lines == 1
-            and not (last.said.more or self._around or self._parts)
-            and self._before[0].name in self._glancing
+            and not (last.said.more or self._parts)
+            and (not self._around or "stream" in self._around[-1].fields)
+            and self._before[len(self._around)].name in self._glancing
         )
 
     def _run(self, run: Run) -> Iterator[Piece | Run]:
@@ -203,14 +210,15 @@ class Pieces:
         yield from self._let_go()
         self.tally.rows += run.end - run.begin
         shapes = run.glances.shapes
-        self.tally.formats.update(shapes[code].reader for code in set(run.glances.codes[run.some].tolist()))
+        for code in set(run.glances.codes[run.some].tolist()):
+            self.tally.formats.update(shape.reader for shape in (shapes[code], shapes[code].outer) if shape)
         if run.end - run.begin > MANY:
             yield run._replace(end=run.end - 1)
         else:
             yield from map(run.piece, range(run.begin, run.end - 1))
         last = run.piece(run.end - 1)
-        self._last, self._text = last, last.said.text
-        self._before[0] = self._glancing[last.reader]
+        self._last, self._text, self._around = last, last.said.text, last.outer
+        self._before[len(last.outer)] = self._glancing[last.reader]
 
     def _take(self, line: Line, text: str) -> Iterator[Piece]:
         if text[-5:] == " ====" and (marker := _SECTION.search(text, max(0, len(text) - 500))):
@@ -438,11 +446,6 @@ class Pieces:
         return [(said, outer, reader)]
 
 
-def _glances(reader: Reader) -> bool:
-    """Tells whether of some of a reader's lines a glance is enough."""
-    return type(reader).glance is not Family.glance
-
-
 def _unpainted(said: LogRecord) -> LogRecord:
     """Gives what is said without colours, which may have been hidden in a quoted text."""
     if "\x1b" in said.text or "#033[" in said.text:
@@ -469,15 +472,6 @@ def _moved(record: Record, lines: int, offset: int) -> Record:
     """Gives a record counted from the block's beginning in place of its document's."""
     begin, end = record.span or (0, 0)
     return record._replace(first=record.first + lines, span=(begin + offset, end + offset))
-
-
-def _whole_object(text: str) -> dict[str, object] | None:
-    """Gives the object of a line; None where it is none, or was cut."""
-    try:
-        item = orjson.loads(text)
-    except (ValueError, RecursionError):
-        return None
-    return item if isinstance(item, dict) else None
 
 
 def _object(text: str) -> dict[str, object] | None:

@@ -35,57 +35,23 @@ class Stamp(NamedTuple):
 _FULL = re.compile(
     r"(\d{4}-\d\d-\d\d[T ]\d\d):([0-5]\d):([0-5]\d|60)(?:[.,](\d{1,9}))?\s?(Z|UTC|[+-]\d\d:?\d\d)?", re.ASCII
 )
-_MONTHS = {"Jan": 1, "Feb": 2, "Mar": 3, "Apr": 4, "May": 5, "Jun": 6} | {
-    "Jul": 7,
-    "Aug": 8,
-    "Sep": 9,
-    "Oct": 10,
-    "Nov": 11,
-    "Dec": 12,
-}
-_MONTHS |= (
-    dict.fromkeys(("Ene", "Gen"), 1)
-    | {"Fev": 2, "Mär": 3}
-    | dict.fromkeys(("Abr", "Avr"), 4)
-    | dict.fromkeys(("Mai", "Mag"), 5)
-    | {"Giu": 6, "Lug": 7, "Ago": 8}
-    | {"Set": 9}
-    | dict.fromkeys(("Okt", "Ott", "Out"), 10)
-    | dict.fromkeys(("Dic", "Dez"), 12)
+_MONTH_NAMES = (
+    "Jan/Ene/Gen Feb/Fev Mar/Mär Apr/Abr/Avr May/Mai/Mag Jun/Giu "
+    "Jul/Lug Aug/Ago Sep/Set Oct/Okt/Ott/Out Nov Dec/Dic/Dez"
 )
+_MONTHS = {name: month for month, names in enumerate(_MONTH_NAMES.split(), 1) for name in names.split("/")}
 """journalctl writes months in the language of who asks: German, Spanish, Italian and Portuguese are short in three."""
-_days: dict[str, float] = {}
-_minutes: dict[str, float] = {}
 _REMEMBERED = 5_000
-_PLACES = tuple(10.0**-n for n in range(10))
 
 
-def utc(text: str) -> Stamp | None:
-    """Gives what `full` does; quickly, where the text is one stamp in UTC and no more: ``2026-03-04T10:26:22.6Z``."""
-    minute = _minutes.get(text[:17])
-    if minute is not None and text[-1:] == "Z" and len(text) > 21:
-        try:
-            return Stamp(minute + float(text[17:-1]), _PLACES[len(text) - 21])
-        except (ValueError, IndexError):
-            return full(text)
-    stamp = full(text)
-    if stamp is not None and not stamp.lacks and text[-1:] == "Z" and text[17:19].isdigit():
-        if len(_minutes) >= _REMEMBERED:
-            _minutes.clear()
-        _minutes[text[:17]] = (midnight(text[:10]) or 0.0) + int(text[11:13]) * 3600 + int(text[14:16]) * 60
-    return stamp
+def slashed(text: str) -> Stamp | None:
+    """Parse a timestamp like `full`, also accepting the ``2026/03/04`` of Go's log package."""
+    return full(text.replace("/", "-"))
 
 
-def utc_seconds(text: str) -> float | None:
-    """Gives the seconds of `utc`."""
-    minute = _minutes.get(text[:17])
-    if minute is not None and text[-1:] == "Z" and 21 < len(text) < 31:
-        try:
-            return minute + float(text[17:-1])
-        except ValueError:
-            pass
-    stamp = utc(text)
-    return None if stamp is None else stamp.seconds
+def unix(text: str) -> Stamp:
+    """Parse Unix seconds with a fraction."""
+    return Stamp(float(text), _place(text.partition(".")[2]))
 
 
 def full(text: str, at: int = 0) -> Stamp | None:
@@ -117,18 +83,13 @@ def rfc3339(text: str) -> Stamp | None:
     return None if text.startswith("0001-") else full(text)
 
 
+@lru_cache(_REMEMBERED)
 def midnight(day: str) -> float | None:
     """Gives the Unix seconds at which a day begins in UTC (``2026-02-11``); None where there is no such day."""
-    known = _days.get(day)
-    if known is None:
-        try:
-            known = datetime.combine(date.fromisoformat(day), datetime.min.time(), UTC).timestamp()
-        except ValueError:
-            return None
-        if len(_days) >= _REMEMBERED:
-            _days.clear()
-        _days[day] = known
-    return known
+    try:
+        return (date.fromisoformat(day) - date(1970, 1, 1)).days * DAY_S
+    except ValueError:
+        return None
 
 
 def time_of_day(hours: str, minutes: str, seconds: str, fraction: str | None = None) -> float | None:
@@ -204,6 +165,18 @@ _UNITS = GO_UNITS | {"d": DAY_S, "w": 7 * DAY_S, "mo": 30 * DAY_S, "y": 365 * DA
 def span(text: str) -> float | None:
     """Gives the seconds of a length of time as Go and kubectl write it: ``2.903117442s``, ``1m8.5s``, ``4d4h41m``."""
     return sum_duration(text, _UNITS)
+
+
+def signed_span(text: str) -> float | None:
+    """Return the seconds of a Go duration that may be negative: ``-2m3.5s``."""
+    seconds = span(text.lstrip("+-"))
+    return -seconds if seconds and text[0] == "-" else seconds
+
+
+def spelled_span(text: str) -> float | None:
+    """Return the seconds of ``35 minutes, 12 seconds, 487 ms``, or None if the text has no duration."""
+    parts = re.findall(r"(\d+(?:\.\d+)?) ?(days?|hours?|minutes?|seconds?|ms|s|m|h)\b", text)
+    return sum(float(count) * _UNITS.get(name, _UNITS[name[0]]) for count, name in parts) if parts else None
 
 
 def unit(text: str) -> tuple[int, float] | None:

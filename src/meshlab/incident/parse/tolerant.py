@@ -12,7 +12,7 @@ _SPOILED = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """What comes of a number of 5,000 digits, a key that is missing, a list in the place of a text."""
 
 
-class TolerantReader:
+class TolerantReader(Reader):
     """A reader that leaves what is too spoiled for it to the others, or to the list of lines not understood."""
 
     def __init__(self, reader: Reader) -> None:

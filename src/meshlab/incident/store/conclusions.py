@@ -13,7 +13,15 @@ from meshlab.incident.parse.names import Names
 from meshlab.incident.parse.timestamps import LONGEST_S
 from meshlab.incident.parse.timestamps import span as parse_duration
 from meshlab.incident.store.duplicates import Duplicates
-from meshlab.incident.store.store import CONCLUDED, FILE, Concluded, Writer, columns
+from meshlab.incident.store.store import (
+    CONCLUDED,
+    FILE,
+    Concluded,
+    Writer,
+    among,
+    columns,
+    values,
+)
 
 if TYPE_CHECKING:
     import numpy as np
@@ -60,20 +68,15 @@ def _talos_events(folder: Path, names: Names, clocks: Settled) -> tuple[dict[int
     the time from which the ages count.
     """
     import numpy as np
-    import pyarrow as pa
-    import pyarrow.compute as compute
 
     duplicates, ends, ages, first = Duplicates(), dict[str, float](), [], 0
     for whole in columns(folder / FILE, (*_WHO, *_WHEN, "level", "text")):
-        wanted = compute.is_in(whole["program"], pa.array(["talos", "kernel"]))
-        wanted = compute.and_(wanted, compute.not_equal(whole["level"], "debug"))
-        rows = np.flatnonzero(wanted.to_numpy(zero_copy_only=False)) + first
+        wanted = among(whole["program"], "talos", "kernel") & ~among(whole["level"], "debug")
+        rows = (np.flatnonzero(wanted) + first).tolist()
         batch, first = whole.filter(wanted), first + whole.num_rows
         earliest, latest = _intervals([batch[name] for name in _WHEN], clocks)
-        values = (batch[name].to_numpy(zero_copy_only=False).tolist() for name in (*_WHO, "text"))
-        for row, low, high, of, file, program, text in zip(
-            rows.tolist(), earliest.tolist(), latest.tolist(), *values, strict=True
-        ):
+        each = zip(rows, earliest.tolist(), latest.tolist(), values(batch, (*_WHO, "text")), strict=True)
+        for row, low, high, (of, file, program, text) in each:
             time, (node, known_by) = (low + high) / 2, names.meant(of, file, program)
             directory, _, name = file.rpartition("/")
             if not math.isfinite(time):

@@ -3,20 +3,19 @@
 from __future__ import annotations
 
 import math
-from bisect import bisect_left
-from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
-from functools import partial
+from collections.abc import Generator, Iterator, Sequence
 from itertools import chain
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, BinaryIO
+from typing import TYPE_CHECKING, Any, BinaryIO, NamedTuple
 
 import orjson
 
 from meshlab.incident.collect.files.store import SOURCES, changed
 from meshlab.incident.collect.times import rfc3339 as rfc3339
 from meshlab.incident.parse.names import program_of
+from meshlab.incident.parse.parsers.interface import LogRecord
 from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import again
+from meshlab.incident.parse.records import OBJECT, again
 from meshlab.incident.store.folded import Line, folded
 from meshlab.incident.store.rows import Row
 from meshlab.incident.store.store import (
@@ -24,18 +23,18 @@ from meshlab.incident.store.store import (
     FILE,
     Concluded,
     Entry,
-    columns,
+    among,
     fields_of,
-    made,
+    joined,
+    midpoints,
     table,
+    values,
 )
 from meshlab.model import InputError
 
 if TYPE_CHECKING:
     import numpy as np
     import pyarrow as pa
-
-    _Batches = tuple[pa.RecordBatch, pa.RecordBatch]
 
 LONGEST_RAW = 64 << 10
 """Bytes of a record that are shown as it was written."""
@@ -44,6 +43,51 @@ _READERS = {reader.name: reader for reader in READERS}
 _AT_ONCE = 10_000
 _MAX_OPEN = 64
 """A support bundle can hold more files than a process may have open (256 by default on macOS)."""
+
+
+def reparse(reader: str, original: bytes, line: int) -> LogRecord:
+    """Parse a line of which only the shape was stored."""
+    return again(_READERS[reader], original, line)
+
+
+class Candidate(NamedTuple):
+    """A stored record and its original bytes, which are empty for a part of a YAML or JSON object."""
+
+    entry: Entry
+    concluded: Concluded
+    program: str
+    original: bytes
+
+    @property
+    def searchable(self) -> bytes:
+        """The parsed message, the original text and the parsed fields, each starting a line."""
+        message, fields = (text.encode("utf-8", "replace") for text in (self.entry.text, self.entry.fields))
+        return b"\n".join((message, self.original, fields))
+
+    def parsed(self) -> Entry:
+        """Return the entry with its text and fields, parsing the line if only its shape was stored."""
+        if not self.entry.reader:
+            return self.entry
+        record = reparse(self.entry.reader, self.original, self.entry.line)
+        return self.entry._replace(text=record.text, fields=fields_of(record), reader="")
+
+    def row(self, suffix: str = "") -> Row:
+        """Return the record as a row, with `suffix` appended to its text."""
+        entry, when = self.parsed(), self.concluded
+        return Row(
+            when.earliest,
+            when.latest,
+            entry.stream,
+            when.component,
+            entry.kind,
+            entry.text + suffix,
+            entry.file,
+            entry.line,
+            severity=entry.level or "info",
+            actor=self.program,
+            keys=orjson.loads(entry.fields) if entry.fields else {},
+            took=entry.took,
+        )
 
 
 class SourceFiles:
@@ -62,6 +106,17 @@ class SourceFiles:
         self._open[file].seek(offset)
         return self._open[file].read(length)
 
+    def stored(self, batch: pa.RecordBatch) -> Iterator[Candidate]:
+        """Yield the records of a batch that has all columns."""
+        entries = map(Entry._make, values(batch, Entry._fields))
+        for entry, when in zip(entries, values(batch, Concluded._fields), strict=True):
+            length = entry.length if entry.reader else min(entry.length, LONGEST_RAW)
+            original = b"" if entry.form == OBJECT else self.record(entry.file, entry.offset, length)
+            # A Kubernetes object on one line also holds its spec and past states.
+            if not entry.reader and original[:1] == b"{" and b'"metadata":' in original and entry.kind:
+                original = b""
+            yield Candidate(entry, Concluded._make(when), entry.program or program_of(entry.file), original)
+
     def __enter__(self) -> SourceFiles:
         return self
 
@@ -78,84 +133,38 @@ def rows(
     Of `bursts` of lines that say the same, only the first is given, and how many they were. `whose` is the
     component and the program that alone are listened to.
     """
-    kept = partial(_kept, folder, of_note, whose[0] if whose else None)
-    told = folded(_lines(kept(("kind", "file", "text")))) if bursts else None
+
+    def kept(names: Sequence[str]) -> Iterator[pa.RecordBatch]:
+        for batch in joined(folder, names):
+            if of_note:
+                batch = batch.filter(~among(batch["kind"], "") & (batch["duplicate"].to_numpy() == 0))
+            yield batch.filter(among(batch["component"], whose[0])) if whose else batch
+
+    def lines() -> Iterator[Line]:
+        for batch in kept(("kind", "file", "text")):
+            timed = batch.append_column("time", midpoints(batch))
+            yield from values(timed, ("component", "kind", "file", "text", "time"))
+
+    suffixes, end = folded(lines()) if bursts else {}, 0
     with SourceFiles(folder) as sources:
-        for one, when, more in _said(kept(Entry._fields), told):
-            if whose is not None and whose[1] != (one.program or program_of(one.file)):
-                continue
-            text, fields = one.text, one.fields
-            if one.reader:
-                record = sources.record(one.file, one.offset, one.length)
-                full = again(_READERS[one.reader], record, one.line)
-                text, fields = full.text, fields_of(full)
-            yield Row(
-                when.earliest,
-                when.latest,
-                one.stream,
-                when.component,
-                one.kind,
-                text + more,
-                one.file,
-                one.line,
-                severity=one.level or "info",
-                actor=one.program or program_of(one.file),
-                keys=orjson.loads(fields) if fields else {},
-                took=one.took,
-            )
+        for batch in kept(Entry._fields):
+            begin, end = end, end + batch.num_rows
+            places = [place for place in range(begin, end) if not bursts or place in suffixes]
+            records = sources.stored(batch.take([place - begin for place in places])) if places else ()
+            for place, one in zip(places, records, strict=True):
+                if whose is None or whose[1] == one.program:
+                    yield one.row(suffixes.get(place, ""))
 
 
 def speakers(folder: Path) -> set[tuple[str, str]]:
     """Gives the component and the program of all that said anything."""
-    said = table(folder / FILE, ("program", "file"))
-    said = said.append_column("component", table(folder / CONCLUDED, ("component",))["component"])
-    distinct = (
-        said.unify_dictionaries().group_by(said.column_names, use_threads=False).aggregate([]).to_pylist()
-    )
-    return {(one["component"], one["program"] or program_of(one["file"])) for one in distinct}
-
-
-def _kept(folder: Path, of_note: bool, component: str | None, names: Sequence[str]) -> Iterator[_Batches]:
-    """Gives columns of what was said, beside what was concluded of it."""
-    import pyarrow.compute as compute
-
-    conclusions = columns(folder / CONCLUDED, Concluded._fields)
-    for said, concluded in zip(columns(folder / FILE, names), conclusions, strict=True):
-        if of_note:
-            noted = compute.and_(
-                compute.not_equal(said["kind"], ""), compute.equal(concluded["duplicate"], 0)
-            )
-            said, concluded = said.filter(noted), concluded.filter(noted)
-        if component is not None:
-            there = compute.equal(concluded["component"], component)
-            said, concluded = said.filter(there), concluded.filter(there)
-        yield said, concluded
-
-
-def _lines(batches: Iterable[_Batches]) -> Iterator[Line]:
-    import pyarrow.compute as compute
-
-    for said, concluded in batches:
-        times = compute.divide(compute.add(concluded["earliest"], concluded["latest"]), 2)
-        each = concluded["component"], said["kind"], said["file"], said["text"], times
-        yield from zip(*(column.to_numpy(zero_copy_only=False).tolist() for column in each), strict=True)
-
-
-def _said(
-    batches: Iterable[_Batches], told: Mapping[int, str] | None
-) -> Iterator[tuple[Entry, Concluded, str]]:
-    """Gives all rows, or those at some places with what is added to their words."""
     import pyarrow as pa
 
-    places, begin = sorted(told or ()), 0
-    for said, concluded in batches:
-        end, more = begin + said.num_rows, [""] * said.num_rows
-        if told is not None:
-            here = places[bisect_left(places, begin) : bisect_left(places, end)]
-            chosen = pa.array([place - begin for place in here], pa.int64())
-            said, concluded, more = said.take(chosen), concluded.take(chosen), [told[place] for place in here]
-        yield from zip(made(Entry, said), made(Concluded, concluded), more, strict=True)
-        begin = end
+    names = ["component", "program", "file"]
+    tables = (pa.table(batch) for batch in joined(folder, names[1:]))
+    groups = (one.group_by(names, use_threads=False).aggregate([]) for one in tables)
+    distinct = (row for one in groups for row in values(one, names))
+    return {(component, program or program_of(file)) for component, program, file in distinct}
 
 
 def events(folder: Path) -> Iterator[dict[str, Any]]:
@@ -206,19 +215,11 @@ def said_at(folder: Path, places: np.ndarray) -> Generator[dict[str, Any], None,
                     "to": rfc3339(when["latest"]),
                     "component": when["component"],
                     "kind": one["kind"],
-                    "text": again(_READERS[reader], record, one["line"]).text if reader else text,
+                    "text": reparse(reader, record, one["line"]).text if reader else text,
                     "file": one["file"],
                     "line": one["line"],
                     "raw": record[:LONGEST_RAW].decode("utf-8", "replace"),
                 }
-
-
-def words(folder: Path, lines: Iterable[Mapping[str, Any]]) -> Iterator[str]:
-    """Gives the words of lines, each of which is given by the columns that are kept of it."""
-    with SourceFiles(folder) as sources:
-        for one in lines:
-            record = sources.record(one["file"], one["offset"], one["length"]) if one["reader"] else b""
-            yield again(_READERS[one["reader"]], record, one["line"]).text if record else one["text"]
 
 
 def _keys(files: pa.ChunkedArray, concluded: pa.Table) -> list[float]:

@@ -12,7 +12,7 @@ from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.files.store import SOURCES
 from meshlab.incident.parse.blocks import blocks, clean
 from meshlab.incident.parse.records import OBJECT
-from meshlab.incident.store.store import FILE, columns
+from meshlab.incident.store.store import FILE, among, columns
 
 MAX_QUOTE = 4_000
 SEVERITY = {"warning": 1, "error": 2, "critical": 3}
@@ -64,16 +64,15 @@ def original_lines(folder: Path, places: Iterable[str]) -> dict[str, str]:
 
 def _summaries(folder: Path, lines: dict[str, str]) -> dict[str, str]:
     """Return the text of the records that span more than the given line, or only a part of it."""
-    import pyarrow as pa
-    import pyarrow.compute as compute
+    import numpy as np
 
-    numbers = pa.array({int(place.rpartition(":")[2]) for place in lines}, pa.int64())
+    numbers = [int(place.rpartition(":")[2]) for place in lines]
     texts: dict[str, dict[int, list[str]]] = defaultdict(dict)
     for batch in columns(
         folder / FILE, ("file", "line", "lines", "offset", "length", "program", "form", "level", "text")
     ):
-        some = compute.or_(compute.greater(batch["lines"], 1), compute.equal(batch["form"], OBJECT))
-        for row in batch.filter(compute.and_(some, compute.is_in(batch["line"], numbers))).to_pylist():
+        some = (batch["lines"].to_numpy() > 1) | among(batch["form"], OBJECT)
+        for row in batch.filter(some & np.isin(batch["line"], numbers)).to_pylist():
             place = f"{row['file']}:{row['line']}"
             line = lines.get(place)
             if line is None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import math
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import MISSING, dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -88,9 +88,9 @@ class Row:
         if "t_lo" in given and given["t_lo"] is given.get("t_hi") is None:  # it has no time of its own
             given["t_lo"], given["t_hi"] = -math.inf, math.inf
         for name, kind in _TYPES.items():
-            if name not in given and name not in _OPTIONAL:
+            value = given.get(name, {} if name == "keys" else getattr(cls, name, MISSING))
+            if value is MISSING:
                 raise ValueError(f"it has no {name}")
-            value = given.get(name, _OPTIONAL.get(name))
             if not isinstance(value, kind) or isinstance(value, bool):
                 raise ValueError(f"{name} is {str(value)[:40]!r}")
         if (given["t_lo"], given["t_hi"]) != (-math.inf, math.inf) and not (
@@ -100,7 +100,6 @@ class Row:
         return cls(**given)
 
 
-_OPTIONAL: dict[str, Any] = {"line": 0, "raw": "", "severity": "info", "actor": "", "keys": {}, "took": 0.0}
 _TYPES: dict[str, type | tuple[type, ...]] = {
     **dict.fromkeys(("t_lo", "t_hi", "took"), (int, float)),
     **dict.fromkeys(("clock", "component", "kind", "text", "source", "raw", "severity", "actor"), str),

@@ -10,7 +10,7 @@ import orjson
 
 from meshlab.incident.collect.files.places import about
 from meshlab.incident.parse.records import OBJECT, UNPARSED
-from meshlab.incident.store.store import joined
+from meshlab.incident.store.store import among, file_ranges, joined, midpoints, values
 
 RING_BUFFER = 950_000
 """Size in bytes from which a Talos service log is assumed to have filled its ring buffer of about 1 MiB."""
@@ -30,25 +30,23 @@ def log_spans(folder: Path) -> dict[str, LogSpan]:
     A log counts as wrapped if it begins in the middle of a line, fills the ring buffer of a Talos service, or is a
     ``dmesg`` without the kernel's first line.
     """
-    import pyarrow.compute as compute
+    import numpy as np
 
     spans: dict[str, LogSpan] = {}
     partial, booted = set[str](), set[str]()
     for batch in joined(folder, ("file", "line", "offset", "form", "kind", "took", "text")):
-        dated = compute.is_finite(batch["latest"])
-        heads = batch.filter(compute.and_not(compute.equal(batch["line"], 1), dated)).to_pylist()
-        partial.update(
-            row["file"] for row in heads if row["form"] == UNPARSED and row["text"][:1] not in "{["
-        )
-        booted.update(batch["file"].filter(compute.equal(batch["kind"], "booted")).to_pylist())
-        lines = batch.filter(compute.and_(dated, compute.not_equal(batch["form"], OBJECT)))
-        times = (lines["earliest"].to_numpy() + lines["latest"].to_numpy()) / 2 + lines["took"].to_numpy()
-        files, begin = compute.run_end_encode(lines["file"]), 0
-        for file, end in zip(files.values.to_pylist(), files.run_ends.to_pylist(), strict=True):
+        dated = np.isfinite(batch["latest"])
+        heads = batch.filter((batch["line"].to_numpy() == 1) & ~dated & among(batch["form"], UNPARSED))
+        partial.update(file for file, text in values(heads, ("file", "text")) if text[:1] not in "{[")
+        booted.update(batch["file"].filter(among(batch["kind"], "booted")).to_pylist())
+        lines = batch.filter(dated & ~among(batch["form"], OBJECT))
+        times = midpoints(lines) + lines["took"].to_numpy()
+        for file, own in file_ranges(lines):
             first, last, _ = spans.get(file, (math.inf, -math.inf, False))
-            full = lines["offset"][end - 1].as_py() > RING_BUFFER and "program" in about(file)[0]
-            own, begin = times[begin:end], end
-            spans[file] = LogSpan(min(first, float(own.min())), max(last, float(own.max())), full)
+            full = lines["offset"][own.stop - 1].as_py() > RING_BUFFER and "program" in about(file)[0]
+            spans[file] = LogSpan(
+                min(first, float(times[own].min())), max(last, float(times[own].max())), full
+            )
     partial.update(file for file in spans.keys() - booted if "dmesg" in file.rpartition("/")[2])
     return {file: span._replace(wrapped=span.wrapped or file in partial) for file, span in spans.items()}
 
@@ -58,15 +56,13 @@ def capture_time(folder: Path) -> float | None:
 
     Bundles and dumps do not record when they were made, so this is a lower bound.
     """
-    import pyarrow.compute as compute
+    import numpy as np
 
     times: list[float] = []
     for batch in joined(folder, ("kind", "fields")):
-        dated = batch.filter(compute.is_finite(batch["latest"]))
-        if dated.num_rows:
-            times.append(compute.max(compute.add(dated["earliest"], dated["latest"])).as_py() / 2)
-        states = batch["fields"].filter(compute.equal(batch["kind"], "state"))
-        for fields in states.filter(compute.match_substring(states, '"capture":"node"')).to_pylist():
-            if isinstance(seen := orjson.loads(fields).get("seen"), float):
+        if len(dated := midpoints(batch)[np.isfinite(batch["latest"])]):
+            times.append(float(dated.max()))
+        for fields in batch["fields"].filter(among(batch["kind"], "state")).to_pylist():
+            if '"capture":"node"' in fields and isinstance(seen := orjson.loads(fields).get("seen"), float):
                 times.append(seen)
     return max(times, default=None)

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
+from itertools import pairwise
 from pathlib import Path
-from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar, get_type_hints
 
 import orjson
@@ -18,6 +17,7 @@ from meshlab.model import InputError
 from meshlab.model.formats import check_format, marker
 
 if TYPE_CHECKING:
+    import numpy as np
     import pyarrow as pa
 
 FILE, CONCLUDED = "evidence.parquet", "concluded.parquet"
@@ -174,10 +174,7 @@ class Concluded(NamedTuple):
 
 
 class Writer(Generic[T]):
-    """Keeps rows of one kind in a Parquet file; a file that was not closed is none, and is written anew.
-
-    One batch is encoded and packed by another thread while the next is read.
-    """
+    """Keeps rows of one kind in a Parquet file; a file that was not closed is none, and is written anew."""
 
     def __init__(self, path: Path, kind: type[T]) -> None:
         import pyarrow as pa
@@ -198,8 +195,6 @@ class Writer(Generic[T]):
             store_schema=False,  # words are read as plain texts
         )
         self._file.add_key_value_metadata({"format": marker("evidence")})
-        self._beside = ThreadPoolExecutor(1, "meshlab-writes")
-        self._writing: Future[None] | None = None
         self._rows: list[T] = []
         self._held: list[pa.RecordBatch] = []
         self._count = 0
@@ -236,11 +231,6 @@ class Writer(Generic[T]):
         while self._count >= _BATCH:
             self._flush()
 
-    def _written(self) -> None:
-        writing, self._writing = self._writing, None
-        if writing is not None:
-            writing.result()
-
     def _flush(self) -> None:
         """Writes a group of rows; all but the last are of one size, so that two files are read in step."""
         import pyarrow as pa
@@ -248,23 +238,17 @@ class Writer(Generic[T]):
         held = pa.Table.from_batches(self._held, self._schema)
         self._held, self._count = held.slice(_BATCH).to_batches(), max(0, self._count - _BATCH)
         if held.num_rows:
-            self._written()
-            self._writing = self._beside.submit(
-                self._file.write_table, held.slice(0, _BATCH).unify_dictionaries()
-            )
+            self._file.write_table(held.slice(0, _BATCH).unify_dictionaries())
 
     def __enter__(self) -> Writer[T]:
         return self
 
-    def __exit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
+    def __exit__(self, kind: type[BaseException] | None, *_: object) -> None:
         try:
-            with self._file, self._beside:
+            with self._file:
                 if kind is None:
                     self._hold_rows()
                     self._flush()
-                    self._written()
             if kind is None:
                 self._part.replace(self._path)
         finally:
@@ -274,6 +258,8 @@ class Writer(Generic[T]):
 def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     """Gives columns of what a file keeps, in the order in which it was written, some rows at a time.
 
+    Columns with few distinct strings stay dictionary-encoded; use `among` and `values` on them.
+
     Raises
     ------
     InputError
@@ -282,7 +268,9 @@ def columns(path: Path, names: Sequence[str]) -> Iterator[pa.RecordBatch]:
     import pyarrow.parquet as parquet
 
     with _readable(path):
-        for batch in parquet.ParquetFile(path).iter_batches(_BATCH, columns=list(names), use_threads=False):
+        encoded = [name for name in parquet.read_schema(path).names if name not in _TEXTS]
+        file = parquet.ParquetFile(path, read_dictionary=encoded)
+        for batch in file.iter_batches(_BATCH, columns=list(names), use_threads=False):
             yield _with_defaults(batch, names)
 
 
@@ -328,10 +316,38 @@ def _readable(path: Path) -> Iterator[None]:
         ) from None
 
 
-def made(kind: type[T], batch: pa.RecordBatch) -> Iterator[T]:
-    """Gives the rows of a batch that has all columns of their kind."""
-    make = kind._make  # type: ignore[attr-defined]
-    return map(make, zip(*(column.to_pylist() for column in batch.columns), strict=True))
+def among(column: pa.Array, *wanted: str) -> np.ndarray:
+    """Return a mask of the rows whose value is one of `wanted`."""
+    import numpy as np
+
+    encoded = column.dictionary_encode()
+    return np.array([one in wanted for one in encoded.dictionary.to_pylist()], bool).take(
+        np.asarray(encoded.indices)
+    )
+
+
+def values(batch: pa.RecordBatch, names: Sequence[str]) -> Iterator[tuple[Any, ...]]:
+    """Yield these columns of each row as Python values."""
+    each = (batch[name] for name in names)
+    return zip(
+        *(one.to_pylist() if one.null_count else one.to_numpy(False).tolist() for one in each), strict=True
+    )
+
+
+def file_ranges(batch: pa.RecordBatch) -> Iterator[tuple[str, slice]]:
+    """Yield each file of a batch with the range of its rows."""
+    import numpy as np
+
+    edges = np.flatnonzero(np.diff(batch["file"].indices.to_numpy(), prepend=-1, append=-1)).tolist()
+    return ((batch["file"][begin].as_py(), slice(begin, end)) for begin, end in pairwise(edges))
+
+
+def midpoints(batch: pa.RecordBatch) -> np.ndarray:
+    """Return the middle of each row's time interval in Unix seconds, or NaN if it has no timestamp."""
+    import numpy as np
+
+    with np.errstate(invalid="ignore"):
+        return (np.asarray(batch["earliest"]) + np.asarray(batch["latest"])) / 2
 
 
 def _schema(kind: type) -> pa.Schema:

@@ -17,11 +17,10 @@ from typing import TYPE_CHECKING, Any
 
 from meshlab.incident.parse.names import program_of
 from meshlab.incident.parse.parsers.fallback import guess_level
-from meshlab.incident.parse.parsers.table import READERS
-from meshlab.incident.parse.records import OBJECT, SECTION, again
-from meshlab.incident.store.events import SourceFiles
+from meshlab.incident.parse.records import OBJECT, SECTION
+from meshlab.incident.store.events import SourceFiles, reparse
 from meshlab.incident.store.lines import SEVERITY, shorten
-from meshlab.incident.store.store import joined
+from meshlab.incident.store.store import among, file_ranges, joined, midpoints, values
 
 if TYPE_CHECKING:
     import numpy as np
@@ -91,21 +90,20 @@ def templates(folder: Path) -> list[Template]:
     """
     import numpy as np
 
-    readers = {reader.name: reader for reader in READERS}
     groups: dict[tuple[str, ...], tuple[str, array[float], array[int]]] = {}
     cache: dict[bytes, str] = {}
     with SourceFiles(folder) as sources:
-        for file, line, offset, length, program, level, kind, text, reader, node, time in _lines(folder):
+        for file, line, offset, length, program, level, kind, text, reader, node, of, time in _lines(folder):
             data = sources.record(file, offset, length) if reader else text.encode()
             shape = data.translate(_ZEROS)
             if (masked := cache.get(shape)) is None:
                 if len(cache) >= _MAX_CACHED:
                     cache.clear()
-                text = again(readers[reader], data, line).text if reader else text
+                text = reparse(reader, data, line).text if reader else text
                 masked = cache[shape] = template_of(text)
-            key = masked, level, program, file, node, kind
+            key = masked, level, program, file, node or of, kind
             if (group := groups.get(key)) is None:
-                text = text or (again(readers[reader], data, line).text if reader else "")
+                text = text or (reparse(reader, data, line).text if reader else "")
                 group = groups[key] = shorten(text, MAX_TEXT), array("d"), array("q")
             group[1].append(time)
             group[2].append(line)
@@ -129,26 +127,17 @@ def templates(folder: Path) -> list[Template]:
 def _lines(folder: Path) -> Iterator[tuple[Any, ...]]:
     """Yield the stored columns, the node and the time of each record that belongs to a template."""
     import numpy as np
-    import pyarrow as pa
-    import pyarrow.compute as compute
-
-    def among(column: pa.Array, *values: str) -> np.ndarray:
-        return np.asarray(compute.is_in(column, pa.array(values)))
 
     file, previous = "", math.nan
     for batch in joined(folder, (*_STORED, "form", "took")):
         objects, markers = among(batch["form"], OBJECT), among(batch["form"], SECTION)
-        times = np.asarray(compute.add(batch["earliest"], batch["latest"])) / 2 + np.asarray(batch["took"])
-        begins = np.asarray(
-            compute.not_equal(batch["file"], pa.concat_arrays([pa.array([file]), batch["file"][:-1]]))
-        )
-        own = np.isfinite(times) | begins | objects | markers
+        times = midpoints(batch) + batch["took"].to_numpy()
+        own = np.isfinite(times) | objects | markers
+        own[[rows.start for name, rows in file_ranges(batch) if name != file]] = True
         times = np.append(times, previous)[np.maximum.accumulate(np.where(own, np.arange(len(own)), -1))]
         file, previous = batch["file"][-1].as_py(), times[-1]
         skipped = markers | (np.asarray(batch["duplicate"]) > 0)
         skipped |= among(batch["level"], "debug") & among(batch["kind"], "")
         skipped |= objects & (~among(batch["level"], *SEVERITY) | among(batch["kind"], "state"))
-        kept = batch.filter(pa.array(~skipped))
-        nodes = compute.if_else(compute.equal(kept["node"], ""), kept["component"], kept["node"])
-        values = *(kept[name] for name in _STORED), nodes, times[~skipped]
-        yield from zip(*(np.asarray(column).tolist() for column in values), strict=True)
+        kept = batch.append_column("time", times).filter(~skipped)
+        yield from values(kept, (*_STORED, "node", "component", "time"))

@@ -19,7 +19,6 @@ from meshlab.incident.store.events import speakers
 from meshlab.model import InputError, Topology
 from meshlab.model.components import Machine, Orchestrator, Overlay, RaftGroup, Workload
 from meshlab.model.exchange.complete import complete
-from meshlab.model.exchange.files.kubectl import Kubectl
 from meshlab.model.exchange.files.places import PLATFORMS, place
 from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
 from meshlab.model.exchange.files.texts import address_of, name_of, version_of
@@ -117,6 +116,8 @@ def _inventory(read: Ingested) -> Stated:
         objects = _objects(source)
         own = [{**one, "kind": "Node"} for one in objects if "nodeInfo" in mapping(one.get("status"))]
         if own:
+            from meshlab.model.exchange.files.kubectl import Kubectl
+
             document = json.dumps({"apiVersion": "v1", "kind": "List", "items": own}, default=str)
             with suppress(InputError):
                 nodes.append(Kubectl().read(document, source.name, {}))

@@ -13,7 +13,7 @@ from typing import Any
 from meshlab.incident.clocks.ledger import UTC, Ledger, Moment
 from meshlab.incident.clocks.witnesses.interface import Witness
 from meshlab.incident.parse.parsers.interface import LogRecord
-from meshlab.incident.parse.timestamps import span
+from meshlab.incident.parse.timestamps import signed_span
 
 ASKED_S = 0.5
 """Between two answers to one question, at most."""
@@ -72,6 +72,5 @@ def seconds(value: Any) -> float | None:
     try:
         found: float | None = float(text)
     except ValueError:
-        length = span(text.lstrip("+-"))
-        found = -length if length is not None and text[0] == "-" else length
+        found = signed_span(text)
     return found if found is not None and abs(found) < _MOST_S else None

@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Iterable, Mapping
+from functools import cache
 from pathlib import Path
 from typing import NamedTuple
 
@@ -148,13 +149,13 @@ SAYS = ("machine", "namespace", "pod", "container", "program")
 
 LONGEST = 1024
 """Letters of a name; an archive may have longer ones, and no program writes them."""
-_COMPILED = tuple((place, re.compile(rf"(?:^|/){place.path}(?:~\d+)?$")) for place in PLACES)
+_compiled = cache(lambda path: re.compile(rf"(?:^|/){path}(?:~\d+)?$"))
 
 
 def about(name: str) -> tuple[Mapping[str, str], bool]:
     """Gives what the place of a file says, and whether a program put it there; nothing where none is known."""
-    for place, path in _COMPILED if len(name) <= LONGEST else ():
-        found = path.search(name)
+    for place in PLACES if len(name) <= LONGEST else ():
+        found = _compiled(place.path).search(name)
         if found:
             parts = {key: value for key, value in found.groupdict().items() if value}
             said = {key: parts[key] for key in SAYS if key in parts}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Any
 
 PART = 1 << 20
 CUT = "it is truncated"
@@ -80,3 +81,11 @@ class Stream:
             return b""
         self.came += len(part)
         return part
+
+
+def matching_lines(expression: Any, data: bytes) -> Iterator[tuple[int, int]]:
+    """Yield the start and end offset of each line that matches a compiled byte expression."""
+    end = 0
+    while end < len(data) and (match := expression.search(data, end)):
+        end = data.find(b"\n", match.end()) + 1 or len(data)
+        yield data.rfind(b"\n", 0, match.start()) + 1, end

@@ -13,36 +13,12 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.failures import FAILURES
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
-from meshlab.incident.parse.parsers.words import Words
+from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord, json_object
+from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, time_of_day, yearless
 
-_WORDS = Words(
-    (
-        (r"TaskOOM|OOMKilled", "oom-kill", "critical"),
-        (r"failed to exit within \d+s of (?:signal|kill)|^Kill container ", "killed", "warning"),
-        (r"^(?:Stop container|StopContainer for) ", "stopped", ""),
-        (r"^(?:StartContainer for .* returns|Started container)", "started", ""),
-        (r"failed to (?P<runtime>reserve) (?:container|sandbox) name", "unhealthy", "error"),
-        (r"(?:RunPodSandbox|PullImage|CreateContainer) .*failed", "pending", "error"),
-        (r"failed to load cni|cni plugin not initialized|network is not ready", "pending", "error"),
-        (
-            r"^(?:containerd successfully booted|Daemon has completed initialization|Starting up)",
-            "started",
-            "notice",
-        ),
-        (r"^(?:Daemon shutdown complete|Processing signal|Stop CRI service)", "stopped", "notice"),
-    )
-)
-_LEVELS = {
-    "warn": "warning",
-    "fatal": "critical",
-    "panic": "critical",
-    "trace": "debug",
-    "err": "error",
-    "eror": "error",
-}
+_WORDS = Words("kubernetes.runtime")
 AGAIN = 5
 """A container that was started anew this often does not only end when its machine does."""
 _FULL_PART = 16_000
@@ -74,6 +50,9 @@ _STERN = re.compile(
     re.S,
 )
 _LOGFMT = re.compile(r"(?:time|ts|t|level|lvl)=\S")
+_TIME = re.compile(r'(?:(?:level=\w+ )?(?:time|ts)="?|\{.*"time":")([\d-]{10}T[\d:.]+(?:Z|[+-][\d:]{5}))')
+_FOREIGN = frozenset(("ts", "lvl", "prefix", "component", "caller", "type", "log", "talos-time", "step"))
+"""Keys by which other parsers claim a JSON line."""
 _PAIR = re.compile(
     r"(?<![\w./-])([A-Za-z_][\w./-]*+)=(\"(?:[^\"\\]++|\\.|\"(?! +[\w./-]+=|\s*$|\n))*\"?|[^\s\"]*)"
 )
@@ -105,6 +84,19 @@ class Containers(Family):
         if "msg" in item and "level" in item and "time" in item:
             return (_told({key: str(value) for key, value in item.items()}),)
         return None
+
+    def glance(self, text: str) -> Shape | None:
+        """Recognize routine logfmt lines, and the JSON lines of logrus with only string values."""
+        time = _TIME.match(text)
+        if time is None or "\\u" in text or text.count(time[1]) > 1:
+            return None
+        record, item = _logfmt(text), json_object(text) or {}
+        if item.keys() >= {"msg", "level", "time"} and all(isinstance(value, str) for value in item.values()):
+            record = _told(item) if _FOREIGN.isdisjoint(item) else None
+        if not (record and record.text and record.level.isalpha() and record.stamp == full(time[1])):
+            return None
+        shape = Shape(self.name, "", record.level, "", slice(*time.span(1)), full)
+        return shape if not record.kind and NAMES.isdisjoint(record.fields) else None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "image" not in cells or not ("container id" in cells or "pod id" in cells or "service" in cells):
@@ -225,9 +217,7 @@ def _told(pairs: dict[str, str]) -> LogRecord:
     if not meaning.kind and (error or level in ("warn", "warning", "error", "fatal")):
         meaning = FAILURES.of(whole)
     fields: Mapping[str, Any] = {**pairs, **meaning.fields} if pairs or meaning.fields else NOTHING
-    return LogRecord(
-        whole, stamp, meaning.severity or _LEVELS.get(level, level), "", "", meaning.kind, fields
-    )
+    return LogRecord(whole, stamp, meaning.severity or level_of(level), "", "", meaning.kind, fields)
 
 
 def _unquoted(value: str) -> str:

@@ -7,168 +7,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
-from dataclasses import replace
 from typing import Any
 
-import orjson
-
-from meshlab.incident.parse.parsers.failures import FAILURES, MISNAMED, UNTRUSTED, VALIDITY
-from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord, captured
-from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning, Words
-from meshlab.incident.parse.timestamps import Stamp, full, span, unit, utc, utc_seconds
-
-_ID = r"(?P<member>[0-9a-f]{1,16})"
-_WORDS = Words(
-    (
-        (rf"{_ID} became leader at term (?P<term>\d+)", "election", "notice"),
-        (rf"{_ID} elected leader (?P<leader>[0-9a-f]+) at term (?P<term>\d+)", "leader-known", ""),
-        (
-            rf"{_ID} changed leader from (?P<old>[0-9a-f]+) to (?P<leader>[0-9a-f]+) at term (?P<term>\d+)",
-            "leader-known",
-            "",
-        ),
-        (rf"{_ID} lost leader (?P<old>[0-9a-f]+) at term (?P<term>\d+)", "leader-lost", "warning"),
-        (rf"{_ID} became (?:pre-)?candidate at term (?P<term>\d+)", "campaign", ""),
-        (rf"{_ID} is starting a new election at term (?P<term>\d+)", "campaign", ""),
-        (rf"{_ID} became follower at term (?P<term>\d+)", "follower", ""),
-        (rf"{_ID} stepped down to follower since quorum is not active", "no-quorum", "error"),
-        (rf"{_ID} no leader at term (?P<term>\d+); dropping", "no-leader", "warning"),
-        (
-            rf"{_ID} \[term (?P<term>\d+)\] starts to transfer leadership to (?P<leader>[0-9a-f]+)",
-            "leader-transfer",
-            "notice",
-        ),
-        (
-            rf"{_ID} switched to configuration voters=\((?P<voters>[\d ]*)\)(?: learners=\((?P<learners>[\d ]*)\))?",
-            "membership",
-            "notice",
-        ),
-        (r"(?P<expelled>permanently) removed from the cluster", "membership", "error"),
-        (r"(?P<expelled>data-dir) used by this member must be removed", "membership", "error"),
-        (
-            r"added member (?P<whom>[0-9a-f]+) \[(?P<urls>[^\]]*)\] to cluster \S+ from store",
-            "membership",
-            "",
-        ),
-        (r"recovered/added member from store", "membership", ""),
-        (
-            r"added member (?P<whom>[0-9a-f]+) \[(?P<urls>[^\]]*)\] to cluster"
-            r"|(?:removed|promote) member (?P<whom_>[0-9a-f]+) (?:from|in) cluster",
-            "membership",
-            "notice",
-        ),
-        (r"^(?:added|removed|promote|updated) member", "membership", "notice"),
-        (r"Detected member only in v3store|Removing zombie member", "membership", "warning"),
-        (r"stream from peer (?P<whom>[0-9a-f]+) since it was removed", "membership", "warning"),
-        (r"^rejected .* (?:because it was removed|from removed member)", "membership", "warning"),
-        (
-            r"cluster ID mismatch(?:: (?:peer|remote)\[(?P<peer>[0-9a-f]+)\]=(?P<theirs>[0-9a-f]+)"
-            r", local=(?P<ours>[0-9a-f]+)"
-            r"| \(?got (?P<theirs_>[0-9a-f]+) want (?P<ours_>[0-9a-f]+))?|streaming request; ID mismatch",
-            "membership",
-            "error",
-        ),
-        (
-            r"(?P<refused>has already been bootstrapped|member count is unequal"
-            r"|unmatched member while checking PeerURLs|could(?:n't| not) find local name"
-            r"|does not include the local member)",
-            "membership",
-            "critical",
-        ),
-        (
-            r"rejecting promote learner|learner is not ready|which is in sync with leader",
-            "learner-stuck",
-            "error",
-        ),
-        (r"(?P<blocked>too many) learner members", "learner-stuck", "error"),
-        (r"alarm NOSPACE raised(?: by peer (?P<whom>[0-9a-f]+))?", "nospace", "critical"),
-        (r"alarm CORRUPT raised(?: by peer (?P<whom>[0-9a-f]+))?", "corrupt", "critical"),
-        (r"alarm (?:\w+ )?disarmed", "healthy", "notice"),
-        (r"(?P<device>no space left) on device", "nospace", "critical"),
-        (r"database space exceeded|no space\b|exceeded backend quota", "nospace", "critical"),
-        (r"due to an alarm .{0,40}NOSPACE", "nospace", "critical"),
-        (r"due to an alarm .{0,40}CORRUPT", "corrupt", "critical"),
-        (
-            r"found data inconsistency|found hash mismatch|found different hash values|'s hash \d+ != "
-            r"|compaction hash mismatch|[Dd]ata corruption",
-            "corrupt",
-            "critical",
-        ),
-        (
-            r"tocommit\((?P<counted>\d+)\) is out of range \[lastIndex\((?P<last>\d+)\)\]"
-            r"|state\.commit (?P<counted_>\d+) is out of range \[\d+, (?P<last_>\d+)\]",
-            "corrupt",
-            "critical",
-        ),
-        (r"^(?P<cut>repaired) WAL", "state", "notice"),  # etcdserver/storage.go: usual after a crash
-        (r"wal[a-z]*: crc (?P<damage>mismatch)", "corrupt", "critical"),
-        (r"snap file is (?P<damage>corrupt)", "corrupt", "critical"),
-        (r"failed to find (?P<damage>database snapshot)", "corrupt", "critical"),
-        (
-            r"failed to get all (?P<damage>reachable pages)|invalid (?P<damage_>freelist)",
-            "corrupt",
-            "critical",
-        ),
-        (
-            r"range (?P<damage>cannot find rev|failed to find revision)|(?P<damage_>page \d+ already freed)"
-            r"|(?P<damage__>[Pp]age expected to be: \d+)|(?P<damage___>invalid database)",
-            "corrupt",
-            "critical",
-        ),
-        (
-            r"(?P<damage>wal: (?:max entry size limit exceeded|file not found"
-            r"|slice bounds out of range|snapshot (?:not found|mismatch)|conflicting))"
-            r"|(?P<damage_>snap: no available snapshot)",
-            "corrupt",
-            "critical",
-        ),
-        (r"slow fdatasync|sync duration of (?P<took>\S+),", "slow-disk", "warning"),
-        (
-            r"failed to send out heartbeat on time(?: \(exceeded the \S+ timeout for (?P<late>[^,)]+))?",
-            "slow-disk",
-            "warning",
-        ),
-        (r"server is likely overloaded", "slow-disk", "warning"),
-        (r"^request stats$", "slow", "warning"),  # told of those that took long only (v3rpc/interceptor.go)
-        (r"took too long(?: \((?P<took>[^)]+)\))?|timed out waiting for read index", "slow", "warning"),
-        (
-            r"clock difference against peer (?P<peer>[0-9a-f]+) is too high \[(?P<off>\S+) >",
-            "clock",
-            "warning",
-        ),
-        (r"prober found high clock drift", "clock", "warning"),
-        (VALIDITY, "certificate", "error"),
-        (MISNAMED, "certificate", "error"),
-        (UNTRUSTED, "certificate", "error"),
-        (r"(?P<remote>remote error: )?tls: (?:bad|expired) certificate", "certificate", "error"),
-        (r"x509: (?P<reason>[^\n\"]{1,200})", "certificate", "error"),
-        (
-            r"rejected connection(?: from \"(?P<by>[^\"]{1,60}?)(?::\d+)?\")?.{0,40}\b(?:EOF|connection reset by peer)",
-            "probe",
-            "info",
-        ),
-        (r"rejected connection", "refused", "warning"),
-        (
-            r"lost (?:the )?TCP streaming connection with (?:remote )?peer(?: (?P<peer>[0-9a-f]+))?",
-            "peer-lost",
-            "warning",
-        ),
-        (r"peer (?:(?P<peer>[0-9a-f]+) )?became inactive", "peer-lost", "warning"),
-        (r"health check for peer (?P<peer>[0-9a-f]+) could not|unhealthy status", "peer-lost", "warning"),
-        (r"failed to read (?P<peer>[0-9a-f]+) on stream", "peer-lost", "warning"),
-        (r"peer (?:(?P<peer>[0-9a-f]+) )?became active", "peer-back", ""),
-        (
-            r"established (?:a )?TCP streaming connection with (?:remote )?peer(?: (?P<peer>[0-9a-f]+))?",
-            "peer-back",
-            "",
-        ),
-        (r"dropped internal Raft message", "overload", "warning"),
-        (r"(?:applied|sent|saved|received) (?:and saved )?(?:a )?(?:database )?snapshot", "snapshot", ""),
-        (r"^starting etcd server|^starting member", "started", ""),
-        (r"^stopped etcd server|skipped leadership transfer", "stopped", "notice"),
-    )
+from meshlab.incident.parse.parsers.interface import (
+    NAMES,
+    Family,
+    Item,
+    LogRecord,
+    captured,
+    json_object,
+    objects,
 )
+from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING, Meaning, Words, level_of
+from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, unit
+
+_WORDS = Words("etcd.server")
 _ENDED = Meaning("crash", "critical")
 """What a program says at the level ``panic`` or ``fatal`` is the last that it says."""
 _TEXT = re.compile(
@@ -194,18 +48,6 @@ _BARE = re.compile(
     r"|panic: (?:freepages: |recovering backend |mvcc: |wal: |page |assertion failed: [Pp]age ))"
 )
 """What etcd 3.3 sends to the journal: its messages without stamp, level and package."""
-_LEVELS = {
-    "C": "critical",
-    "E": "error",
-    "W": "warning",
-    "N": "notice",
-    "I": "info",
-    "D": "debug",
-    "warn": "warning",
-    "panic": "critical",
-    "fatal": "critical",
-    "dpanic": "critical",
-}
 _MEMBER_LINE = re.compile(
     r"(?P<id>[0-9a-f]{1,16}), (?P<status>started|unstarted), (?P<name>[^,]*), (?P<peers>[^,]*(?:,http[^,]*)*), "
     r"(?P<clients>[^,]*(?:,http[^,]*)*), (?P<learner>true|false)$"
@@ -241,7 +83,6 @@ _READ = NAMES.union(
     ("lvl", "time", "timestamp"),
 )
 """Keys of a line that a glance is not enough for; with the last ones it is another program's."""
-_PLAIN_LEVELS = {"debug": "debug", "info": "info", "warn": "warning", "error": "error"}
 _NUMBER = re.compile(r'"(?>[^"\\]++|\\.)*+"|(?P<number>-?\d[-+.\w]+)')
 _PLAIN_NUMBER = re.compile(r"-?\d{1,15}(?:\.\d{1,15})?")
 _OWN = ("level", "ts", "caller", "logger", "msg", "stacktrace")
@@ -299,11 +140,11 @@ class Etcd(Family):
         match = _TEXT.match(text)
         if match:
             stamp = full(match["stamp"])
-            return _said(match["text"], stamp, _LEVELS[match["level"]], "", {})
+            return _said(match["text"], stamp, level_of(match["level"]), "", {})
         raft = _RAFT.match(text) if text[:5] == "raft2" else None
         if raft:
-            level = _LEVELS.get(raft["level"].lower(), raft["level"].lower())
-            return _said(raft["text"], full(raft["stamp"].replace("/", "-")), level, "", {})
+            level = level_of(raft["level"].lower())
+            return _said(raft["text"], slashed(raft["stamp"]), level, "", {})
         if _BARE.match(text):
             return _said(text, None, "", "", {})
         member = _MEMBER_LINE.match(text)
@@ -330,52 +171,36 @@ class Etcd(Family):
                     bool(one.get("isLearner")),
                     "started" if one.get("name") else "unstarted",
                 )
-                for one in _all(item, "members")
-                if isinstance(one, Mapping)
+                for one in objects(item["members"])
             ]
         if "alarms" in item and "header" in item:
             names = {"1": "NOSPACE", "2": "CORRUPT"}
             return [
                 _alarm(str(one.get("memberID", "")), names.get(str(one.get("alarm")), str(one.get("alarm"))))
-                for one in _all(item, "alarms")
-                if isinstance(one, Mapping)
+                for one in objects(item["alarms"])
             ]
         return None
 
     def glance(self, text: str) -> Shape | None:
-        if text[:1] != "{" or "\\u" in text:  # whose digits are letters
-            return None
-        try:
-            item = orjson.loads(text)
-        except (ValueError, RecursionError):
-            return None
-        message, level, ts = item.get("msg"), item.get("level"), item.get("ts")
+        item = json_object(text) if "\\u" not in text else None  # the digits of an escape are letters
         if (
-            not message
-            or not isinstance(message, str)
-            or not isinstance(ts, str)
+            not item
             or not _READ.isdisjoint(item)
+            or item.get("level") not in ("debug", "info", "warn", "error")
         ):
             return None
-        kind, severity, fields = _WORDS.of(message)
-        stamp, written, whole = utc(ts), _place(text, "ts", ts), _whole(text)
-        if (
-            (kind and kind != "slow")
-            or fields
-            or stamp is None
-            or written is None
-            or whole is None
-            or not isinstance(level, str)
-            or level not in _PLAIN_LEVELS
-            or "{Name:" in message
-            or not _is_own(item)
-        ):
+        message, stamp, whole = item.get("msg"), _place(text, item, "ts"), _whole(text)
+        if not (message and isinstance(message, str) and stamp and _is_own(item)) or whole is None:
             return None
-        level = severity or _PLAIN_LEVELS[level]
-        form = written, utc_seconds, stamp.resolution, stamp.lacks
-        shape = Shape(self.name, "etcd", level, kind, *form, whole=whole)
-        lasted = next((name for name in _TOOK if item.get(name)), None) if kind else None
-        return shape if lasted is None else _lasting(shape, text, lasted, item[lasted])
+        kind, level, fields = _WORDS.of(message)
+        if kind not in ("", "slow") or fields or "{Name:" in message:
+            return None
+        shape = Shape(self.name, "etcd", level or level_of(item["level"]), kind, stamp, full, whole=whole)
+        if kind and (key := next(filter(item.get, _TOOK), None)):
+            if not (place := _place(text, item, key)) or not (number := unit(text[place])):
+                return None
+            shape.took, shape.unit = slice(place.start, place.start + number[0]), number[1]
+        return shape
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         if "peer urls" in cells or "peer addrs" in cells:
@@ -402,9 +227,9 @@ def _of_another(item: Item) -> LogRecord:
     )
 
 
-def _place(text: str, key: str, value: str) -> slice | None:
+def _place(text: str, item: Item, key: str) -> slice | None:
     """Gives where a value stands in an object's text; None where that is not sure."""
-    before = f'"{key}":"'
+    before, value = f'"{key}":"', str(item.get(key))
     at = text.find(before) + len(before)
     return slice(at, at + len(value)) if text.count(before) == 1 and text.startswith(value, at) else None
 
@@ -420,15 +245,6 @@ def _whole(text: str) -> tuple[int, ...] | None:
             if text[begin + 1].isdigit():
                 found.append(begin)
     return tuple(found)
-
-
-def _lasting(shape: Shape, text: str, key: str, value: object) -> Shape | None:
-    """Gives a shape with how long its lines say that it took; None where that must be read."""
-    one = unit(value) if isinstance(value, str) else None
-    place = _place(text, key, value) if isinstance(value, str) else None
-    if one is None or place is None:
-        return None
-    return replace(shape, took=slice(place.start, place.start + one[0]), unit=one[1])
 
 
 def _all(item: Item, key: str) -> list[Any]:
@@ -447,9 +263,9 @@ def hexadecimal(member: object) -> str:
 def _plain_zap(item: Item) -> LogRecord:
     """Gives the parts that every line of zap has."""
     ts, level = item["ts"], str(item["level"])
-    stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else utc(str(ts))
+    stamp = Stamp(float(ts), 1e-6) if isinstance(ts, (int, float)) else full(str(ts))
     rest = {key: value for key, value in item.items() if key not in _OWN}
-    return LogRecord(str(item["msg"]) + _told(rest), stamp, _LEVELS.get(level, level), fields=rest)
+    return LogRecord(str(item["msg"]) + _told(rest), stamp, level_of(level), fields=rest)
 
 
 def _zap(item: Item) -> LogRecord:

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
-from meshlab.incident.parse.parsers.failures import FAILURES
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.words import FAILURES, level_of
 from meshlab.incident.parse.timestamps import full
 
 MAX_TEXT = 8_000
@@ -14,9 +14,6 @@ _TIME = re.compile(r'(?:\[?|\{.{0,2000}?"@?(?:time|timestamp|ts)": ?")(?=2\d{3}-
 _LEVEL = re.compile(
     r"\b(TRACE|DEBUG|INFO|NOTICE|WARN|ERR|FATAL|CRIT|PANIC)(?:ING|OR?|ICAL)?\b"
     r'|(?:\[|"(?:level|severity)": ?"|\blevel=)(trace|debug|info|notice|warn|err|fatal|crit|panic)'
-)
-_LEVELS = {"trace": "debug", "warn": "warning", "err": "error"} | dict.fromkeys(
-    ("fatal", "crit", "panic"), "critical"
 )
 _ERROR = re.compile(
     r"(?<![\w/.-])(?<!no )(?<!\b0 )(?<!without )(?:error|fail(?:ed|ure)|fatal|panic(?:ked)?|cannot|can't"
@@ -35,8 +32,7 @@ def guess_level(text: str) -> str:
     ('error', '')
     """
     if named := _LEVEL.search(text, 0, 120):
-        level = (named[1] or named[2]).lower()
-        return _LEVELS.get(level, level)
+        return level_of(named[1] or named[2])
     return "error" if _ERROR.search(text.lower()) else ""
 
 

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
-from typing import Any, NamedTuple, Protocol
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, NamedTuple
+
+import orjson
 
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.timestamps import Stamp
@@ -77,9 +79,22 @@ def captured(what: str, name: str, healthy: bool | None, status: str, **more: An
     return {"capture": what, "name": name, "healthy": healthy, "status": status, **known}
 
 
+def json_object(text: str) -> dict[str, Any] | None:
+    """Parse a JSON object, or return None for any other text."""
+    try:
+        return orjson.loads(text) if text[:1] == "{" else None
+    except (ValueError, RecursionError):
+        return None
+
+
 def within(value: object) -> Mapping[str, Any]:
     """Gives an object within an item; an empty one where it is none: files are spoiled in every way."""
     return value if isinstance(value, Mapping) else NOTHING
+
+
+def folded_keys(value: object) -> dict[str, Any]:
+    """Return an object with lowercase keys without separators, so that JSON, YAML and tables agree."""
+    return {str(key).lower().replace("_", "").replace(" ", ""): one for key, one in within(value).items()}
 
 
 def objects(value: object) -> list[dict[str, Any]]:
@@ -87,51 +102,52 @@ def objects(value: object) -> list[dict[str, Any]]:
     return [one for one in value if isinstance(one, dict)] if isinstance(value, list) else []
 
 
-class Reader(Protocol):
+class Family:
     """Reads one family of formats. Each way in gives None (or nothing) for what is not of the family.
 
     A line is offered to every reader until one takes it, so a reader must know its own lines for certain.
     """
 
-    name: str
+    name = ""
     """The family, as a person would say it: ``etcd``."""
 
     def afresh(self) -> Reader:
         """Gives the reader for one more file: another one where it remembers something of a file."""
+        return self
 
     def line(self, text: str) -> LogRecord | None:
         """Gives what a line of text says."""
+        return None
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         """Gives what a JSON object or a YAML document says, whether it had a line of its own or a whole file."""
+        return None
 
     def row(self, cells: Mapping[str, str]) -> LogRecord | None:
         """Gives what a row of a table says; the keys are its headings in small letters."""
+        return None
 
     def glance(self, text: str) -> Shape | None:
-        """Gives what a line says, and all that differ from it in their digits alone, but for `text` and `fields`.
+        """Gives what a line says, and all that differ only in numbers and hex ids, but for `text` and `fields`.
 
         Nobody needs most lines of a log in full: they are read again when somebody asks for their words. None where
         only reading tells, and where one of the fields is in `NAMES`. The line may be a JSON object too.
         """
-
-
-class Family:
-    """A reader that takes nothing: readers derive from it and say what they do take."""
-
-    name = ""
-
-    def afresh(self) -> Reader:
-        return self
-
-    def line(self, text: str) -> LogRecord | None:
         return None
 
-    def item(self, item: Item) -> Iterable[LogRecord] | None:
+
+Reader = Family
+LineParser = Callable[[str], LogRecord | None]
+
+
+def by_first_character(*rows: tuple[str, LineParser]) -> LineParser:
+    """Combine parsers, each given with the characters that its lines can start with. They are tried in order."""
+    table = {first: [parse for own, parse in rows if first in own] for firsts, _ in rows for first in firsts}
+
+    def parse_line(text: str) -> LogRecord | None:
+        for parse in table.get(text[:1], ()):
+            if record := parse(text):
+                return record
         return None
 
-    def row(self, cells: Mapping[str, str]) -> LogRecord | None:
-        return None
-
-    def glance(self, text: str) -> Shape | None:
-        return None
+    return parse_line

@@ -13,55 +13,15 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.failures import FAILURES
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, json_object, within
 from meshlab.incident.parse.parsers.sidero.machine import CHANGING, in_words
 from meshlab.incident.parse.parsers.sidero.resources import listed, resource
-from meshlab.incident.parse.parsers.words import Words
+from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, time_of_day
 
-_WORDS = Words(
-    (
-        (r"^etcd audit: removed orphan", "membership", "critical"),
-        (r"^etcd audit: failed to remove orphan", "membership", "error"),
-        (r"^etcd audit: ", "membership", ""),
-        (r"^node force etcd leave was requested", "membership", "warning"),
-        (
-            r"^peer\((?P<peer>[^)]+)\) - (?:Failed to send handshake|Handshake did not complete)",
-            "peer-lost",
-            "warning",
-        ),
-        (r"^peer\((?P<peer>[^)]+)\) - Received handshake", "peer-back", ""),
-        (
-            r"^resetting node|^teardown cluster machine|^wiped Talos|^machineset torn down|^deleted the node"
-            r"|^deleted nodes|^removing machine set node|^removed without reset",
-            "change",
-            "warning",
-        ),
-        (
-            r"^scaling machine set|^scale (?:up|down)|^create cluster machine|^created machine set"
-            r"|^bootstrapping cluster|^running upgrade|^upgrading the machine|^Talos upgrade initiated"
-            r"|^maintenance upgrade request|^rotating machine secret|^starting rotation",
-            "change",
-            "notice",
-        ),
-        (r"[Uu]pgrade failed| failed permanently", "change", "error"),
-        (r"^healthcheck failed|holding the upgrade", "unhealthy", "warning"),
-        (r"join token rejected|connection rejected|not allowed to join", "refused", "warning"),
-        (r"[Bb]ackup", "snapshot", ""),
-        (r"^signal received, stopping Omni|^context canceled, wait for the runtime", "stopped", "warning"),
-        (r"^starting Omni|^starting embedded etcd server", "started", "notice"),
-    )
-)
-_ETCD = Words(((r"slow fdatasync", "slow-disk", "warning"), (r"NOSPACE|no space", "nospace", "critical")))
+_WORDS = Words("omni.server")
+_ETCD = Words("omni.embedded-etcd")
 _CALLERS = ("omni/", "cmd/", "app/", "siderolink/", "device/")
-_LEVELS = {
-    "warn": "warning",
-    "fatal": "critical",
-    "panic": "critical",
-    "dpanic": "critical",
-    "trace": "debug",
-}
 _OWN = ("level", "ts", "caller", "msg", "component", "stacktrace")
 _COMPOSE = re.compile(r"([\w.-]*omni[\w.-]*) *\| (.*)", re.S)
 _CONSOLE = re.compile(
@@ -140,17 +100,13 @@ def _logged(item: Item) -> LogRecord:
     whole = text + (f": {error}" if error else "") + (f", {told}" if told else "")
     of = str(rest.get("machine") or rest.get("machine_id") or rest.get("node") or "")
     fields = {"component": component, **rest, **meaning.fields}
-    return LogRecord(whole, stamp, meaning.severity or _LEVELS.get(level, level), "omni", of, kind, fields)
+    return LogRecord(whole, stamp, meaning.severity or level_of(level), "omni", of, kind, fields)
 
 
 def _plain(text: str) -> LogRecord | None:
     """Gives a line of Omni's log in its text format, which parts by tabs."""
     match = _TEXT.match(text)
-    if match is None or '"component"' not in match[5]:
-        return None
-    try:
-        rest = orjson.loads(match[5])
-    except ValueError:
+    if match is None or '"component"' not in match[5] or not (rest := json_object(match[5])):
         return None
     return _logged({**rest, "ts": match[1], "level": match[2].lower(), "caller": match[3], "msg": match[4]})
 
@@ -164,7 +120,7 @@ def _shown(text: str) -> LogRecord | None:
     message = parts[0]
     pairs: dict[str, Any] = dict(zip(parts[1::2], parts[2::2], strict=True))
     ts = match[1] or pairs.get("time", "")
-    level = _LEVELS.get(match[2], match[2])
+    level = level_of(match[2])
     if "controller" in pairs:
         inner = f"[talos] {message} {orjson.dumps(pairs).decode()}"
     else:
@@ -194,16 +150,13 @@ def _dated(match: re.Match[str]) -> LogRecord:
 
 def _audited(item: Item) -> LogRecord:
     """Gives who did what through Omni. Keys, patches and configurations are not told."""
-    kind, data = str(item["event_type"]), item.get("event_data")
-    data = data if isinstance(data, Mapping) else {}
-    session = data.get("session")
-    session = session if isinstance(session, Mapping) else {}
+    kind, data = str(item["event_type"]), within(item.get("event_data"))
+    session = within(data.get("session"))
     who = str(session.get("email") or session.get("user_id") or "Omni itself")
     resource_type, name = str(item.get("resource_type", "")), str(item.get("resource_id", ""))
     ts = item.get("event_ts")
     stamp = Stamp(ts / 1e3, 1e-3) if isinstance(ts, (int, float)) else None
-    access = data.get("talos_access") or data.get("k8s_access")
-    access = access if isinstance(access, Mapping) else {}
+    access = within(data.get("talos_access") or data.get("k8s_access"))
     method, command = str(access.get("full_method_name", "")), str(access.get("command", ""))
     cluster = str(access.get("cluster_name") or item.get("cluster_id") or "")
     fields = {

@@ -13,79 +13,30 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.failures import FAILURES
 from meshlab.incident.parse.parsers.host.reader import said_by
 from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Family, Item, LogRecord, captured
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.sidero.machine import CHANGING, SERVICE_LOG, in_words, sequence, service
 from meshlab.incident.parse.parsers.sidero.resources import PEER_DOWN_S, resource
 from meshlab.incident.parse.parsers.sidero.talosctl import form, row
-from meshlab.incident.parse.parsers.words import Words
-from meshlab.incident.parse.timestamps import DAY_S, Stamp, full, span
+from meshlab.incident.parse.parsers.words import FAILURES, Words, level_of
+from meshlab.incident.parse.timestamps import (
+    Stamp,
+    full,
+    signed_span,
+    slashed,
+    span,
+    spelled_span,
+    unix,
+)
 from meshlab.model.units import GO_UNITS
 
-_WORDS = Words(
-    (
-        # who takes and gives memory
-        (r"^Sending SIGKILL to cgroup|^victim processes", "killed", "error"),
-        (r"^OOM controller triggered|^no eligible cgroup to kill", "overload", "warning"),
-        # etcd, as the machine manages it
-        (r"(?P<blocked>too many) learner members", "learner-stuck", "error"),
-        (
-            r"can only promote a learner|learner is not ready|failed promoting member",
-            "learner-stuck",
-            "error",
-        ),
-        (r"successfully (?P<promoted>promoted) etcd member", "membership", "notice"),
-        (r"^etcd is waiting to join the cluster", "membership", "warning"),
-        (r"member has been (?P<expelled>permanently) removed", "membership", "error"),
-        (r"error adding member", "membership", "error"),
-        (r"re-configuration failed due to (?P<few>not enough started members)", "membership", "error"),
-        (r"^moving leadership from", "leader-transfer", "notice"),
-        (r"^recovering etcd from snapshot", "change", "warning"),
-        # who asked for what
-        (
-            r"^(?:bootstrap|reset|upgrade|apply config|debug container) request|^(?:reboot|shutdown|rollback) via"
-            r"|^reboot requested",
-            "change",
-            "notice",
-        ),
-        (r"^block device .* wiped|^wiping block device|^reverting failed upgrade", "change", "warning"),
-        # clocks
-        (r"^adjusting time \(jump\) by (?P<offset>\S+) via (?P<server>[^,\s]+)", "clock-step", "warning"),
-        (r"^adjusting time \(slew\) by (?P<offset>\S+) via (?P<server>[^,\s]+)", "clock", ""),
-        (r"^spike filter discarded|^error adjusting time|^time query error", "clock", "warning"),
-        (r"^DHCP request/renew failed", "timeout", "warning"),
-        # the mesh
-        (
-            r"^hello failed|^failed refreshing discovery service|^discovery service returned",
-            "timeout",
-            "warning",
-        ),
-        (r"^peer address overlap|^conflict resolution removed all ranges", "mesh", "warning"),
-        (r"^reconfigured wireguard link", "mesh", ""),
-        # how it stands
-        (r"^machine is running and ready", "healthy", ""),
-        (
-            r"^machine is running, but not ready|^probe failed|^diagnostic (?!resolved)",
-            "unhealthy",
-            "warning",
-        ),
-        (r"^diagnostic resolved|^probe succeeded", "healthy", ""),
-        (
-            r"^(?:phase|task) \S+ \(\d+/\d+\): failed|^(?:upgrade|reset|reboot|shutdown) failed",
-            "crash",
-            "error",
-        ),
-        (r"^booting (?P<name>Talos\S*) (?P<version>v\S+)", "started", "notice"),
-    )
-)
+_WORDS = Words("talos.machined")
 _KMSG = re.compile(
     r"\s*(?:(\S+): )?(kern|user|mail|daemon|auth|syslog|lpr|news|uucp|cron|authpriv|local\d): +"
     r"(emerg|alert|crit|err|warning|notice|info|debug): \[([^\]]+)\]: ?(.*)",
     re.S,
 )
-_PRIORITIES = {"emerg": "critical", "alert": "critical", "crit": "critical", "err": "error"}
 _NODE = re.compile(
     r"(\d{1,3}(?:\.\d{1,3}){3}|(?=[0-9a-f:]*::|(?:[0-9a-f]+:){7})[0-9a-f:]+"
     r"|[a-z][\w.-]*(?=: (?:\{\"(?:level|ts|time|msg|@level|caller)\"|[IWEF]\d{4} \d\d:|time=\"|\d{4}-\d\d-\d\dT)))"
@@ -109,7 +60,6 @@ _ROUTINE = re.compile(
     re.ASCII,
 )
 _AUDIT = re.compile(r"type=\S+ msg=audit\((\d{10}\.\d{3}):\d+\):")
-_LEVELS = {"DEBUG": "debug", "INFO": "info", "WARN": "warning", "ERROR": "error"}
 _SERVICE = re.compile(r"service\[([^\]]+)\]\((\w+)\): (.*)", re.S)
 _SEQUENCE = re.compile(r"(\w+) sequence: (?:(\d+) phase|(done): (\S+)|(failed))")
 _DONE = re.compile(r"(?:phase|task) (\S+) \((\d+/\d+)\): done, (\S+)")
@@ -131,7 +81,6 @@ _WIREGUARD = re.compile(
 )
 _RULES = re.compile(r"table (?:inet|ip6?) (talos\w*) \{")
 _ADDRESSED = re.compile(r"(?:daddr|elements =) (!= )?\{([^}]*)\}")
-_LENGTHS = {"second": 1.0, "minute": 60.0, "hour": 3600.0, "day": DAY_S}
 _SIZES = {"B": 0, "KiB": 10, "MiB": 20, "GiB": 30, "TiB": 40}
 
 
@@ -150,9 +99,7 @@ class Talos(Family):
         if start.isdigit():
             if text[4:5] == "-":
                 match = _RUNTIME.match(text)
-                return (
-                    _message(match[3], full(match[1]), _LEVELS.get(match[2], "critical")) if match else None
-                )
+                return _message(match[3], full(match[1]), level_of(match[2], "critical")) if match else None
             if text[4:5] == "/":
                 return _service_line(text)
         if start == "t" and (match := _AUDIT.match(text)):
@@ -160,7 +107,7 @@ class Talos(Family):
             return LogRecord(text, Stamp(float(match[1]), 1e-3), "warning" if denied else "debug", "auditd")
         blank = text.find(" ")
         if blank > 0 and text[blank - 1] == ":" and (match := _NODE.match(text)):
-            stamp = full(match[2][:19].replace("/", "-")) if match[2][4:5] == "/" else None
+            stamp = slashed(match[2][:19]) if match[2][4:5] == "/" else None
             return LogRecord(match[2], stamp, "", "", match[1], inner=match[2])
         return _printed(text)
 
@@ -170,17 +117,10 @@ class Talos(Family):
         record = self.line(text) if routine and "\\x" not in text and "\\u" not in text else None
         if not (routine and record and record.stamp) or record.kind or not NAMES.isdisjoint(record.fields):
             return None
-        if record.program == "auditd":
-            stamp = slice(*routine.span("unix"))
-            return (
-                None
-                if " denied " in text
-                else Shape(self.name, "auditd", record.level, "", stamp, float, 1e-3)
-            )
-        if "step" in record.fields or "sequence" in record.fields:
+        if "step" in record.fields or "sequence" in record.fields or (routine["unix"] and " denied " in text):
             return None
-        stamp = slice(*routine.span("time"))
-        shape = Shape(self.name, "talos", record.level, "", stamp, _seconds, *record.stamp[1:])
+        group, clock = ("unix", unix) if routine["unix"] else ("time", slashed)
+        shape = Shape(self.name, record.program, record.level, "", slice(*routine.span(group)), clock)
         if routine["took"]:
             shape.took, shape.unit = slice(*routine.span("took")), GO_UNITS[routine["unit"]]
         return shape
@@ -207,11 +147,6 @@ class Talos(Family):
         return row(cells)
 
 
-def _seconds(text: str) -> float | None:
-    stamp = full(text.replace("/", "-"))
-    return None if stamp is None else stamp.seconds
-
-
 def _clock(text: str) -> Stamp | None:
     """Gives a stamp of the kernel log, known to a second; None where the machine had no clock yet."""
     stamp = full(text)
@@ -226,7 +161,7 @@ def _kernel(facility: str, priority: str, node: str, stamp: Stamp | None, text: 
     # The errors of what Talos tried again stand below its own line, each behind a tab (siderolabs/go-retry).
     if _unescaped(text).startswith("\t") and (said := _message(_unescaped(text)[1:], stamp, "info")).kind:
         return said._replace(of=node)
-    level = _PRIORITIES.get(priority, priority)
+    level = level_of(priority)
     if facility != "kern":
         return LogRecord(_unescaped(text), stamp, level, "", node, inner=_unescaped(text))
     return said_by("kernel", _unescaped(text), stamp, level, node)
@@ -234,7 +169,7 @@ def _kernel(facility: str, priority: str, node: str, stamp: Stamp | None, text: 
 
 def _machined(match: re.Match[str]) -> LogRecord:
     """Gives a line of machined's own log: with the date of a container, with the uptime of a console, or neither."""
-    stamp = full(match[2].replace("/", "-")) if match[2] else None
+    stamp = slashed(match[2]) if match[2] else None
     said = _message(match[3], stamp, "info")
     return said._replace(fields={**said.fields, "uptime": float(match[1])}) if match[1] else said
 
@@ -250,7 +185,7 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
     if of_service:
         sense = service(of_service[1], of_service[2], of_service[3])
         told = f"{of_service[1]} is {of_service[2]}: {of_service[3]}"
-        return LogRecord(told, stamp, sense.level, "talos", "", sense.kind, {**fields, **sense.fields})
+        return LogRecord(told, stamp, sense.severity, "talos", "", sense.kind, {**fields, **sense.fields})
     done = _DONE.match(message)
     if done:
         return LogRecord(message, stamp, "info", "talos", "", "", {"step": done[1]}, span(done[3]) or 0.0)
@@ -259,7 +194,7 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
         action = "START" if of_sequence[2] else "STOP" if of_sequence[3] else "FAILED"
         sense = sequence(of_sequence[1], action, "failed" if of_sequence[5] else "")
         took = span(of_sequence[4]) if of_sequence[4] else None
-        return LogRecord(message, stamp, sense.level, "talos", "", sense.kind, sense.fields, took or 0.0)
+        return LogRecord(message, stamp, sense.severity, "talos", "", sense.kind, sense.fields, took or 0.0)
     error = str(fields.get("error", ""))
     meaning = _WORDS.of(f"{message}: {error}" if error else message)
     if not meaning.kind and (error or level in ("error", "warning")):
@@ -269,8 +204,7 @@ def _message(text: str, stamp: Stamp | None, level: str, rest: Mapping[str, Any]
     if message.startswith("machine is running and ready"):
         fields["ready"] = True
     if isinstance(offset := fields.get("offset", fields.get("clock_offset")), str):
-        seconds = span(offset.lstrip("-"))
-        fields["offset"] = -seconds if seconds and offset.startswith("-") else seconds
+        fields["offset"] = signed_span(offset)
     if "k8s." in str(fields.get("controller")) and (node := _OWN_NODE.search(error)):
         fields["self"] = node[1]
     severity = meaning.severity or ("warning" if error and level == "info" else level)
@@ -313,7 +247,7 @@ def _delivered(item: Item) -> LogRecord:
         return _kernel(
             str(item["facility"]), str(item.get("priority", "")), of, _clock(str(item["talos-time"])), text
         )
-    level = {"warn": "warning"}.get(str(item.get("talos-level", "")), str(item.get("talos-level", "")))
+    level = level_of(str(item.get("talos-level", "")))
     own = {key: value for key, value in item.items() if not key.startswith("talos-")}
     if name in ("machined", "controller-runtime", ""):
         rest = {key: value for key, value in own.items() if key != "msg"}
@@ -330,7 +264,7 @@ def _service_line(text: str) -> LogRecord | None:
     time = _GO_STAMP.match(text)
     if time is None or not SERVICE_LOG.match(message := text[time.end() :]):
         return None
-    stamp = full(time[0].replace("/", "-"))
+    stamp = slashed(time[0])
     if message.startswith("[talos] "):
         return _message(message.removeprefix("[talos] "), stamp, "info")
     if call := _CALL.match(message):
@@ -396,7 +330,8 @@ def _tunnel(text: str, match: re.Match[str]) -> LogRecord:
             "state",
             {"link": match[1], **told},
         )
-    ago = _lasted(told.get("latest handshake", ""))
+    handshake = told.get("latest handshake", "")
+    ago = 0.0 if handshake.startswith("Now") else spelled_span(handshake)
     state = "up" if ago is not None and ago < PEER_DOWN_S else "down"
     received, sent = (_bytes(part) for part in (told.get("transfer", "") + ",").split(",")[:2])
     fields = {"key": match[2], "state": state, "endpoint": told.get("endpoint", ""), "handshake_ago": ago}
@@ -427,14 +362,6 @@ def _ruleset(text: str, table: str) -> LogRecord:
     kind = "mesh" if own else "state"
     more = _OF_TABLE if table.startswith("talos") else None
     return LogRecord(f"nft table {table}: {about}", None, "info", "nftables", "", kind, fields, more=more)
-
-
-def _lasted(text: str) -> float | None:
-    """Gives the seconds of ``7 minutes, 12 seconds ago``; None for nothing."""
-    if text.startswith("Now"):
-        return 0.0
-    parts = re.findall(r"(\d+) (second|minute|hour|day)", text)
-    return sum(int(number) * _LENGTHS[unit] for number, unit in parts) if parts else None
 
 
 def _bytes(text: str) -> int:

@@ -9,95 +9,29 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
-from functools import cache
 from typing import Any
 
-from meshlab.incident.parse.parsers.failures import FAILURES
-from meshlab.incident.parse.parsers.interface import NAMES, Family, Item, LogRecord, captured
-from meshlab.incident.parse.parsers.shapes import Shape
-from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning, Words
-from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, span, utc, utc_seconds
-
-_WORDS = Words(
-    (
-        (
-            r"failed to audit|no audit backend succeeded|not processed by enough 'sink' nodes"
-            r"|backend failed to log (?:request|response)|failed to (?:create audit entry|setup audit table)",
-            "audit-blocked",
-            "critical",
-        ),
-        (r"(?P<audit>audit device) recovered", "healthy", "notice"),
-        (r"no space left on device", "nospace", "critical"),
-        # The key that was put together does not fit the data (vault/barrier_aes_gcm.go)
-        (
-            r"cipher: (?P<foreign>message authentication failed)|(?P<foreign_>Unseal failed, invalid key)",
-            "sealed",
-            "error",
-        ),
-        # raft: who leads
-        (r"^election won", "election", "notice"),
-        (r"^entering leader state", "leader-known", ""),
-        (r"^entering follower state", "follower", ""),
-        (r"^entering candidate state|^Election timeout reached, restarting", "campaign", ""),
-        (r"^heartbeat timeout reached, starting election", "campaign", "warning"),
-        (r"^pre-vote (?:successful|campaign failed)", "campaign", ""),
-        (r"^rejecting (?:pre-)?vote request since (?P<reason>.+?)(?::|$)", "campaign", "warning"),
-        (r"^failed to contact quorum of nodes, stepping down", "no-quorum", "error"),
-        (
-            r"^peer has newer term|^new leader elected, stepping down|^leadership lost|^lost leadership because"
-            r"|^stepping down from active operation",
-            "deposed",
-            "warning",
-        ),
-        (r"local node not active but active cluster node not found", "leader-lost", "error"),
-        (r"^acquired lock, enabling active operation", "leader-known", "notice"),
-        (r"^starting leadership transfer|^Transferring leadership", "leader-transfer", "notice"),
-        # raft: who is a member
-        (r"^updating configuration", "membership", "notice"),
-        (r"^Attempting removal of (?P<dead>failed)", "membership", "warning"),
-        (r"^removing (?P<dead>dead) server", "membership", "warning"),
-        (r"^removed server|^removed peer, stopping replication|^removed ourself", "membership", "warning"),
-        (r"^added peer, starting replication|^initial configuration|^updating peer", "membership", ""),
-        (r"^Promoting server|^Demoting server|^promoting non-voter|^demoting voter", "membership", "notice"),
-        (r"(?P<outside>not part of) (?:a )?stable configuration", "membership", "warning"),
-        (r"no known peers, aborting", "membership", "warning"),
-        (r"(?P<answered>answered) the raft bootstrap", "membership", "notice"),
-        (r"successfully joined the raft cluster", "membership", "notice"),
-        (r"^asking for (?:pre-)?vote", "membership", ""),
-        (r"^attempting to join possible raft leader", "membership", ""),
-        (r"^failed to (?:retry )?join raft|^join attempt failed|^failed to get raft chall", "membership", ""),
-        # raft: reaching each other
-        (r"^failed to contact", "peer-lost", ""),
-        (
-            r"^failed to (?:heartbeat to|appendEntries to|pipeline appendEntries|make requestV)",
-            "peer-lost",
-            "",
-        ),
-        (r"^failed to start pipeline replication|^failed to send snapshot", "peer-lost", ""),
-        (r"^pipelining replication", "peer-back", ""),
-        (r"[Ss]napshot", "snapshot", ""),
-        # seal, life and service
-        (r"^(?:vault|Vault|OpenBao) is sealed|^marked as sealed", "sealed", "error"),
-        (r"stored unseal keys?(?:\(s\))? (?:are )?supported,? but (?P<empty>none)", "sealed", "warning"),
-        (r"^failed to unseal|still sealed after", "sealed", ""),
-        (r"^security barrier (?P<empty>not) initialized", "sealed", ""),
-        (r"^vault is unsealed", "unsealed", "notice"),
-        (r"^post-unseal setup (?P<active>complete)", "healthy", "notice"),
-        (r"^proxy environment", "started", ""),
-        (r"^shutting down core|^shutdown called", "stopped", "notice"),
-        (r"seal health test value|seal backend may be unreachable", "unhealthy", "error"),
-        (r"^seal backend is now healthy again", "healthy", "notice"),
-        (r"^(?:enabled|disabled) credential backend|^successful mount|^successfully unmounted", "change", ""),
-        (
-            r"^updated autopilot configuration|^rekey initialized|^security barrier rekeyed",
-            "change",
-            "notice",
-        ),
-        (r"lease count exceeds", "expiry", "warning"),
-        (r"^failed to revoke lease|^error restoring leases|irrevocable", "expiry", ""),
-        (r"no TLS config found for ALPN", "refused", ""),
-    )
+from meshlab.incident.parse.parsers.interface import (
+    NAMES,
+    Family,
+    Item,
+    LogRecord,
+    captured,
+    folded_keys,
+    objects,
 )
+from meshlab.incident.parse.parsers.shapes import Shape
+from meshlab.incident.parse.parsers.words import (
+    FAILURES,
+    NO_MEANING,
+    Meaning,
+    Words,
+    integer_or_text,
+    level_of,
+)
+from meshlab.incident.parse.timestamps import Stamp, full, rfc3339, slashed, span
+
+_WORDS = Words("vault.server")
 _LINE = re.compile(
     r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?(?:Z|[+-]\d\d:?\d\d)) \[(TRACE|DEBUG|INFO|WARN|ERROR)\]\s+"
     r"(?!plugin/|CoreDNS-|linux/)(.*)",
@@ -119,7 +53,6 @@ _PLAIN = re.compile(
     r"([a-z][\w./()-]*): (?:raft: )?([^:=\"\n]+)(?:: ([^\s=\"]+=[^\"\n]*))?$"
 )
 """A line with at most one sentence and its pairs, none of which is quoted."""
-_LEVELS = {"trace": "debug", "debug": "debug", "info": "info", "warn": "warning", "error": "error"}
 _MODULE = re.compile(r"(?:[\w.-]+\.go:\d+: )?([\w./()-]+): ")
 _FIELDS = re.compile(
     r":(?= (?:backoff time|vault version|upgrade time|commit date|[^\s=\"]+)=|\n\s*[^\s=]+=(?:\n|$))"
@@ -184,8 +117,8 @@ class Vault(Family):
         if start.isdigit():
             match = _LINE.match(text)
             if match is None and text[4:5] == "/" and (old := _OLD.match(text)) and "plugin/" not in old[3]:
-                return _logged(old[3], full(old[1].replace("/", "-")), old[2].lower())
-            return _logged(match[3], utc(match[1]), match[2].lower()) if match else None
+                return _logged(old[3], slashed(old[1]), old[2].lower())
+            return _logged(match[3], full(match[1]), match[2].lower()) if match else None
         if start == "[":
             match = _TIMELESS.match(text)
             return _logged(match[2], None, match[1].lower()) if match else None
@@ -213,7 +146,7 @@ class Vault(Family):
             return None
         if _WORDS.of(message).kind or module.startswith("agent"):
             return None
-        return _shape(level, len(written))
+        return Shape(self.name, "vault", level_of(level), "", slice(0, len(written)), full)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "@message" in item:
@@ -241,13 +174,6 @@ class Vault(Family):
         return None
 
 
-@cache
-def _shape(level: str, length: int) -> Shape:
-    """Gives what all lines of a level say of which a glance is enough, by how long their stamp is."""
-    resolution = 10.0 ** -max(0, length - len("2026-03-04T10:26:22.Z"))
-    return Shape("vault", "vault", _LEVELS[level.lower()], "", slice(length), utc_seconds, resolution)
-
-
 def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
     """Gives what a line of text says: module, message, pairs, and values that go over several lines."""
     found = _MODULE.match(text)
@@ -260,7 +186,7 @@ def _logged(text: str, stamp: Stamp | None, level: str) -> LogRecord:
     for name, value in _PAIR.findall(rest):
         if value[:1] == '"':
             value = value[1:].removesuffix('"').replace('\\"', '"').replace("\\n", " ").replace("\\t", " ")
-        fields[_key(name)] = int(value) if value.isascii() and value.isdigit() and len(value) < 16 else value
+        fields[_key(name)] = integer_or_text(value)
     if remainder := _PAIR.sub("", rest).strip():  # the rest of an unquoted value with spaces
         key = next((key for key in ("error", "err") if key in fields), "detail")
         fields[key] = f"{fields.get(key, '')} {remainder}".lstrip()
@@ -295,7 +221,7 @@ def _said(module: str, message: str, rest: dict[str, Any], stamp: Stamp | None, 
         if value not in ("", None)
     )
     program = "consul" if _CONSUL.match(module) else "vault"
-    severity = meaning.severity or _LEVELS.get(level, level)
+    severity = meaning.severity or level_of(level)
     text = _hidden(("autopilot: " if module.endswith("autopilot") else "") + message + told)
     return LogRecord(text, stamp, severity, program, "", kind, {**fields, **meaning.fields}, took)
 
@@ -473,10 +399,9 @@ def _cluster(item: Item) -> Iterable[LogRecord] | None:
                 "leader" if one.get("leader") else "follower",
                 bool(one.get("voter")),
             )
-            for one in config["servers"]
-            if isinstance(one, Mapping)
+            for one in objects(config["servers"])
         ]
-    state = {_bare(key): value for key, value in data.items()}
+    state = folded_keys(data)
     return list(_autopilot(state)) if "failuretolerance" in state and "healthy" in state else None
 
 
@@ -493,7 +418,7 @@ def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
     servers = state.get("servers")
     for name, server in servers.items() if isinstance(servers, Mapping) else ():
         if isinstance(server, Mapping):
-            of = {_bare(key): value for key, value in server.items()}
+            of = folded_keys(server)
             good = str(of.get("healthy")).lower() == "true"
             known = {"server": name, "address": of.get("address", ""), "status": of.get("status", "")}
             known |= {"last_contact": span(str(of.get("lastcontact", ""))), "index": of.get("lastindex")}
@@ -508,7 +433,3 @@ def _autopilot(state: Mapping[str, Any]) -> Iterator[LogRecord]:
                 "healthy" if good else "unhealthy",
                 known,
             )
-
-
-def _bare(key: object) -> str:
-    return str(key).lower().replace("_", "").replace(" ", "")

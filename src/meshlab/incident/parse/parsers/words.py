@@ -1,12 +1,15 @@
-"""What messages say, known by their words: a table of patterns per program, searched once per message."""
+"""Classify log messages with the pattern tables in ``data/messages``, and normalize log levels."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, cached_property, lru_cache
 from typing import Any, NamedTuple
 
-_FIRST_WORD = re.compile(r"\^([A-Za-z'-]+) [^?*{]")
+from meshlab.model.reading import parse_yaml
+from meshlab.model.spec.bundled import data_file
+
 _NOT_SURE = re.compile(r"\\[A-Za-z]|\[\^?\]?(?:\\.|[^\]])*\]|(?:\\.|[^\\])(?=[?*{])|\{[^}]*\}|[.^$?*+]")
 _GROUP = re.compile(r"\((?:\\.|\[(?:\\.|[^\]])*\]|[^()\[\\])*\)")
 
@@ -20,87 +23,101 @@ class Meaning(NamedTuple):
 
 
 NO_MEANING = Meaning()
-_REMEMBERED = 5_000
 MOST_READ = 8_000
 """Characters of a message that are searched: its beginning and its end, where errors stand."""
-_MOST_ALIKE = 10_000
-_Row = tuple[re.Pattern[str], str, str]
+
+
+_LEVEL_NAMES = {
+    "debug": "d dbg dbug debg debug trc trce trace",
+    "info": "i inf info",
+    "notice": "n not ntc notice",
+    "warning": "w wrn warn warning",
+    "error": "e err eror erro error",
+    "critical": "c crit critical alert emerg f fat ftl fatal panic dpanic",
+}
+_LEVELS = {name: level for level, names in _LEVEL_NAMES.items() for name in names.split()}
+_compiled = cache(lambda pattern: re.compile(pattern, re.S))
+
+
+def level_of(name: str, default: str = "") -> str:
+    """Return the standard level for a logger's own name, such as ``WRN``; if unknown, `default` or else `name`."""
+    return _LEVELS.get(name.lower()) or default or name
+
+
+def integer_or_text(text: str) -> str | int:
+    """Convert a short run of digits to an integer. Longer ones are identifiers."""
+    return int(text) if len(text) < 16 and text.isascii() and text.isdigit() else text
 
 
 class Words:
-    """The messages of a program that say something of note.
+    """Classifies the messages of one program. Patterns are loaded and compiled on first use.
 
     Parameters
     ----------
     table
-        (pattern, kind, severity); the first that is found in a message counts. Named groups become fields;
-        ``term`` and other whole numbers become numbers.
+        ``FILE.SECTION`` in ``data/messages``, or rows of pattern, kind and level. The first match wins.
+    convert
+        Converts the named groups of a match to fields.
 
     Notes
     -----
-    Nearly all messages say nothing of note, and must cost next to nothing. So a pattern is tried only where its
-    longest plain text (outside of groups) stands in the message, and one that begins with ``^`` and a word only
-    where that is the first word. Most messages of a log differ from others in numbers alone: which patterns are to be
-    tried is kept for all that are alike. A pattern without plain text is tried on every message: have none of them.
+    A pattern is tried only if its longest literal (outside groups) occurs in the message, so every pattern should have
+    one. The candidates are cached for all messages that differ only in hexadecimal digits.
     """
 
-    def __init__(self, table: Iterable[tuple[str, str, str]]) -> None:
-        self._known: dict[str, Meaning] = {}
-        self._rows: list[_Row] = []
-        self._first: dict[bytes, list[int]] = {}
-        self._plain: dict[bytes, list[int]] = {}
-        self._alike: dict[bytes, list[int]] = {}
-        for place, (pattern, kind, severity) in enumerate(table):
-            self._rows.append((re.compile(pattern, re.S), kind, severity))
-            if (word := _FIRST_WORD.match(pattern)) and "|" not in _without_groups(pattern):
-                self._first.setdefault(_without_numbers(word[1]), []).append(place)
-                continue
-            for text in plain_texts(pattern):
-                self._plain.setdefault(_without_numbers(text), []).append(place)
+    def __init__(
+        self, table: str | Sequence[tuple[str, str, str]], convert: Callable[[str], Any] = integer_or_text
+    ) -> None:
+        self._table, self._convert = table, convert
+        self._meaning = lru_cache(5_000)(self._match)
+        self._candidates = lru_cache(2_000)(self._find_candidates)
 
-    @property
-    def patterns(self) -> Iterator[str]:
-        """The patterns of the table, as they are written."""
-        return (pattern.pattern for pattern, _, _ in self._rows)
+    @cached_property
+    def rows(self) -> Sequence[tuple[str, str, str]]:
+        """The pattern, kind and level of each row."""
+        if not isinstance(self._table, str):
+            return self._table
+        file, section = self._table.split(".")
+        return [
+            (re.sub(r"%\{(\w+)\}", lambda name: _load("fragments")[name[1]], "".join(parts)), kind, level)
+            for kind, level, *parts in _load(file)[section]
+        ]
+
+    @cached_property
+    def _literals(self) -> list[tuple[str, int]]:
+        return [
+            (_without_numbers(text), n) for n, row in enumerate(self.rows) for text in plain_texts(row[0])
+        ]
 
     def of(self, message: str) -> Meaning:
-        """Gives the meaning of a message; one without a kind where it says nothing of note."""
-        known = self._known.get(message)
-        if known is None:  # logs repeat themselves
-            if len(self._known) >= _REMEMBERED:
-                self._known.clear()
-            known = self._known[message] = self._search(message)
-        return known
-
-    def _search(self, message: str) -> Meaning:
+        """Return the meaning of a message. Its kind is empty if no pattern matches."""
         if len(message) > MOST_READ:
             message = f"{message[: MOST_READ // 2]} … {message[-MOST_READ // 2 :]}"
-        like = _without_numbers(message)
-        places = self._alike.get(like)
-        if places is None:
-            places = self._to_be_tried(like)
-        for place in places:
-            pattern, kind, severity = self._rows[place]
-            match = pattern.search(message)
-            if match:
-                named = {key: _number(value) for key, value in match.groupdict().items() if value}
-                return Meaning(kind, severity, named)
+        return self._meaning(message)
+
+    def _match(self, message: str) -> Meaning:
+        for pattern, kind, level in self._candidates(_without_numbers(message)):
+            if match := pattern.search(message):
+                fields = {key: self._convert(value) for key, value in match.groupdict().items() if value}
+                return Meaning(kind, level, fields)
         return NO_MEANING
 
-    def _to_be_tried(self, like: bytes) -> list[int]:
-        found = {place for text, places in self._plain.items() if text in like for place in places}
-        places = sorted(found.union(self._first.get(like[: like.find(b" ")], ())))
-        if len(self._alike) >= _MOST_ALIKE:
-            self._alike.clear()
-        if len(like) < 1_000:
-            self._alike[like] = places
-        return places
+    def _find_candidates(self, message: str) -> list[tuple[re.Pattern[str], str, str]]:
+        rows = dict.fromkeys([self.rows[n] for literal, n in self._literals if literal in message])
+        return [(_compiled(pattern), kind, level) for pattern, kind, level in rows]
 
 
-def _without_numbers(text: str) -> bytes:
-    return text.encode("utf-8", "replace").translate(
-        None, b"0123456789abcdef"
-    )  # container ids are hexadecimal
+@cache
+def _load(name: str) -> Any:
+    return parse_yaml(data_file(f"messages/{name}.yaml").read_text(encoding="utf-8"), name)
+
+
+def _without_numbers(text: str) -> str:
+    return text.encode("utf-8", "replace").translate(None, b"0123456789abcdef").decode()
+
+
+FAILURES = Words("go.errors")
+"""Network, TLS and system errors, whichever program reports them."""
 
 
 def plain_texts(pattern: str) -> list[str]:
@@ -124,7 +141,3 @@ def _without_groups(pattern: str) -> str:
     while before != pattern:
         before, pattern = pattern, _GROUP.sub("\0", pattern)
     return pattern
-
-
-def _number(text: str) -> str | int:
-    return int(text) if len(text) < 16 and text.isascii() and text.isdigit() else text

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from functools import cache
+from typing import Any
 
-from meshlab.incident.collect.files.cores import cores
 from meshlab.incident.collect.files.masking.forms import LINES, MORE, Form, Span, places
+from meshlab.incident.collect.files.streams import matching_lines
 
 MASK = b"x"
 LONGEST = 2 << 20
@@ -21,10 +22,9 @@ _NEAR = 1 << 16
 _WORDS = 1 << 10
 """As far as the beginning of a secret goes, by which it is found."""
 _AT_ONCE = 8 << 20
-"""Bytes that are waited for before they are looked through; RE2 needs some milliseconds to begin with each."""
+"""Bytes that are waited for before they are looked through."""
 _SHORT = 1 << 15
 """A text for which no engine is made ready."""
-_THREADS = 4
 _MASKED = bytes(byte if byte in b" \t\r\n" else MASK[0] for byte in range(256))
 
 
@@ -92,34 +92,18 @@ def _secrets(data: bytes, begin: int, found: Counter[str], *, ended: bool) -> tu
 
 def _suspects(data: bytes, begin: int, end: int) -> Iterator[tuple[int, Form]]:
     """Gives where a secret may begin, and of which form."""
-    last = min(len(data), end + _WORDS)  # a word that begins before the end may end after it
-    for first, behind in [(begin, last)] if last - begin < _SHORT else _lines(data, begin, last):
-        for at, form in places(data[first:behind].lower()):
-            if first + at < end:
-                yield first + at, form
+    text = data[begin : end + _WORDS]  # a word that begins before the end may end after it
+    for first, last in [(0, len(text))] if len(text) < _SHORT else matching_lines(_prefilter(), text):
+        for at, form in places(text[first:last].lower()):
+            if begin + first + at < end:
+                yield begin + first + at, form
 
 
-def _lines(data: bytes, begin: int, end: int) -> list[tuple[int, int]]:
-    """Gives the lines that may hold a secret, those that follow each other as one.
+@cache
+def _prefilter() -> Any:
+    """Compile the expression for lines that may hold a secret. RE2 is about thirty times as fast as `re` here."""
+    import re2
 
-    RE2 (in pyarrow) finds them thirty times as fast as `re`; only they are searched for words.
-    """
-    import numpy as np
-    import pyarrow as pa
-    import pyarrow.compute as pc
-
-    ends = np.flatnonzero(np.frombuffer(data, np.uint8, end - begin, begin) == ord("\n")) + begin
-    edges = np.concatenate(([begin], ends + 1, [end])).astype(np.int32)
-    buffers = [None, pa.py_buffer(edges), pa.py_buffer(data)]  # the lines as they stand: nothing is copied
-    lines = pa.Array.from_buffers(pa.binary(), len(edges) - 1, buffers)
-    each = -(-len(lines) // min(cores(), _THREADS))
-
-    def search(first: int) -> np.ndarray:
-        found = pc.match_substring_regex(lines.slice(first, each), LINES, ignore_case=True)
-        return np.asarray(found.to_numpy(zero_copy_only=False))
-
-    with ThreadPoolExecutor(_THREADS, "meshlab-masks") as beside:
-        others = beside.map(search, range(each, len(lines), each))
-        suspect = np.concatenate((search(0), *others))
-    turns = np.flatnonzero(np.diff(np.concatenate(([0], suspect.astype(np.int8), [0]))))
-    return [(int(first), int(last)) for first, last in edges[turns].reshape(-1, 2)]
+    options = re2.Options()
+    options.encoding, options.never_nl = re2.Options.Encoding.LATIN1, True
+    return re2.compile(b"(?im)" + LINES, options)

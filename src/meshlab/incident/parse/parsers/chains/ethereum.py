@@ -17,12 +17,40 @@ import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.chains.ethereum_messages import ANYWHERE, MESSAGES, TOO_OLD, lacks
 from meshlab.incident.parse.parsers.chains.limits import limit
 from meshlab.incident.parse.parsers.chains.pairs import entries, number, pairs, plain
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, by_first_character
+from meshlab.incident.parse.parsers.words import Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, span, time_of_day, yearless
 
+MESSAGES = Words("ethereum.clients", plain)
+ANYWHERE = (
+    ("o space left on device", "nospace", "critical"),
+    ("orrupt", "corrupt", "critical"),
+    ("CORRUPT", "corrupt", "critical"),
+    ("issing trie node", "corrupt", "error"),
+    ("ould not find block in DB", "corrupt", "error"),
+    ("in the chain between ancients and", "corrupt", "critical"),
+    ("retrieve genesis from ancient", "corrupt", "critical"),
+    ("nsupported fork", "bad-block", "error"),
+    ("oo many open files", "overload", "error"),
+    ("annot allocate memory", "overload", "error"),
+)
+"""What decides wherever it stands in a warning or an error; it is often only in the error's text."""
+_LACKS = (
+    ("consensus client", re.compile(r"(?i:consensus (?:updates|client)|beacon client)")),
+    ("execution client", re.compile(r"No execution client|[Ee]xecution (?:engine|endpoint)")),
+    ("peers", re.compile(r"(?i:peers|peer_?count)")),
+)
+
+
+TOO_OLD = re.compile(
+    r"UnknownFork|nsupported fork|called post-[a-z]+\b|withdrawals before shanghai"
+    r"|missing (?:withdrawalsHash|withdrawals root|excessBlobGas|blobGasUsed|(?:parent)?[bB]eaconRoot|requestsHash)"
+    r"|does not appear to support the required engine api methods|received an undefined execution engine error"
+)
+"""Errors of a client that knows nothing of the fork that the chain has taken (go-ethereum's consensus/beacon and
+eth/catalyst, Lighthouse's types and execution_layer)."""
 _NAMES = {
     "number": "block",
     "latest_block": "block",
@@ -32,14 +60,6 @@ _NAMES = {
     "peercount": "peers",
     "peer_count": "peers",
     "err": "error",
-}
-_LEVELS = {
-    **dict.fromkeys(("TRACE", "TRCE", "TRC", "DEBUG", "DBUG", "DEBG", "DBG"), "debug"),
-    **dict.fromkeys(("INFO", "INF"), "info"),
-    **dict.fromkeys(("NTC", "NOT"), "notice"),
-    **dict.fromkeys(("WARN", "WRN", "WARNING"), "warning"),
-    **dict.fromkeys(("ERROR", "EROR", "ERRO", "ERR"), "error"),
-    **dict.fromkeys(("CRIT", "FATAL", "FAT", "PANIC"), "critical"),
 }
 _ENDS_BY_IT = ("geth", "prysm", "nimbus")
 """Clients whose process ends with a message of the highest level (log.Crit, log.Fatal, quit after fatal)."""
@@ -103,18 +123,16 @@ def _geth(text: str) -> LogRecord | None:
         return None
     level, month, day, hours, minutes, seconds, fraction, message = match.groups()
     stamp = yearless(month, day, time_of_day(hours, minutes, seconds, fraction), fraction)
-    said = _said("erigon" if text[0] == "[" else "geth", stamp, _LEVELS[level], message)
+    said = _said("erigon" if text[0] == "[" else "geth", stamp, level_of(level), message)
     return said if message else said._replace(text=_BELOW, more=_GETH_MORE)
 
 
 def _logfmt(text: str) -> LogRecord | None:
-    match = _GETH_LOGFMT.match(text)
-    if match:
-        return _said("geth", full(match[1]), _level(match[2]), f"{plain(match[3])} {match[4]}")
-    match = _PRYSM_LOGFMT.match(text)
-    if match:
-        return _said("prysm", full(match[1]), _level(match[2]), f"{plain(match[3])} {match[4]}")
-    return None
+    match = _GETH_LOGFMT.match(text) or _PRYSM_LOGFMT.match(text)
+    program = "geth" if text.startswith("t=") else "prysm"
+    return match and _said(
+        program, full(match[1]), level_of(match[2], "info"), f"{plain(match[3])} {match[4]}"
+    )
 
 
 def _lighthouse(text: str) -> LogRecord | None:
@@ -127,7 +145,7 @@ def _lighthouse(text: str) -> LogRecord | None:
     parted = message.rfind(" ", 0, colon) if colon > 0 else 0
     if message[parted - 1 : parted] == ",":  # files have a comma where a terminal has blanks
         message = message[: parted - 1] + message[parted:]
-    return _said("lighthouse", stamp, _LEVELS[level], message, _of_lighthouse)
+    return _said("lighthouse", stamp, level_of(level), message, _of_lighthouse)
 
 
 def _dated(text: str) -> LogRecord | None:
@@ -138,16 +156,16 @@ def _dated(text: str) -> LogRecord | None:
         if "{" in message and (spans := _SPANS.match(message)):
             target, message = spans[1], message[spans.end() :]
         program = "reth" if target is None or _RETH.match(target) else target.split("::")[0]
-        return _said(program, full(match[1]), _LEVELS[match[2].strip()], message)
+        return _said(program, full(match[1]), level_of(match[2].strip()), message)
     match = _BESU.match(text)
     if match:
         # Teku's file has Besu's layout; most of what it says there comes from loggers named teku-…
         program = "teku" if match[4].startswith("teku") else "besu"
-        said = _said(program, full(match[1]), _LEVELS[match[3]], match[5])
+        said = _said(program, full(match[1]), level_of(match[3]), match[5])
         return said if match[5] else said._replace(text=_BELOW, more=_BESU_MORE)
     match = _NETHERMIND.match(text)
     if match:
-        return _said("nethermind", full(match[1]), _LEVELS.get(match[2], ""), match[3])
+        return _said("nethermind", full(match[1]), level_of(match[2] or ""), match[3])
     return _teku(text)
 
 
@@ -157,7 +175,7 @@ def _teku(text: str) -> LogRecord | None:
         day, hours, minutes, seconds, fraction, level, message = match.groups()
         clock = time_of_day(hours, minutes, seconds, fraction)
         stamp = full(text[:23]) if day else dateless(clock, fraction)
-        return _said("teku", stamp, _LEVELS[level], message)
+        return _said("teku", stamp, level_of(level), message)
     match = _NETHERMIND_CONSOLE.match(text)
     if match:
         stamp = yearless(match[2], match[1], time_of_day(match[3], match[4], match[5]))
@@ -168,13 +186,13 @@ def _teku(text: str) -> LogRecord | None:
 def _bracketed(text: str) -> LogRecord | None:
     match = _PRYSM.match(text)
     if match:
-        return _said("prysm", full(match[1]), _LEVELS[match[2]], match[4])
+        return _said("prysm", full(match[1]), level_of(match[2]), match[4])
     return _geth(text)
 
 
 def _nimbus(text: str) -> LogRecord | None:
     match = _NIMBUS.match(text)
-    return _said("nimbus", full(match[2]), _LEVELS[match[1]], match[3]) if match else None
+    return _said("nimbus", full(match[2]), level_of(match[1]), match[3]) if match else None
 
 
 def _fatal(text: str) -> LogRecord | None:
@@ -184,21 +202,15 @@ def _fatal(text: str) -> LogRecord | None:
     return _said("geth", None, "critical", text)
 
 
-def _by_first() -> dict[str, tuple[Callable[[str], LogRecord | None], ...]]:
-    """Gives the formats by the first character of their lines, so that a line of others is refused at once."""
-    table: dict[str, tuple[Callable[[str], LogRecord | None], ...]] = dict.fromkeys(
-        "JFMASOND", (_lighthouse,)
-    )
-    for first in "TDIWEC":
-        table[first] = (*table.get(first, ()), _geth)
-    for first in "TDINWEF":
-        table[first] = (*table.get(first, ()), _nimbus)
-    table["F"] = (*table["F"], _fatal)
-    table |= dict.fromkeys("0123", (_dated,)) | {"[": (_bracketed,), "t": (_logfmt,)}
-    return table
-
-
-_BY_FIRST = _by_first()
+_parse_line = by_first_character(
+    ("JFMASOND", _lighthouse),
+    ("TDIWEC", _geth),
+    ("TDINWEF", _nimbus),
+    ("F", _fatal),
+    ("0123", _dated),
+    ("[", _bracketed),
+    ("t", _logfmt),
+)
 
 
 class Ethereum(Family):
@@ -207,11 +219,7 @@ class Ethereum(Family):
     name = "ethereum"
 
     def line(self, text: str) -> LogRecord | None:
-        for read in _BY_FIRST.get(text[:1], ()):
-            said = read(text)
-            if said is not None:
-                return said
-        return None
+        return _parse_line(text)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         said = _logged(item)
@@ -250,7 +258,7 @@ def _said(
         named["limit"] = reached
     if kind == "timeout" and (asked := _ASKED.search(text)):
         named["peer"] = f"{asked[1]}:{asked[2]}"
-    if kind == "chain-stands" and (whom := lacks(text)):
+    if kind == "chain-stands" and (whom := next((name for name, words in _LACKS if words.search(text)), "")):
         named["lacks"] = whom
     took = span(str(named.get("elapsed", ""))) or 0.0
     return LogRecord(text, stamp, severity or level, program, "", kind, {**named, **fields}, took)
@@ -260,10 +268,6 @@ def _of_lighthouse(text: str) -> Mapping[str, Any]:
     """Gives what stands behind a message of Lighthouse: from the first ``key: `` on."""
     found = re.search(r"(?<![\w.])[\w.]++: ", text)
     return entries(text[found.start() :]) if found else NOTHING
-
-
-def _level(name: str) -> str:
-    return _LEVELS.get(name.upper()[:5].removesuffix("I"), "info")
 
 
 def _logged(item: Item) -> LogRecord | None:
@@ -281,21 +285,15 @@ def _logged(item: Item) -> LogRecord | None:
     elif "ts" in item and item.get("level") in ("TRCE", "DEBG", "INFO", "WARN", "ERRO", "CRIT"):
         program, stamp, level, text = "lighthouse", item["ts"], item["level"], item["msg"]
         rest = {key: value for key, value in item.items() if key not in ("level", "ts", "msg")}
-        told = ", ".join(f"{key}: {value}" for key, value in rest.items())
-        return _said(
-            program, full(str(stamp)), _level(str(level)), f"{text} {told}", lambda _: _plainly(rest)
-        )
     elif "prefix" in item and "time" in item:
         program, stamp, level, text = "prysm", item["time"], item.get("level"), item["msg"]
         rest = {key: value for key, value in item.items() if key not in ("level", "time", "msg", "prefix")}
     else:
         return None
-    told = " ".join(f"{key}={value}" for key, value in rest.items())
-    return _said(program, full(str(stamp)), _level(str(level)), f"{text} {told}", lambda _: _plainly(rest))
-
-
-def _plainly(rest: Item) -> Mapping[str, Any]:
-    return {key: plain(value) if isinstance(value, str) else value for key, value in rest.items()}
+    between, equals = (", ", ": ") if program == "lighthouse" else (" ", "=")
+    told = between.join(f"{key}{equals}{value}" for key, value in rest.items())
+    values = {key: plain(value) if isinstance(value, str) else value for key, value in rest.items()}
+    return _said(program, full(str(stamp)), level_of(str(level), "info"), f"{text} {told}", lambda _: values)
 
 
 def _answered(item: Item) -> LogRecord | None:

@@ -12,139 +12,18 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.chains.limits import limit
-from meshlab.incident.parse.parsers.chains.openings import Openings
-from meshlab.incident.parse.parsers.chains.pairs import pairs
+from meshlab.incident.parse.parsers.chains.pairs import pairs, plain
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects
-from meshlab.incident.parse.timestamps import full
+from meshlab.incident.parse.parsers.words import Words, level_of
+from meshlab.incident.parse.timestamps import full, spelled_span
 
-_WORDS = Openings(
-    (
-        (
-            "chain-behind",
-            "warning",
-            (
-                r"health check: behind by (?P<behind>\d+) slots: me=(?P<slot>\d+),.*cluster=(?P<head>\d+)",
-                r"Starting up from local state at slot (?P<slot>\d+), which is \*older\*.* slot (?P<head>\d+)",
-                r"Local snapshot from slot (?P<slot>\d+) is too old.* slot (?P<head>\d+)",
-            ),
-        ),
-        (
-            "chain-stands",
-            "warning",
-            (
-                r"Waiting for (?P<stake>\d+)% of activated stake at slot (?P<slot>\d+) to be in gossip",
-                r"PARTITION DETECTED waiting to join heaviest fork: (?P<head>\d+)",
-                r"Replay is stuck",
-                r"Vote account .*Unable to vote",
-                r"The authorized keypair .*Unable to vote",
-                r"No authorized voter .*Unable to vote",
-                r"health check: blockstore does not contain any",
-            ),
-        ),
-        (
-            "healthy",
-            "notice",
-            (
-                r"Supermajority reached, (?P<stake>\d+)%",
-                r"PARTITION resolved",
-                r"Validator initialized",
-                r"All RPC nodes ok",
-            ),
-        ),
-        (
-            "bad-block",
-            "error",
-            (
-                r"Cluster duplicate confirmed slot (?P<slot>\d+) with hash (?P<theirs>\w+), but our version has hash",
-                r"repair duplicate slot: (?P<slot>\d+) more than .{1,60} freeze a block with bankhash (?P<theirs>\w+)",
-                r"slot (?P<slot>\d+) failed to (?:verify|freeze): (?P<error>.*)",
-                r"slot (?P<slot>\d+) failed to freeze, (?P<error>bank hash mismatch)",
-                r"[Bb]ank hash mismatch",
-                r"verify failed: slot: (?P<slot>\d+)",
-                r"For slot (?P<slot>\d+),? the (?:gossip duplicate confirmed|leader said)",
-                r"Ledger .* (?:failed|verification failed) at slot:? (?P<slot>\d+)",
-                r"Notifying repair service to repair duplicate slot: (?P<slot>\d+)",
-                r"purging duplicate slot: (?P<slot>\d+)",
-                r"PoH bank for slot (?P<slot>\d+) is building on duplicate slot",
-                r"Trying to dump slot (?P<slot>\d+) with correct_hash",
-                r"\S+ dropped vote .* failed to match hash",
-            ),
-        ),
-        (
-            "corrupt",
-            "critical",
-            (r"Verifying accounts failed", r"Snapshot bank for slot (?P<slot>\d+) failed to verify"),
-        ),
-        (
-            "overload",
-            "error",
-            (r"Failed to map the data file \(size: (?P<size>\d+)\): (?P<error>[^.]*)",),
-        ),
-        (
-            "snapshot",
-            "",
-            (
-                r"Downloading a (?:newer )?snapshot for slot (?P<slot>\d+)",
-                r"Loading bank from (?:full )?snapshot",
-                r"Loading snapshot package",
-                r"Generating snapshot archive for slot (?P<slot>\d+)",
-                r"snapshot untar took (?P<took>\S+)",
-                r"The snapshot download is too slow, throughput: (?P<speed>[\d.]+) < min speed (?P<needed>[\d.]+)",
-                r"No snapshot package found",
-            ),
-        ),
-        (
-            "unhealthy",
-            "error",
-            (
-                r"(?P<twice>duplicate) running instances of the same validator node",
-                r"(?P<limit>[a-z]+(?:\.\w+)+): recommended=(?P<recommended>\d+),? current=(?P<current>\d+),? too small",
-            ),
-        ),
-        (
-            "state",
-            "info",
-            (r"(?P<limit>[a-z]+(?:\.\w+)+): recommended=(?P<recommended>\d+) current=(?P<current>\d+)",),
-        ),
-        ("started", "notice", (r"Starting validator with",)),
-        ("stopped", "notice", (r"Validator exiting", r"Received exit request")),
-        ("crash", "critical", (r"Failed to start validator", r"Stopping \S+ Fatal error")),
-        (
-            "",
-            "",
-            (
-                r"(?:agave|solana|jito)-validator (?P<version>\d.*)",
-                r"new fork:(?P<slot>\d+) parent:",
-                r"bank frozen: (?P<slot>\d+)",
-                r"ledger processed in (?P<took>.*?)\. root slot is (?P<slot>\d+)",
-            ),
-        ),
-    )
-)
-_POINTS = Openings(
-    (
-        ("crash", "critical", (r"panic\b",)),
-        ("bad-block", "", (r"replay-stage-mark_dead_slot\b", r"bank_hash_mismatch\b")),
-        ("unhealthy", "error", (r"blockstore_error\b", r"tower_error\b", r"optimistic_slot_not_rooted\b")),
-        ("sample", "", (r"memory-stats\b", r"clean_accounts\b")),
-        ("started", "notice", (r"validator-new\b",)),
-        (
-            "",
-            "",
-            (
-                r"tower-vote latest=(?P<slot>\d+)i",
-                r"optimistic_slot slot=(?P<slot>\d+)i",
-                r"bank_frozen slot=(?P<slot>\d+)i",
-            ),
-        ),
-    )
-)
+_WORDS = Words("solana.validator", plain)
+_POINTS = Words("solana.datapoints", plain)
 """Points of measurement (``datapoint: name[,tag=…] key=value …``) that decide; most of a validator's log is points."""
 _LINE = re.compile(
     r"\[(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:\.\d{1,9})?Z) (INFO|WARN|ERROR|DEBUG|TRACE) +([\w:-]+)\] ?(.*)",
     re.S,
 )
-_LEVELS = {"INFO": "info", "WARN": "warning", "ERROR": "error", "DEBUG": "debug", "TRACE": "debug"}
 _PANIC = re.compile(
     r"(?:\n?thread '(?P<thread>[^'\n]*)'(?: \(\d+\))? (?:panicked at |(?=has overflowed its stack)))"
     r"(?P<said>.*)",
@@ -173,8 +52,6 @@ _CATCHUP = re.compile(
     r"(?:\S+ )?(?P<behind>\d+) slot\(s\) (?P<where>behind|ahead) \(us:(?P<slot>\d+) them:(?P<head>\d+)\)(?P<rest>.*)"
 )
 _CAUGHT_UP = re.compile(r"\w{32,44} has caught up \(us:(?P<slot>\d+) them:(?P<head>\d+)\)")
-_LENGTH = re.compile(r"(\d+(?:\.\d+)?) ?(days?|hours?|minutes?|seconds?|ms|s|m|h)\b")
-_SECONDS = {"d": 86400.0, "h": 3600.0, "m": 60.0, "s": 1.0, "ms": 1e-3}
 
 
 class Solana(Family):
@@ -221,11 +98,11 @@ def _logged(stamp: str, level: str, module: str, text: str) -> LogRecord:
             kind, severity = "nospace", "critical"
     if kind in ("overload", "crash") and (reached := limit(text)):
         fields = {**fields, "limit": reached}
-    took = _seconds(str(fields.get("took", "")))
+    took = spelled_span(str(fields.get("took", ""))) or 0.0
     more = _UNSTAMPED if (point and text.count('"') % 2) or not text else None
     text = text or "what stands below"
     return LogRecord(
-        text, full(stamp), severity or _LEVELS[level], program, "", kind, fields, took, more=more
+        text, full(stamp), severity or level_of(level), program, "", kind, fields, took, more=more
     )
 
 
@@ -260,13 +137,6 @@ def _catchup(text: str) -> LogRecord | None:
         fields = {"behind": 0, "slot": int(match["slot"]), "head": int(match["head"])}
         return LogRecord(text, None, "info", "solana", "", "healthy", fields)
     return None
-
-
-def _seconds(text: str) -> float:
-    """Gives the seconds of ``35 minutes, 35 seconds, 487 ms`` or ``59.3s``."""
-    return sum(
-        float(count) * _SECONDS["ms" if unit == "ms" else unit[0]] for count, unit in _LENGTH.findall(text)
-    )
 
 
 def _answered(result: object, error: object) -> LogRecord | None:

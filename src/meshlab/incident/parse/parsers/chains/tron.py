@@ -13,80 +13,12 @@ from collections.abc import Iterable, Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.chains.limits import limit
-from meshlab.incident.parse.parsers.chains.openings import Openings
-from meshlab.incident.parse.parsers.chains.pairs import number
+from meshlab.incident.parse.parsers.chains.pairs import number, plain
 from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, objects
+from meshlab.incident.parse.parsers.words import Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, time_of_day
 
-_BLOCK = r"Num:(?P<block>\d+),ID:\w+"
-_WORDS = Openings(
-    (
-        (
-            "bad-block",
-            "error",
-            (
-                rf"Process sync block {_BLOCK} failed(?:, type: (?P<type>\d+), (?P<error>[^\n]*))?",
-                rf"Process block failed, {_BLOCK}, reason: (?P<error>[^\n]*)",
-                rf"We get a bad block {_BLOCK}, reason is (?P<error>[^\n]*)",
-                rf"Receive bad block {_BLOCK} from peer",
-                r"(?P<error>Bad chain parameter id)",
-                r"(?P<error>not yet hard forked)",
-            ),
-        ),
-        (
-            "corrupt",
-            "critical",
-            (
-                r"Database (?P<database>\S+) corrupted",
-                r"DB data broken",
-                r"Can not find Dynamic highest block from DB",
-                r"Please delete database directory",
-                r"Block header hash does not exist or is bad",
-            ),
-        ),
-        ("unhealthy", "error", (r"Open Database (?P<database>\S+) failed", r"Revoke database error")),
-        (
-            "crash",
-            "critical",
-            (
-                r"Shutting down with code: (?P<code>[^\n.]*)",
-                r"Find fatal error, program will be exited",
-                r"Witness node start failed",
-            ),
-        ),
-        (
-            "peer-lost",
-            "warning",
-            (r"Handshake [Rr]eceive from .*\nreason: (?P<refused>INCOMPATIBLE_VERSION)",),
-        ),
-        ("peer-lost", "warning", (r"Peer (?P<peer>\S+) sync failed, reason: (?P<error>[^\n]*)",)),
-        (
-            "started",
-            "notice",
-            (r"Full node running\.", r"Solidity node is running\.", r"end to init txs cache"),
-        ),
-        (
-            "stopped",
-            "notice",
-            (
-                r"\*{8} (?:start to close|close end) \*{8}",
-                r"Begin shutdown, currentBlockNum:(?P<block>\d+)",
-                r"Auto-stop hit: ",
-            ),
-        ),
-        (
-            "",
-            "",
-            (
-                r"PushBlock block number: (?P<block>\d+)",
-                rf"Success process block {_BLOCK}",
-                r"HeadNumber: (?P<block>\d+)",
-                r"Update hard fork: (?P<fork>[^,]+)",
-                r"Code version : (?P<version>\S+)",
-            ),
-        ),
-    )
-)
+_WORDS = Words("tron.node", plain)
 _ANYWHERE = (
     ("OutOfMemoryError", "overload", "critical"),
     ("oo many open files", "overload", "error"),
@@ -103,7 +35,6 @@ _LINE = re.compile(
     re.S,
 )
 _UNSTAMPED = re.compile(r"(?!\d\d:\d\d:\d\d\.\d{3} |\{|\$ |```)")
-_LEVELS = {"TRACE": "debug", "DEBUG": "debug", "INFO": "info", "WARN": "warning", "ERROR": "error"}
 _FRAMES = re.compile(r"\n[ \t]+(?:at |\.\.\. \d+ (?:common frames|more))[^\n]*")
 _CAUSE = re.compile(r"\nCaused by: ([^\n]+)")
 _PEERS = re.compile(r"=+ Peer stats: all (\d+), active (\d+), passive (\d+)")
@@ -123,7 +54,7 @@ class Tron(Family):
         stamp = dateless(time_of_day(hours, minutes, seconds, fraction), fraction)
         if place.startswith(("PeerManager", "SyncPool")) and (peers := _PEERS.search(message)):
             return _peers(stamp, peers, message)
-        return _said(stamp, _LEVELS[level], message.strip())
+        return _said(stamp, level_of(level), message.strip())
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "solidityBlock" in item and "block" in item:

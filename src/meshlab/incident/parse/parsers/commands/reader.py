@@ -3,44 +3,26 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 
 from meshlab.incident.parse.parsers.commands import disks, interfaces, reach, settings
-from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import Family, Item, LogRecord, by_first_character
 
-_Read = Callable[[str], LogRecord | None]
-_BY_FIRST: dict[str, tuple[_Read, ...]] = {
-    " ": (disks.memory, reach.path, interfaces.rule, reach.curl),
-    "\t": (interfaces.rule,),
-    "#": (interfaces.rule,),
-    "*": (reach.curl, interfaces.rule),
-    "-": (reach.ping, interfaces.rule),
-    ":": (interfaces.rule,),
-    "C": (interfaces.rule,),
-    "D": (disks.written,),
-    "H": (reach.report,),
-    "J": (disks.written,),
-    "L": (disks.processors,),
-    "P": (reach.ping,),
-    "R": (disks.written,),
-    "S": (reach.report, disks.health, disks.written),
-    "a": (disks.processors, settings.setting),
-    "c": (reach.curl, settings.setting),
-    "d": (settings.setting,),
-    "f": (disks.written, settings.setting),
-    "k": (settings.setting,),
-    "l": (interfaces.packet,),
-    "m": (settings.setting,),
-    "n": (settings.setting,),
-    "o": (settings.setting,),
-    "p": (reach.ping, settings.setting),
-    "r": (settings.setting,),
-    "s": (disks.health, settings.setting),
-    "t": (reach.route, interfaces.packet, interfaces.rule),
-    "u": (settings.setting,),
-    "v": (settings.setting,),
-}
-"""What reads a line, by its first character: a line of others is refused at once."""
+_parse_line = by_first_character(
+    (" ", disks.memory),
+    (" ", reach.path),
+    ("*c", reach.curl),
+    ("-Pp", reach.ping),
+    ("t", reach.route),
+    ("lt", interfaces.packet),
+    (" \t#*-:Ct", interfaces.rule),
+    (" ", reach.curl),
+    ("HS", reach.report),
+    ("Ss", disks.health),
+    ("DJRSf", disks.written),
+    ("La", disks.processors),
+    ("acdfkmnoprsuv", settings.setting),
+)
 _NUMBERED = re.compile(
     r"(?P<link>\d+: [\w.@-]+: <)|(?P<packet>(?:\d{4}-\d\d-\d\d )?\d\d:\d\d:\d\d\.\d{6} "
     r"|\d{9,11}\.\d{6} |\d+ packets? [crd])"
@@ -68,10 +50,8 @@ class Commands(Family):
 
     def line(self, text: str) -> LogRecord | None:
         first = text[:1]
-        for read in _BY_FIRST.get(first, ()):
-            said = read(text)
-            if said is not None:
-                return said
+        if record := _parse_line(text):
+            return record
         known = (_NUMBERED if first.isdigit() or first == "[" else _NAMED).match(text)
         return _READ[known.lastgroup](text) if known and known.lastgroup else None
 

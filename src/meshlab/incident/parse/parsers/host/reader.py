@@ -7,17 +7,15 @@ export), RFC 3164 and 5424, rsyslog's RSYSLOG_FileFormat, and util-linux' dmesg 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.host.daemons import DAEMONS
-from meshlab.incident.parse.parsers.host.kernel import ALONE
 from meshlab.incident.parse.parsers.host.shell import typed
-from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NOTHING, Family, Item, LogRecord, by_first_character
+from meshlab.incident.parse.parsers.words import Words, level_of
 from meshlab.incident.parse.timestamps import Stamp, dateless, full, in_year, span, time_of_day, yearless
 
 _SEVERITIES = ("critical", "critical", "critical", "error", "warning", "notice", "info", "debug")
-_SHORT_LEVELS = {"emerg": 0, "alert": 1, "crit": 2, "err": 3, "warn": 4, "notice": 5, "info": 6, "debug": 7}
 
 _HOST = r"(?P<host>[\w.%-]+|<[\w -]{1,30}>|[\da-fA-F]*:[\da-fA-F:.]+)"
 _PROGRAM = r"(?P<program>[^\s:\[\]]+)"
@@ -71,6 +69,23 @@ _VERBOSE = re.compile(
     r"(?P<stamp>[A-Z][a-z]{2} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d{6} \w+) \[s=[0-9a-f]+;(?P<fields>.*)", re.S
 )
 _FIELD = re.compile(r"^ {4}([A-Z_][A-Z0-9_]*)=(.*(?:\n {5,}.*)*)", re.M)
+ALONE = re.compile(
+    r"(?:Memory cgroup out of memory|Out of memory)[^:]*: Kill|oom-kill:constraint=|Kernel panic - not syncing"
+    r"|(?:EXT4-fs|XFS|BTRFS) (?:error )?\(|nvme nvme\d+: |(?:watchdog: |NMI watchdog: )?BUG: soft lockup"
+    r"|INFO: task \S+ blocked|(?:blk_update_request: |print_req_error: )?I/O error, dev "
+    r"|wireguard: \S+: Handshake for |oom_reaper: reaped process "
+)
+"""How lines of the kernel begin that are known for certain without anything around them."""
+DAEMONS = {
+    "kernel": Words("linux.kernel"),
+    "sudo": Words("linux.sudo"),
+    **{f"systemd-{name}": Words(f"linux.{name}") for name in ("journald", "logind", "coredump")},
+    **dict.fromkeys(("systemd", "systemd-shutdown"), Words("linux.systemd")),
+    **dict.fromkeys(("systemd-networkd", "NetworkManager"), Words("linux.network")),
+    **dict.fromkeys(("systemd-oomd", "earlyoom"), Words("linux.oomd")),
+    **dict.fromkeys(("systemd-timesyncd", "chronyd", "ntpd", "ntpdate", "sntp"), Words("linux.ntp")),
+}
+"""The messages of system services. Those of other programs are passed on to their own parsers."""
 
 
 class Host(Family):
@@ -79,11 +94,7 @@ class Host(Family):
     name = "host"
 
     def line(self, text: str) -> LogRecord | None:
-        for way in _WAYS.get(text[:1], ()):
-            said = way(text)
-            if said is not None:
-                return said
-        return None
+        return _parse_line(text)
 
     def item(self, item: Item) -> Iterable[LogRecord] | None:
         if "__REALTIME_TIMESTAMP" in item or (
@@ -154,7 +165,7 @@ def _uptime(text: str) -> LogRecord | None:
         return None
     level = _severity(match["priority"])
     if match["level"]:
-        level = _SEVERITIES[_SHORT_LEVELS.get(match["level"], 6)]
+        level = level_of(match["level"], "info")
     return _kernel(match["text"], None, level, "", {"uptime": float(match["uptime"])})
 
 
@@ -261,18 +272,13 @@ def said_by(
     """Gives what a program of a machine says; the line of one that is no part of it is read as that program's own."""
     if program == "kernel":
         return _kernel(text, stamp, level, of, fields)
-    words = DAEMONS.get(program)
-    if words is None:
+    if program not in DAEMONS:
         return LogRecord(text, stamp, level, program, of, fields=fields, inner=text)
-    meaning = words.of(text)
-    if not meaning.kind:
-        return LogRecord(text, stamp, level, program, of, fields=fields)
-    named, took = _plain(meaning.fields)
-    if text.startswith("Startup finished") and "(userspace)" in text:  # not the manager of a user's session
-        named = {**named, "ready": True}
-    return LogRecord(
-        text.strip(), stamp, meaning.severity or level, program, of, meaning.kind, {**fields, **named}, took
-    )
+    record = _classified(LogRecord(text, stamp, level, program, of, fields=fields))
+    # The manager of a user session logs the same, but without "(userspace)".
+    if record.kind and text.startswith("Startup finished") and "(userspace)" in text:
+        record = record._replace(fields={**record.fields, "ready": True})
+    return record._replace(text=text.strip()) if record.kind else record
 
 
 def _kernel(text: str, stamp: Stamp | None, level: str, of: str, fields: Mapping[str, Any]) -> LogRecord:
@@ -284,18 +290,15 @@ def _kernel(text: str, stamp: Stamp | None, level: str, of: str, fields: Mapping
     other = _IN_KERNEL_LOG.match(text)
     if other and other["program"] in DAEMONS:
         return said_by(other["program"], other["text"], stamp, level, of, fields)
-    meaning = DAEMONS["kernel"].of(text)
-    if not meaning.kind:
-        return LogRecord(text, stamp, level, "kernel", of, fields=fields)
-    named, took = _plain(meaning.fields)
-    return LogRecord(
-        text, stamp, meaning.severity or level, "kernel", of, meaning.kind, {**fields, **named}, took
-    )
+    return _classified(LogRecord(text, stamp, level, "kernel", of, fields=fields))
 
 
-def _plain(named: Mapping[str, Any]) -> tuple[dict[str, Any], float]:
-    """Gives what a message names in bytes and seconds, and how long it says that something took."""
-    fields: dict[str, Any] = {}
+def _classified(record: LogRecord) -> LogRecord:
+    """Add the kind, level and duration of a daemon's message, and its values in bytes and seconds."""
+    kind, level, named = DAEMONS[record.program].of(record.text)
+    if not kind:
+        return record
+    fields = dict(record.fields)
     for name, value in named.items():
         if name.endswith("_kb"):
             fields[name[:-3]] = value * 1024 if isinstance(value, int) else value
@@ -309,9 +312,8 @@ def _plain(named: Mapping[str, Any]) -> tuple[dict[str, Any], float]:
         else:
             fields[name] = value
     took = fields.pop("took", 0)
-    return fields, float(
-        took if isinstance(took, int) else span(took.replace("min", "m").replace(" ", "")) or 0.0
-    )
+    seconds = float(took) if isinstance(took, int) else span(took.replace("min", "m").replace(" ", ""))
+    return record._replace(kind=kind, level=level or record.level, fields=fields, took=seconds or 0.0)
 
 
 def _severity(priority: str | None) -> str:
@@ -337,27 +339,18 @@ _WITHOUT_PID = frozenset(DAEMONS) | {
 }
 
 
-def _ways() -> dict[str, tuple[Callable[[str], LogRecord | None], ...]]:
-    """Gives, for each first character, the ways in which such a line may be read."""
-    ways: dict[str, list[Callable[[str], LogRecord | None]]] = {}
-    for characters, way in (
-        ("JFMASONDEGL<0123456789", _short),
-        ("MTWFS", _zoned),
-        ("MTWFS", _verbose),
-        ("0123456789", _zoned),
-        ("0123456789[", _dmesg_dated),
-        ("<", _rfc_5424),
-        ("[<kudaslcfmn", _uptime),
-        ("MOoKEXBnwNIbp", _alone),
-        ("-░", _header),
-        ("●○×↻*", _status),
-        ("adefgjlmnos", _short),
-        ("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz", _unstamped),
-        ("[$❯➜~/#%+>Pabcdefghijklmnopqrstuvwxyz_", typed),
-    ):
-        for character in characters:
-            ways.setdefault(character, []).append(way)
-    return {character: tuple(found) for character, found in ways.items()}
-
-
-_WAYS = _ways()
+_parse_line = by_first_character(
+    ("JFMASONDEGL<0123456789", _short),
+    ("MTWFS", _zoned),
+    ("MTWFS", _verbose),
+    ("0123456789", _zoned),
+    ("0123456789[", _dmesg_dated),
+    ("<", _rfc_5424),
+    ("[<kudaslcfmn", _uptime),
+    ("MOoKEXBnwNIbp", _alone),
+    ("-░", _header),
+    ("●○×↻*", _status),
+    ("adefgjlmnos", _short),
+    ("ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz", _unstamped),
+    ("[$❯➜~/#%+>Pabcdefghijklmnopqrstuvwxyz_", typed),
+)

@@ -6,24 +6,22 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.timestamps import Stamp, full, in_year, offset, time_of_day, yearless
+from meshlab.incident.parse.parsers.interface import objects, within
+from meshlab.incident.parse.timestamps import Stamp, in_year, offset, rfc3339, time_of_day, yearless
 
 _SPELLED = re.compile(
     r"(?:[A-Z][a-z]{2}, )?(\d\d) ([A-Z][a-z]{2}) ([12]\d{3}) (\d\d):(\d\d):(\d\d) ([+-]\d{4}|UTC|GMT)"
 )
-NOTHING: Mapping[str, Any] = {}
 
 
 def part(item: Mapping[str, Any], name: str) -> Mapping[str, Any]:
     """Gives an object within an object; an empty one where there is none."""
-    value = item.get(name)
-    return value if isinstance(value, Mapping) else NOTHING
+    return within(item.get(name))
 
 
-def parts(item: Mapping[str, Any], name: str) -> list[Mapping[str, Any]]:
+def parts(item: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
     """Gives the objects of a list within an object."""
-    value = item.get(name)
-    return [one for one in value if isinstance(one, Mapping)] if isinstance(value, list) else []
+    return objects(item.get(name))
 
 
 def when(value: object) -> Stamp | None:
@@ -31,7 +29,7 @@ def when(value: object) -> Stamp | None:
     text = str(value or "")
     match = _SPELLED.match(text)
     if match is None:
-        return None if text.startswith("0001-") else full(text)
+        return rfc3339(text)
     day = yearless(match[2], match[1], time_of_day(match[4], match[5], match[6]))
     zone = 0.0 if match[7] == "GMT" else offset(match[7])
     return day and Stamp(in_year(day.seconds, int(match[3])) - zone, 1.0)

@@ -13,18 +13,16 @@ from typing import Any
 
 import orjson
 
-from meshlab.incident.parse.parsers.failures import FAILURES
-from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Item, LogRecord
+from meshlab.incident.parse.parsers.interface import NAMES, NOTHING, Item, LogRecord, json_object
 from meshlab.incident.parse.parsers.kubernetes import events
 from meshlab.incident.parse.parsers.kubernetes.drains import drained
 from meshlab.incident.parse.parsers.kubernetes.fields import about
 from meshlab.incident.parse.parsers.kubernetes.messages import MESSAGES, PROGRAMS
 from meshlab.incident.parse.parsers.shapes import Shape
 from meshlab.incident.parse.parsers.sidero.machine import SERVICE_LOG
-from meshlab.incident.parse.parsers.words import NO_MEANING, Meaning
-from meshlab.incident.parse.timestamps import Stamp, full, midnight, span, time_of_day, yearless
+from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING, Meaning, level_of
+from meshlab.incident.parse.timestamps import Stamp, full, slashed, span, time_of_day, yearless
 
-_LEVELS = {"I": "info", "W": "warning", "E": "error", "F": "critical"}
 _KLOG = re.compile(r"([IWEF])\d{4} \d\d:\d\d:\d\d\.\d{6} +\d+ ([^\s:\]]+):\d+\] ?(.*)", re.S)
 _KLOG_CUT = re.compile(r"([IWEF])\d{4} ([\w-]+\.go):\d+\] ?(.*)", re.S)
 """A line of it whose time somebody cut out."""
@@ -34,16 +32,12 @@ _CONSOLE = re.compile(
     re.S,
 )
 _GO_LOG = re.compile(
-    r"(?:(?P<level>INFO|WARNING|ERROR|FATAL): )?(?P<day>\d{4}/\d\d/\d\d) "
-    r"(?P<hour>\d\d):(?P<minute>\d\d):(?P<second>\d\d)(?:\.(?P<fraction>\d{6}))? (?P<text>.*)",
+    r"(?:(?P<level>INFO|WARNING|ERROR|FATAL): )?"
+    r"(?P<stamp>\d{4}/\d\d/\d\d \d\d:\d\d:\d\d(?:\.\d{6})?) (?P<text>.*)",
     re.S,
 )
 _GO_LEVEL = re.compile(r" ?(DEBUG|DBG|INFO|INF|WARN|WRN|ERROR|ERR|FTL) +(?=\S)")
 """The level behind the time, as log/slog and zerolog write it."""
-_GO_LEVELS = {
-    **{"DEB": "debug", "DBG": "debug", "INF": "info", "WAR": "warning", "WRN": "warning"},
-    **{"ERR": "error", "FAT": "critical", "FTL": "critical"},
-}
 _DNS = re.compile(
     r"(?:(\d{4}[-/]\d\d[-/]\d\d[T ]\d\d:\d\d:\d\d\S*) )?\[(INFO|WARNING|ERROR|FATAL|DEBUG)\] "
     r"((?:plugin/|CoreDNS-|linux/|[\d.]+:\d+ - |\[[\da-f:]+\]:\d+ - ).*)",
@@ -54,25 +48,21 @@ _GO_TIME = re.compile(
     r"(?P<stamp>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d{1,9})? [+-]\d{4} \w+)(?: m=[+-]\d+\.\d+)?[ :\t]+(?P<text>.*)",
     re.S,
 )
-_QUOTED = re.compile(r'"((?:[^"\\]|\\.)*)"', re.S)
+_QUOTED = re.compile(r'"(?>[^"\\]++|\\.)*+"', re.S)
 _KEY = re.compile(r"\s*([A-Za-z_][\w./-]*)=")
 _NEXT = re.compile(r"\s[A-Za-z_][\w./-]*=|$")
 _REMOVES = re.compile(r"[Rr]emov(?:ing|ed) .{0,40}\bmember\b")
-_PLAIN_PAIRS = re.compile(r' ([A-Za-z_][\w./-]*)=("(?>[^"\\]++|\\.)*+"|[^\s"{\[<][^\s=]*(?= |$))')
+_PLAIN_PAIRS = re.compile(
+    r'(?> (?!(?:event|reason|object|took)=)[A-Za-z_][\w./-]*=(?:"(?>[^"\\]++|\\.)*+"|[^\s"{\[<][^\s=]*(?= |$)))*'
+)
 _STACK = re.compile(r"\n(?:goroutine \d|\t/|panic: |\[signal |stack backtrace)")
 _PANIC = re.compile(r"\npanic: ([^\n]+)")
 _MOST_PAIRS = 200
 _DECODER = json.JSONDecoder()
 _TELL = ("err", "error", "containerMessage", "newState", "detail")
 """Fields that hold what a message only announces."""
-_READ = NAMES.union(("event", "reason", "object"))
-"""Fields that a glance is not enough for."""
-_NAMED = NAMES.union(("pod", "took"))
-"""What a message itself may name, so that a glance is not enough for it."""
-_CONTROLLER_LEVELS = {"INFO": "info", "DEBUG": "debug", "WARN": "warning", "ERROR": "error"}
-_STAMP = slice(21)
-_minutes: dict[str, tuple[float, float]] = {}
-_REMEMBERED = 5_000
+_EVENT_OR_DURATION = re.compile(r'\] ?"?Event\(|total time: ')
+_POD = re.compile(r'.* pod="?(?:[^\s"]*/)?([^\s"/]+)')
 _OWN = ("ts", "caller", "msg", "v", "logger", "level", "stacktrace")
 
 
@@ -92,76 +82,33 @@ def text_line(text: str) -> LogRecord | None:
     if message[:1] == '"' and (quoted := _QUOTED.match(message)):
         fields = pairs(message, quoted.end())
         message = _unquoted(quoted[0])
-    return _said(message, fields, stamp, _LEVELS[level], PROGRAMS.get(file, ""))
+    return _said(message, fields, stamp, level_of(level), PROGRAMS.get(file, ""))
 
 
 def glance(text: str, reader: str) -> Shape | None:
-    """Gives what `text_line` does but for text and fields; None where a value is no plain or quoted text."""
+    """Return the shape of a klog line, unless it holds an event, a duration, a node or a structured value."""
     match = _KLOG.match(text)
-    if match is None or _seconds(text) is None or "\\u" in text:
+    if match is None or "\\u" in text or _EVENT_OR_DURATION.search(text):
         return None
-    message, level = match[3], _LEVELS[match[1]]
-    whole, of, name = message, "", None
-    fields: Mapping[str, str] = NOTHING
-    if message[:1] == '"' and (quoted := _QUOTED.match(message)):
-        found = _PLAIN_PAIRS.findall(message, quoted.end())
-        fields = dict(found)
-        if quoted.end() + sum([len(key) + len(value) + 2 for key, value in found]) != len(message):
+    if (quoted := _QUOTED.match(match[3])) and not _PLAIN_PAIRS.fullmatch(match[3], quoted.end()):
+        return None
+    record = text_line(text)
+    if not (record and record.text and NAMES.isdisjoint(record.fields)):
+        return None
+    shape = Shape(reader, record.program, record.level, record.kind, slice(0, 21), _stamp)
+    if record.of:
+        pod = _POD.match(text)
+        if pod is None or record.of != f"pod/{pod[1]}":
             return None
-        if not _READ.isdisjoint(fields):
-            return None
-        whole = _unquoted(quoted[0])
-        for key in _TELL:
-            if key in fields and (told := _value(fields[key])):
-                whole += f": {told}"
-        if pod := _value(fields.get("pod", "")).rpartition("/")[2]:
-            begin = text.rindex(f" pod={fields['pod']}") + len(" pod=")
-            begin = text.rfind(pod, begin, begin + len(fields["pod"]))
-            if begin < 0:
-                return None
-            of, name = about("pod", " ")[:-1], slice(begin, begin + len(pod))
-    if not whole or whole[:6] == "Event(":
-        return None
-    kind, severity, named = _meaning(whole, NOTHING, level)
-    if not _NAMED.isdisjoint(named) or (kind and "took" in fields):
-        return None
-    return Shape(
-        reader,
-        PROGRAMS.get(match[2], ""),
-        (kind and severity) or level,
-        kind,
-        _STAMP,
-        _seconds,
-        1e-6,
-        "year",
-        of=of,
-        name=name,
-    )
-
-
-def _value(written: str) -> str:
-    return _unquoted(written) if written[:1] == '"' else written
+        shape.of, shape.name = "pod/", slice(*pod.span(1))
+    return shape
 
 
 def _stamp(text: str) -> Stamp | None:
-    """Gives the stamp of a line of klog."""
-    seconds = _seconds(text)
-    return None if seconds is None else Stamp(seconds, 1e-6, "year")
-
-
-def _seconds(text: str) -> float | None:
-    """Gives the seconds of its stamp: most are of the same minute as the one before."""
-    known = _minutes.get(text[1:11])
-    if known is None:
-        day = yearless(text[1:3], text[3:5], 0.0)
-        clock = time_of_day(text[6:8], text[9:11], "00")
-        if day is None or clock is None:
-            return None
-        if len(_minutes) >= _REMEMBERED:
-            _minutes.clear()
-        known = _minutes[text[1:11]] = day.seconds, clock
-    seconds = int(text[12:14])
-    return known[0] + (known[1] + seconds + float(text[14:21])) if seconds < 61 else None
+    """Parse the timestamp at the start of a klog line."""
+    return yearless(
+        text[1:3], text[3:5], time_of_day(text[6:8], text[9:11], text[12:14], text[15:21]), text[15:21]
+    )
 
 
 def console_line(text: str) -> LogRecord | None:
@@ -173,19 +120,14 @@ def console_line(text: str) -> LogRecord | None:
     stamp = full(written) if "T" in written else Stamp(float(written), 1e-3)
     columns = re.split(r"\t| {4}", match["rest"].split("\n", 1)[0])
     fields: Mapping[str, Any] = {}
-    if columns[-1][:1] == "{":
-        try:
-            found = orjson.loads(columns[-1])
-            fields = found if isinstance(found, dict) else {}
-            columns = columns[:-1]
-        except ValueError:
-            pass
+    if (found := json_object(columns[-1])) is not None:
+        fields, columns = found, columns[:-1]
     message = columns[-1] if columns else ""
     if len(columns) > 1:
         fields = {**fields, "controller": columns[-2].rpartition(".")[2]}
     if isinstance(fields.get("id"), int) and "member" in fields and _REMOVES.match(message):
         fields = {**fields, "name": fields["member"], "member": f"{fields['id']:x}", "change": "removed"}
-    level = _CONTROLLER_LEVELS.get(match["level"], "critical")
+    level = level_of(match["level"], "critical")
     return _said(message, fields, stamp, level, "controller-runtime")
 
 
@@ -195,7 +137,7 @@ def dns_line(text: str) -> LogRecord | None:
     if match is None:
         return LogRecord(text, None, "info", "coredns") if _DNS_BEGINS.match(text) else None
     stamp, level, said = match.groups()
-    level = {"FATAL": "critical"}.get(level, level.lower())
+    level = level_of(level)
     if level == "info" and "/reflector.go:" in said and ": failed to " in said:
         level = "warning"  # client-go's warnings come out as notes (plugin/kubernetes/logger.go)
     if "plugin/loop: " in said and level == "critical":
@@ -204,7 +146,7 @@ def dns_line(text: str) -> LogRecord | None:
         meaning = Meaning("dns", "error")
     else:
         meaning = FAILURES.of(said) if level != "info" else NO_MEANING
-    when = full(stamp.replace("/", "-")) if stamp else None
+    when = slashed(stamp) if stamp else None
     return LogRecord(said, when, meaning.severity or level, "coredns", "", meaning.kind, meaning.fields)
 
 
@@ -214,17 +156,13 @@ def go_line(text: str) -> LogRecord | None:
     if match:
         return LogRecord(match["text"], full(match["stamp"]), inner=match["text"])
     match = _GO_LOG.match(text)
-    begun = midnight(match["day"].replace("/", "-")) if match else None
-    if match is None or begun is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
+    stamp = match and slashed(match["stamp"])
+    if match is None or stamp is None or (not match["level"] and SERVICE_LOG.match(match["text"])):
         return None
-    clock = time_of_day(match["hour"], match["minute"], match["second"], match["fraction"])
-    if clock is None:
-        return None
-    stamp, text = Stamp(begun + clock, 1e-6 if match["fraction"] else 1.0, "zone"), match["text"]
-    level = match["level"] or ""
+    level, text = match["level"] or "", match["text"]
     if behind := _GO_LEVEL.match(text):
         level, text = behind[1], text[behind.end() :]
-    return drained(text, stamp) or _said(text, {}, stamp, _GO_LEVELS.get(level[:3], ""), "")
+    return drained(text, stamp) or _said(text, {}, stamp, level_of(level), "")
 
 
 def json_line(item: Item) -> LogRecord:
@@ -242,7 +180,7 @@ def json_line(item: Item) -> LogRecord:
 def controller_item(item: Item) -> LogRecord:
     """Gives a line of a controller that logs JSON with a level, as Karpenter does."""
     fields = {key: value for key, value in item.items() if key not in (*_OWN, "time", "message", "commit")}
-    level = _CONTROLLER_LEVELS.get(str(item["level"]).upper(), "critical")
+    level = level_of(str(item["level"]).upper(), "critical")
     return _said(str(item["message"]), fields, full(str(item["time"])), level, "controller-runtime")
 
 

@@ -9,10 +9,9 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.incident.parse.parsers.failures import FAILURES
 from meshlab.incident.parse.parsers.interface import LogRecord, captured
 from meshlab.incident.parse.parsers.kubernetes.fields import about, number
-from meshlab.incident.parse.parsers.words import NO_MEANING
+from meshlab.incident.parse.parsers.words import FAILURES, NO_MEANING
 from meshlab.incident.parse.timestamps import span
 
 _RESTARTS = re.compile(r"(?P<restarts>\d{1,9})(?: \((?P<ago>\w+) ago\))?$")

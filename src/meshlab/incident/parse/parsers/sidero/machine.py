@@ -7,12 +7,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping
-from typing import Any, NamedTuple
+from typing import Any
 
 from meshlab.incident.parse.parsers.interface import LogRecord
+from meshlab.incident.parse.parsers.words import Meaning
 from meshlab.incident.parse.timestamps import Stamp
 
-_XID_ALPHABET = "0123456789abcdefghijklmnopqrstuv"
 CHANGING = re.compile(
     r"ApplyConfiguration|Bootstrap|Reboot|Reset|Shutdown|Upgrade|Rollback|Restart|Service(?:Start|Stop|Restart)"
     r"|Etcd(?:Recover|RemoveMember\w*|LeaveCluster|ForfeitLeadership|AlarmDisarm|Defragment)|BlockDeviceWipe"
@@ -24,14 +24,6 @@ SERVICE_LOG = re.compile(r"\[talos\] |(?:\S+ )?\w+/authz/|(?:\S+ )?\w+ \[/[\w.]+
 LEARNS = "rpc not supported for learner"
 """What etcd answers to a check of its health while it has no vote: it is no fault of its own."""
 _TASK = re.compile(r"\(PID (\d+)\)|with PID (\d+)")
-
-
-class Classification(NamedTuple):
-    """What something means: its kind, its severity, what it names."""
-
-    kind: str = ""
-    level: str = "info"
-    fields: Mapping[str, Any] = {}
 
 
 _SERVICE = (
@@ -47,7 +39,7 @@ _SERVICE = (
 )
 
 
-def service(name: str, state: str, message: str) -> Classification:
+def service(name: str, state: str, message: str) -> Meaning:
     """Gives what a change of a service's state means. A runner that ends without an error was not asked to end."""
     fields: dict[str, Any] = {"service": name, "state": state}
     pid = _TASK.search(message)
@@ -57,20 +49,20 @@ def service(name: str, state: str, message: str) -> Classification:
         fields["learner"] = True
     for of, begin, kind, level in _SERVICE:
         if state == of and message.startswith(begin):
-            return Classification(kind, level, fields)
-    return Classification("", "info", fields)
+            return Meaning(kind, level, fields)
+    return Meaning("", "info", fields)
 
 
-def sequence(name: str, action: str, error: str = "") -> Classification:
+def sequence(name: str, action: str, error: str = "") -> Meaning:
     """Gives what it means that a sequence (``boot``, ``reboot``, ``upgrade``) begins, ends or fails."""
     fields = {"sequence": name, "action": action}
     if error:
-        return Classification("crash", "error", fields | {"error": error})
+        return Meaning("crash", "error", fields | {"error": error})
     if action != "START":
-        return Classification("", "info", fields)
+        return Meaning("", "info", fields)
     if name in ("boot", "initialize", "install"):
-        return Classification("started" if name == "boot" else "", "info", fields)
-    return Classification("stopped", "notice", fields)
+        return Meaning("started" if name == "boot" else "", "info", fields)
+    return Meaning("stopped", "notice", fields)
 
 
 def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str, Any]) -> LogRecord:
@@ -82,7 +74,7 @@ def event(machine: str, identity: str, kind: str, actor: str, data: Mapping[str,
     fields = {"event": name, "event_id": identity, "actor": actor, **sense.fields}
     asked = f", asked for by {actor}" if actor else ""
     return LogRecord(
-        _worded(name, data, fields) + asked, stamp, sense.level, "talos", machine, sense.kind, fields
+        _worded(name, data, fields) + asked, stamp, sense.severity, "talos", machine, sense.kind, fields
     )
 
 
@@ -94,7 +86,7 @@ def _worded(name: str, data: Mapping[str, Any], fields: Mapping[str, Any]) -> st
     return f"{name} {in_words(data, joint=' ')}".strip()
 
 
-def _meant(name: str, data: Mapping[str, Any]) -> Classification:
+def _meant(name: str, data: Mapping[str, Any]) -> Meaning:
     if name == "ServiceState":
         return service(
             str(data.get("service", "")),
@@ -110,14 +102,14 @@ def _meant(name: str, data: Mapping[str, Any]) -> Classification:
         status = data.get("status")
         ready = status.get("ready", False) if isinstance(status, Mapping) else True
         fields = {"stage": str(data.get("stage", "")).lower(), "ready": ready}
-        return Classification("state", "info" if ready else "warning", fields)
+        return Meaning("state", "info" if ready else "warning", fields)
     if name in ("ConfigLoadError", "ConfigValidationError"):
-        return Classification("crash", "error", {"error": str(data.get("error", ""))})
+        return Meaning("crash", "error", {"error": str(data.get("error", ""))})
     if name == "Address":
-        return Classification(
+        return Meaning(
             "state", "info", {"name": data.get("hostname", ""), "addresses": data.get("addresses", [])}
         )
-    return Classification("stopped", "notice") if name == "Restart" else Classification()
+    return Meaning("stopped", "notice") if name == "Restart" else Meaning("", "info")
 
 
 def in_words(value: Any, joint: str = ", ") -> str:
@@ -132,9 +124,4 @@ def in_words(value: Any, joint: str = ", ") -> str:
 
 def xid_seconds(text: str) -> int | None:
     """Gives the Unix second in which an xid (20 characters, base32hex) was made; None if it is none."""
-    if len(text) != 20 or any(c not in _XID_ALPHABET for c in text):
-        return None
-    number = 0
-    for character in text[:7]:
-        number = number * 32 + _XID_ALPHABET.index(character)
-    return number >> 3
+    return int(text[:7], 32) >> 3 if re.fullmatch("[0-9a-v]{20}", text) else None

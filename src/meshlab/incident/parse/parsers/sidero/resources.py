@@ -10,10 +10,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.incident.parse.parsers.etcd import hexadecimal
-from meshlab.incident.parse.parsers.interface import NOTHING, Item, LogRecord, captured
+from meshlab.incident.parse.parsers.interface import Item, LogRecord, captured, folded_keys, within
 from meshlab.incident.parse.parsers.sidero.machine import in_words
-from meshlab.incident.parse.timestamps import Stamp, rfc3339, span
+from meshlab.incident.parse.timestamps import Stamp, rfc3339, signed_span
 
+_UPGRADE = ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion")
+_UPGRADE_PHASES = ("unknown", "upgrading", "done", "failed", "reverting")
 _SHOWN: dict[str, tuple[str, ...]] = {
     # Talos
     "Member": ("hostname", "machinetype", "addresses", "operatingsystem"),
@@ -49,15 +51,8 @@ _SHOWN: dict[str, tuple[str, ...]] = {
     "ClusterStatus": ("phase", "ready", "available", "machines", "kubernetesapiready", "controlplaneready"),
     "ClusterMachineStatus": ("stage", "ready", "configuptodate", "lastconfigerror", "managementaddress"),
     "MachineSetStatus": ("phase", "ready", "error", "machines"),
-    "TalosUpgradeStatus": ("phase", "step", "status", "error", "lastupgradeversion", "currentupgradeversion"),
-    "KubernetesUpgradeStatus": (
-        "phase",
-        "step",
-        "status",
-        "error",
-        "lastupgradeversion",
-        "currentupgradeversion",
-    ),
+    "TalosUpgradeStatus": _UPGRADE,
+    "KubernetesUpgradeStatus": _UPGRADE,
     "EtcdAuditResult": ("etcdmemberids",),
     "EtcdBackupStatus": ("status", "error", "lastbackuptime", "lastbackupattempt"),
     "LoadBalancerStatus": ("healthy", "stopped"),
@@ -85,15 +80,8 @@ _NUMBERED = {
         ),
         *("shutting down", "before destroy", "powering on", "powered off"),
     ),
-    ("TalosUpgradeStatus", "phase"): (
-        "unknown",
-        "upgrading",
-        "done",
-        "failed",
-        "reverting",
-        "updating schematics",
-    ),
-    ("KubernetesUpgradeStatus", "phase"): ("unknown", "upgrading", "done", "failed", "reverting"),
+    ("TalosUpgradeStatus", "phase"): (*_UPGRADE_PHASES, "updating schematics"),
+    ("KubernetesUpgradeStatus", "phase"): _UPGRADE_PHASES,
     ("EtcdBackupStatus", "status"): ("unknown", "ok", "error", "running"),
 }
 """What Omni's numbers mean, by resource and field."""
@@ -123,21 +111,15 @@ _HOSTNAME, _CLUSTER = "omni.sidero.dev/hostname", "omni.sidero.dev/cluster"
 
 def resource(item: Item, domain: str) -> LogRecord | None:
     """Gives what a resource of a domain (``talos.dev``, ``sidero.dev``) says, from YAML or JSON."""
-    metadata = item.get("metadata")
-    if not isinstance(metadata, Mapping):
-        return None
+    metadata = within(item.get("metadata"))
     kind = str(metadata.get("type", ""))
     if not kind.endswith(domain):
         return None
-    spec = item.get("spec")
-    known = {_bare(key): value for key, value in spec.items()} if isinstance(spec, Mapping) else {}
-    status = known.get("status")
-    if isinstance(status, Mapping):  # a machine's: stage beside status{ready, unmetConditions}
-        known |= {_bare(key): value for key, value in status.items()}
+    known = folded_keys(item.get("spec"))
+    known |= folded_keys(known.get("status"))  # a machine's: stage beside status{ready, unmetConditions}
     if isinstance(network := known.get("network"), Mapping):  # Omni's MachineStatus
         known.setdefault("hostname", network.get("hostname"))
-    labels = metadata.get("labels")
-    labels = labels if isinstance(labels, Mapping) else NOTHING
+    labels = within(metadata.get("labels"))
     name, identity = singular(kind.split(".")[0]), str(metadata.get("id", ""))
     of = str(item.get("node") or labels.get(_HOSTNAME) or "")
     changed = rfc3339(str(metadata.get("updated") or "")) or rfc3339(str(metadata.get("created") or ""))
@@ -155,9 +137,7 @@ def resource(item: Item, domain: str) -> LogRecord | None:
 def listed(cells: Mapping[str, str], program: str) -> LogRecord:
     """Gives what a row of ``get`` says: namespace, type, id and version, then columns of its own."""
     own = {key: value for key, value in cells.items() if key not in _GENERAL}
-    known: dict[str, Any] = {
-        _COLUMNS.get(_bare(key), _bare(key)): _typed(value) for key, value in own.items()
-    }
+    known = {_COLUMNS.get(key, key): _typed(value) for key, value in folded_keys(own).items()}
     mark = {"+": "created", "-": "destroyed"}.get(cells.get("*", ""), "")
     more = {"event": mark} if mark else {}
     of = cells.get("node", "")
@@ -263,10 +243,8 @@ def _peer(
 def _adjusted(of: str, spec: Mapping[str, Any], changed: Stamp | None, fields: dict[str, Any]) -> LogRecord:
     """Gives how far the kernel finds its clock off, in seconds."""
     for key in ("offset", "maxerror", "esterror"):
-        text = str(spec.get(key, ""))
-        seconds = span(text.lstrip("-"))
-        if seconds is not None:
-            fields[key] = -seconds if text.startswith("-") else seconds
+        if (seconds := signed_span(str(spec.get(key, "")))) is not None:
+            fields[key] = seconds
     synced = spec.get("syncstatus", spec.get("sync"))
     fields["synced"] = synced
     told = ", ".join(
@@ -311,7 +289,3 @@ def _typed(text: str) -> Any:
 
 def _whole(value: Any) -> int:
     return int(value) if str(value).isascii() and str(value).isdigit() else 0
-
-
-def _bare(key: object) -> str:
-    return str(key).lower().replace("_", "").replace(" ", "")

@@ -58,7 +58,7 @@ def form(item: Item) -> Iterator[LogRecord]:
             sense = service(name, match[1], message)
             fields = {**sense.fields, "ago": _ago(line)}
             yield LogRecord(
-                f"{name} is {match[1]}: {match[2]}", None, sense.level, "talos", node, sense.kind, fields
+                f"{name} is {match[1]}: {match[2]}", None, sense.severity, "talos", node, sense.kind, fields
             )
 
 
