@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 REFERENCE = "data/reference.yaml"
 COMMANDS = (
     *("review", "show", "import", "simulate", "availability", "plan", "apply"),
-    *("destroy", "status", "drift", "triage", "observe", "emulate", "incident", "demo", "lab"),
+    *("doctor", "destroy", "status", "drift", "triage", "observe", "emulate", "incident", "demo", "lab"),
     *("latency", "capacity", "cost", "advise", "hold", "calibrate", "validate", "report", "explore"),
 )
 FAULTS = ("up", "status", "down", "kill", "restart", "lose-disk", "no-capacity", "partition", "delay", "heal")

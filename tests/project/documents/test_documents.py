@@ -34,6 +34,7 @@ LANGUAGES = {"sh", "dockerfile", "python", "yaml", "json", "toml", "diff", "merm
 ONLY_PARSED = {
     "emulate": "starts the embedded cluster, or needs one; tests/emulate",
     "plan": "compares with live systems; tests/provision",
+    "doctor": "checks live systems; tests/provision/test_doctor.py",
     "apply": "changes live systems; tests/provision",
     "destroy": "changes live systems; tests/provision",
     "drift": "compares with live systems; tests/provision",

@@ -77,6 +77,8 @@ def said_and_not_planned(one: Any, name: str, before: str, plan: Any) -> set[str
         if field.name in ("name", "reliability", "gaps", "source", *NO_PART_OF_A_PLAN.get(name, "").split()):
             continue
         value = other(getattr(one, field.name))
+        if field.name == "labels":
+            value = (("more", "1"),)
         if field.name == "egress":
             value = tuple(c.EgressRule(protocol, (1, 65535), ("0.0.0.0/0",)) for protocol in ("tcp", "udp"))
         if field.name in ("reserved_cores", "reserved_memory", "disruption_budget"):

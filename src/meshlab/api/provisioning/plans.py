@@ -19,7 +19,7 @@ from meshlab.live.target import NoTarget, Target
 from meshlab.model import Topology
 from meshlab.provision import notices
 from meshlab.provision.cluster.approval import NotApproved, phrase, split_phrase
-from meshlab.provision.cluster.bound import missing_clients, require_clients
+from meshlab.provision.cluster.bound import missing_clients
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.stuck import protect_this_process
@@ -38,7 +38,7 @@ from meshlab.provision.run.attach import Attached, attach
 from meshlab.provision.run.brief import cautions, counted
 from meshlab.provision.run.drive import Pace, start_if_new
 from meshlab.provision.run.histories import left
-from meshlab.provision.run.stops import Stops, check_stop, critical_sequences, find_step, is_irreversible
+from meshlab.provision.run.stops import check_stop, critical_sequences, find_step, is_irreversible
 
 if TYPE_CHECKING:
     import pandas as pd
@@ -269,8 +269,6 @@ class ClusterPlan(Result):
         given, wipes = split_phrase(str(approve))
         if needs_phrase and given != self.approval:
             raise NotApproved(f"this plan is not approved: review it, then pass approve={self.approval!r}")
-        if not (attached.started or step):
-            require_clients(self.plan, attached.target, Stops(until).allowed(self.plan, ()))
         checked = preflight(self.plan, self.topology, attached.target, skip_checks)
         checked.require(wipes)
         for line in checked.warnings if progress else ():

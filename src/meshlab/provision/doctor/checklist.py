@@ -10,7 +10,7 @@ from typing import Any
 
 from meshlab.live.checks import CheckResult, Status, check_version
 from meshlab.live.target import Target
-from meshlab.model import MeshlabError, Topology
+from meshlab.model import InputError, MeshlabError, Topology
 from meshlab.model.review.versions.known import image, written
 from meshlab.provision.adopt import adopted
 from meshlab.provision.bringup import plan_bringup
@@ -93,10 +93,10 @@ def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> Chec
         draft, context = Draft(topology, target, mode=situation.mode(mode)), situation.context
         try:
             plan = plan_bringup(topology, target, draft.mode, fresh=True, looked=False)
-        except CannotPlan as error:
+        except (CannotPlan, InputError) as error:
             skipped = "AWS, Omni and the machines were not checked"
             refused = [
-                CheckResult("spec.plan", "fail", str(error), "correct the spec"),
+                CheckResult("spec.plan", "fail", str(error), "correct the spec or the target file"),
                 CheckResult("live.unchecked", "unknown", skipped, "fix spec.plan first"),
             ]
             return Checklist.of([*refused, *_run(_OF_SPEC, context, draft)])

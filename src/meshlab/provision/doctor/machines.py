@@ -16,7 +16,7 @@ from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.talos import disks
 from meshlab.provision.systems.talos.calls import LOOK_S, Answer, answers, not_heard
 
-WAIT_S = 6.0
+WAIT_S = 10.0
 """How long an unresponsive machine is retried."""
 
 

@@ -10,6 +10,7 @@ from meshlab.live.target import Target
 from meshlab.model import CheckFailed, InputError, Topology
 from meshlab.model.near import near_names
 from meshlab.provision.cluster.approval import approve, consume, split_phrase
+from meshlab.provision.cluster.bound import missing_clients
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
@@ -82,9 +83,9 @@ def preflight(plan: Plan, topology: Topology, target: Target, skip: Collection[s
             else "`meshlab doctor` lists the ids"
         )
         raise InputError.single("skipped checks", f"there is no check {name[:80]!r}", hint)
-    blocking = (
-        r for r in checklist.having("fail") if isinstance(r, OccupiedDisk) or _names(r).isdisjoint(skip)
-    )
+    unbound = missing_clients(plan, target)  # the run refuses the steps that need these systems
+    failed = [r for r in checklist.having("fail") if r.id.partition(".")[0] not in unbound]
+    blocking = (r for r in failed if isinstance(r, OccupiedDisk) or _names(r).isdisjoint(skip))
     return Preflight(checklist, tuple(blocking))
 
 

@@ -75,24 +75,27 @@ def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
 def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
     check, placed = f"disk.data/{needs['hostname']}", layout.allocate(needs, disks)
     found, missing, undersized = [], [], False
+    fix = "correct `disks` or `storage` in the spec"
+    erasable: list[BlockDevice] = []
     for volume in needs.get("user_volumes", ()):
         name, size = volume["name"], layout.size_of(volume["min_size"])
         if (disk := placed[name]) is None:
-            missing.append(
-                f"{name} needs {size / GIB:,.0f} GiB on {layout.SELECTORS[volume['disk_match']][0]}"
-            )
+            medium, matches = layout.SELECTORS[volume["disk_match"]]
+            missing.append(f"{name} needs {size / GIB:,.0f} GiB on {medium}")
+            erasable += [d for d in disks if matches(d) and d.contents and not d.system and d.size > size]
         elif kept := next((one for one in disk.partitions if one.label == f"u-{name}"), None):
             found.append(f"{name} reuses its {kept.size / GIB:,.0f} GiB partition and data on {disk}")
             undersized |= kept.size < size
         else:
             beside = f", keeping {', '.join(disk.contents)}" if disk.contents and not disk.system else ""
             found.append(f"{name} will be created on {disk}{beside}")
-    erase = "erase the disk with `talosctl wipe disk DEVICE` (destroys its data)"
+    if spare := next((disk for disk in erasable if disk not in placed.values()), None):
+        fix += f", or destroy the data on {spare.path} with `talosctl wipe disk {spare.name} --insecure`"
     if missing:
-        detail = "; ".join([*missing, *map(_describe, disks)])
-        return [CheckResult(check, "fail", detail, f"correct `disks` or `storage` in the spec, or {erase}")]
+        return [CheckResult(check, "fail", "; ".join([*missing, *map(_describe, disks)]), fix)]
     if undersized:
-        return [CheckResult(check, "unknown", "; ".join(found), f"to get the size in the spec, {erase}")]
+        fix = "Talos does not grow it to the spec's size: delete the partition, or reduce `storage`"
+        return [CheckResult(check, "unknown", "; ".join(found), fix)]
     if any(disk and disk.signature is None for disk in placed.values()):
         return [CheckResult(check, "unknown", "Talos has not probed the data disk", "run the check again")]
     return [CheckResult(check, "pass", "; ".join(found))] if found else []

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import urlsplit
 
+from meshlab.live.registry_auth import read_logins
 from meshlab.model import Machine, Topology, Workload
 from meshlab.model.components import Versions
 from meshlab.provision.plan.draft import CannotPlan, Draft
@@ -29,6 +30,7 @@ def cluster_settings(draft: Draft) -> dict[str, Any]:
         "etcd_advertised_subnets": list(topology.settings.advertised_subnets),
         "etcd_extra_args": _etcd_flags(topology),
         "time_servers": list(topology.networks.time_servers),
+        "registry_logins": list(read_logins(draft.target.registry_auth_file)),
         "flannel_policies": _flannel_policies(topology.versions),
     }
     return {
