@@ -71,6 +71,7 @@ missed-upgrade:
   scenario: 'fail: ethereum, for: 2h'
   injection:
     effect: kill ethereum --machine worker-2
+    limitation: reproduces the effect only, without the fault's log lines
 
 bad-block:
   title: the {component} node rejects a block that the network accepted
@@ -80,6 +81,10 @@ bad-block:
   state: syncing
   persistent: true
   leads-to: [chain-stands, crash]
+  signatures:
+    - error: 'duplicate confirmed slot \d+ with hash \w+, but our version has hash|repair duplicate slot: \d+ more than .* freeze a block with bankhash'
+      matches: '[2026-05-02T03:04:05.120000000Z WARN  solana_core::repair] Cluster duplicate confirmed slot 17 with hash 7q2Z, but our version has hash 6aw1'
+      ignores: '[2026-05-02T03:04:05.120000000Z WARN  solana_core::repair] Cluster duplicate confirmed slot 17 with hash 7q2Z'
   check:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide
@@ -188,6 +193,7 @@ too-slow:
   role: cause
   severity: major
   subject: chain
+  state: syncing
   persistent: true
   leads-to: [chain-stands, chain-behind, crash]
   check: kubectl top pods -A
@@ -209,7 +215,16 @@ snapshot:
   role: intermediate
   severity: major
   subject: chain
+  state: down
   leads-to: [chain-stands]
+  signatures:
+    - error: 'snapshot download is too slow, throughput: (?P<throughput>\d+)'
+      min-count: 3
+      matches: '[2026-05-02T03:04:05.120000000Z WARN  agave_validator::bootstrap] The snapshot download is too slow, throughput: 2097152 < min speed 10485760 bytes/sec'
+      ignores: '[2026-05-02T03:04:05.120000000Z WARN  agave_validator::bootstrap] No snapshot package found'
+  recovery:
+    - error: 'snapshot untar took'
+      matches: '[2026-05-02T03:04:05.120000000Z WARN  solana_runtime::snapshot_utils] snapshot untar took 59.3s'
   check:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide
@@ -230,6 +245,7 @@ chain-stands:
   role: symptom
   severity: major
   subject: chain
+  state: syncing
   check:
     - kubectl -n {namespace} logs {pod}
     - kubectl get pods -A -o wide

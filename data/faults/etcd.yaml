@@ -103,6 +103,9 @@ lost-log:
   severity: critical
   persistent: true
   leads-to: [election, no-leader, lease, unhealthy, crash, peer-lost, diskless]
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
   check: talosctl -n {address} logs etcd
   advice:
     do: check that the other members have quorum, and that the data directory of {component} is mounted
@@ -125,6 +128,11 @@ misjoined:
     - error: 'member \S+ has already been bootstrapped|member count is unequal|unmatched member while checking PeerURLs|could(?:n''t| not) find local name|does not include the local member'
       matches: 'discovery failed: member 8e9e05c52164694d has already been bootstrapped'
       ignores: etcd data directory is not empty
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
+    - error: 'ready to serve client requests'
+      matches: 'ready to serve client requests'
   confirmation:
     - error: 'service\[etcd\].*(?:going to restart|failed)'
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Waiting): Error running Containerd(etcd), going to restart forever'
@@ -144,6 +152,9 @@ removed-alive:
   severity: major
   persistent: true
   leads-to: [crash, peer-lost, membership, election, no-leader, lease, unhealthy]
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
   check: talosctl etcd members
   advice:
     do: confirm that {component} is missing from the member list and that the others are healthy
@@ -171,6 +182,7 @@ zombie-voters:
   scenario: 'add-voter: etcd'
   injection:
     effect: member ghost master-1
+    limitation: reproduces the effect only, without the fault's log lines
 
 members-differ:
   title: the member list of {component} differs from the running members
@@ -237,6 +249,9 @@ learner-stuck:
   severity: major
   persistent: true
   leads-to: [membership, unhealthy]
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
   check: talosctl etcd members
   advice:
     do: promote {component}, or remove it and let it join again, before adding another member
@@ -364,6 +379,13 @@ etcd-request-too-large:
     do: find the object named in the error, and shrink or split it
     why: etcd limits a request to 1.5 MiB by default
     never: 'do not raise max-request-bytes far: large values slow every write'
+  injection:
+    symptoms: inject-log etcd-request-too-large master-1
+    log:
+      by: kube-apiserver
+      source: "etcd-io/etcd 3.6.15 [S]"
+      lines: |
+        E$klog status.go:71] "Unhandled Error" err="etcdserver: request is too large"
 
 etcd-version:
   title: the etcd version on {component} is incompatible with its cluster or data
@@ -378,12 +400,25 @@ etcd-version:
     - error: cluster cannot be downgraded|invalid downgrade; server version|incompatible with current running cluster
       matches: invalid downgrade; server version is lower than determined cluster version
       ignores: updated cluster version from 3.5 to 3.6
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
+    - error: 'ready to serve client requests'
+      matches: 'ready to serve client requests'
   check: talosctl etcd status
   advice:
     do: run the previous etcd version on {component}, and change one minor version at a time
     why: etcd refuses to start on data from a newer minor version
     never: do not delete its data directory
   scenario: 'fail: etcd, machine: master-2'
+  injection:
+    effect: kill etcd --machine master-2
+    symptoms: inject-log etcd-version master-2
+    log:
+      by: etcd
+      source: "etcd-io/etcd 3.6.15 [S]"
+      lines: |
+        {"level":"fatal","ts":"$iso","caller":"etcdmain/etcd.go:183","msg":"invalid downgrade; server version is lower than determined cluster version"}
 
 etcd-stale-member:
   title: '{component} cannot join etcd because its peer URL is already registered'
@@ -404,6 +439,14 @@ etcd-stale-member:
     do: check that the listed member with this URL is no longer running, then remove it
     why: a reinstalled node keeps its address, and etcd rejects duplicate peer URLs
     never: do not bootstrap it
+  injection:
+    effect: kill etcd --machine master-2
+    symptoms: inject-log etcd-stale-member master-2
+    log:
+      by: kernel
+      source: "etcd-io/etcd 3.6.15 [S]"
+      lines: |
+        [talos] retrying error: error adding member: etcdserver: Peer URLs already exists
 
 etcd-data-directory:
   title: etcd on {component} cannot open its data directory
@@ -417,8 +460,21 @@ etcd-data-directory:
       unless: no space left|input/output error
       matches: 'cannot access data directory: open /var/lib/etcd/.touch: permission denied'
       ignores: 'cannot access data directory: open /var/lib/etcd/.touch: no space left on device'
+  recovery:
+    - error: 'service\[etcd\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[etcd](Running): Health check successful'
+    - error: 'ready to serve client requests'
+      matches: 'ready to serve client requests'
   check: talosctl -n {address} logs etcd
   advice:
     do: check the directory's owner and mount, and that no second etcd process uses it
     why: etcd needs exclusive write access to its data
     never: do not delete the directory
+  injection:
+    effect: kill etcd --machine master-2
+    symptoms: inject-log etcd-data-directory master-2
+    log:
+      by: etcd
+      source: "etcd-io/etcd 3.6.15 [S]"
+      lines: |
+        {"level":"fatal","ts":"$iso","caller":"etcdmain/etcd.go:183","msg":"discovery failed","error":"cannot access data directory: open /var/lib/etcd/.touch: permission denied"}

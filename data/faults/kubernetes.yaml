@@ -6,6 +6,9 @@ deleted-by-controller:
   severity: major
   persistent: true
   leads-to: [lease, unhealthy]
+  recovery:
+    - error: 'Successfully registered node|Node was previously registered'
+      matches: 'Successfully registered node'
   check: kubectl get nodes
   advice:
     do: restart the kubelet on {component}
@@ -15,6 +18,7 @@ deleted-by-controller:
   scenario: 'delete-node: worker-1'
   injection:
     effect: delete-node worker-1
+    limitation: reproduces the effect only, without the fault's log lines
 
 deleted:
   title: '{component} was deleted from Kubernetes'
@@ -22,6 +26,9 @@ deleted:
   severity: major
   persistent: true
   leads-to: [lease, unhealthy]
+  recovery:
+    - error: 'Successfully registered node|Node was previously registered'
+      matches: 'Successfully registered node'
   check: kubectl get nodes
   advice:
     do: restart the kubelet on {component}
@@ -124,6 +131,17 @@ stale-connection:
   role: cause
   severity: major
   leads-to: [unhealthy, lease]
+  signatures:
+    - error: 'use of closed network connection'
+      program: [kubelet]
+      event: [lease]
+      min-count: 2
+      max-gap: 120
+      matches: 'E0502 03:04:05.000000 7 kubelet_node_status.go:402] Error updating node status, will retry: write tcp 192.0.2.7:41522->192.0.2.9:6443: use of closed network connection'
+      ignores: 'E0502 03:04:05.000000 7 controller.go:195] Failed to update lease: context deadline exceeded'
+  recovery:
+    - error: 'Successfully registered node|Node was previously registered'
+      matches: 'Successfully registered node'
   check: talosctl -n {address} logs kubelet
   advice:
     do: 'restart the kubelet on {component}, and upgrade Kubernetes: newer versions detect dead connections'
@@ -235,6 +253,13 @@ runtime-hangs:
       error: deadline ?exceeded
       matches: 'E0502 03:04:05.000000 7 remote_runtime.go:278] ContainerStatus "0a1b" from runtime service failed: context deadline exceeded'
       ignores: 'E0502 03:04:05.000000 7 remote_runtime.go:278] RunPodSandbox from runtime service failed: context deadline exceeded'
+    - error: 'runtime status check may not have completed'
+      min-seconds: 180
+      max-gap: 120
+      matches: 'E0502 03:04:05.000000 7 kubelet.go:2406] "Skipping pod synchronization" err="container runtime status check may not have completed yet"'
+  recovery:
+    - error: '\bNodeReady\b|just became ready'
+      matches: 'Recording NodeReady event message for node node-1'
   check: talosctl -n {address} logs cri
   advice:
     do: check what the runtime is waiting for (a dead network volume, a full or slow disk), then reboot {component}
@@ -243,6 +268,12 @@ runtime-hangs:
   scenario: 'pause: kubelet, machine: worker-1'
   injection:
     effect: kill kubelet --machine worker-1
+    symptoms: inject-log runtime-hangs worker-1
+    log:
+      by: kubelet
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog kubelet.go:2406] "Skipping pod synchronization" err="PLEG is not healthy: pleg was last seen active 3m5s ago; threshold is 3m0s"
 
 network-plugin:
   title: the CNI plugin is missing or failing for {component}
@@ -252,11 +283,12 @@ network-plugin:
   subject: pod
   during-boot: true
   leads-to: [pending, unhealthy, dns, sealed]
+  source: containerd 2.2.10, go-cni 1.1.13, libcni 1.3.0, flannel at cdf76059 and its CNI plugin, calico/node
   signatures:
     - error: NetworkPluginNotReady|runtime network not ready|cni plugin not initialized|network plugin is not ready|cni config uninitialized
       matches: E0502 03:04:05.000000 7 kubelet.go:2855] "Container runtime network not ready" networkReady="NetworkReady=false"
       ignores: 'Container runtime status: NetworkReady=true'
-    - error: '(?:error registering|failed to register) network|Failed to check br_netfilter|loadFlannelSubnetEnv failed|failed to setup network for sandbox|failed to find plugin \S+ in path|already has an IP address different from|incompatible CNI versions|BIRD is not ready'
+    - error: '(?:error registering|failed to register) network|Failed to check br_netfilter|loadFlannelSubnetEnv failed|failed to load flannel .subnet\.env|failed to setup network for sandbox|failed to find plugin \S+ in path|already has an IP address different from|incompatible CNI versions|BIRD is not ready'
       matches: 'failed to register network: failed to acquire lease: pod cidr not assigned'
     - event: [pending]
       error: plugin type=|network ?plugin|to setup network|cni config
@@ -270,7 +302,10 @@ network-plugin:
     do: check that a CNI plugin is installed, and read the log of its pod on the affected node
     why: without a CNI configuration, nodes stay NotReady and pods get no address
     never: 'do not delete running pods: their replacements would have no network'
+  scenario: 'fail: kubelet, machine: worker-1'
+  pod-scenario: 'refuse-pods: kubernetes-api'
   injection:
+    effect: kill kubelet --machine worker-3
     symptoms: inject-log network-plugin worker-3
     log:
       by: kubelet
@@ -286,6 +321,7 @@ addresses-used-up:
   severity: major
   subject: pod
   leads-to: [pending]
+  source: containernetworking/plugins at 3d27709f, amazon-vpc-cni-k8s, kube-controller-manager 1.34.3
   signatures:
     - error: no IP addresses available in|failed to allocate for range|failed to assign an IP address|InsufficientFreeAddressesInSubnet|InsufficientCidrBlocks|no remaining CIDRs left
       matches: 'plugin type="flannel" failed (add): failed to allocate for range 0: no IP addresses available in range set'
@@ -293,6 +329,9 @@ addresses-used-up:
     - event: [pending]
       error: '\bno (?:more |available )?(?:IPs?|addresses)\b|range is full|all IP addresses .*used'
       matches: 'E0502 03:04:05.000000 7 pod_workers.go:1] Failed to create pod sandbox: plugin type="cilium-cni" failed (add): range is full'
+  recovery:
+    - error: 'Observed pod startup duration'
+      matches: 'I0502 03:04:05.000000 7 pod_startup_latency_tracker.go:104] "Observed pod startup duration" pod="shop/web-0"'
   check: kubectl get nodes -o custom-columns=NAME:.metadata.name,CIDR:.spec.podCIDR
   advice:
     do: release the addresses of deleted pods, or enlarge the range
@@ -318,6 +357,9 @@ volume-held:
     - error: Multi-Attach error
       matches: Multi-Attach error for volume "pvc-1" Volume is already used by pod(s) web-0
       ignores: AttachVolume.Attach succeeded for volume "pvc-1"
+  recovery:
+    - error: 'AttachVolume\.Attach succeeded'
+      matches: 'AttachVolume.Attach succeeded for volume "pvc-1"'
   check: kubectl get volumeattachments
   advice:
     do: make sure that the old node is off, then taint it node.kubernetes.io/out-of-service or wait six minutes
@@ -346,6 +388,9 @@ volume:
       fallback: true
       matches: 'E0502 03:04:05.000000 7 kubelet.go:1] MountVolume.SetUp failed for volume "data": not found'
       ignores: MountVolume.SetUp succeeded for volume "data"
+  recovery:
+    - error: 'Observed pod startup duration'
+      matches: 'I0502 03:04:05.000000 7 pod_startup_latency_tracker.go:104] "Observed pod startup duration" pod="shop/web-0"'
   check:
     - kubectl -n {namespace} describe pod {pod}
     - kubectl get events -A --field-selector type=Warning
@@ -424,6 +469,9 @@ no-place:
     - error: '\b0/\d+ nodes are available'
       matches: '0/3 nodes are available: 3 Insufficient cpu'
       ignores: Successfully assigned default/web-0 to node-1
+  recovery:
+    - error: 'Successfully assigned \S+ to|Successfully bound pod to node'
+      matches: 'Successfully assigned shop/web-0 to node-1'
   check:
     - kubectl -n {namespace} describe pod {pod}
     - kubectl get events -A --field-selector type=Warning
@@ -484,6 +532,13 @@ evicted:
   scenario: 'fail: tron, machine: worker-3'
   injection:
     effect: kill tron --machine worker-3
+    symptoms: inject-log evicted worker-3
+    log:
+      by: events
+      about: Pod
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        Evicted: The node was low on resource: ephemeral-storage.
 
 ends-again:
   title: containers of {component} are in CrashLoopBackOff
@@ -590,6 +645,14 @@ runtime-socket:
     do: check that containerd is running with its CRI plugin, and listens on the kubelet's runtime endpoint
     why: the kubelet exits at startup without a runtime
   scenario: 'fail: kubelet, machine: worker-1'
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log runtime-socket worker-1
+    log:
+      by: kubelet
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog run.go:72] "command failed" err="failed to run Kubelet: validate service connection: dial unix /run/containerd/containerd.sock: connect: no such file or directory"
 
 kubelet-config:
   title: the kubelet on {component} rejects its configuration or host settings
@@ -610,6 +673,14 @@ kubelet-config:
     do: correct the flag, configuration field or host setting in the quoted error
     why: the kubelet validates these at startup and exits
   scenario: 'fail: kubelet, machine: worker-1'
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log kubelet-config worker-1
+    log:
+      by: kubelet
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog run.go:72] "command failed" err="failed to run Kubelet: running with swap on is not supported, please disable swap"
 
 invalid-flag:
   title: '{component} is started with an invalid flag or feature gate'
@@ -626,6 +697,14 @@ invalid-flag:
   advice:
     do: remove or correct the quoted argument; on Talos, look in extraArgs
     why: flags and feature gates are removed between releases, and the program exits at startup
+  injection:
+    effect: kill kubernetes-api --machine master-1
+    symptoms: inject-log invalid-flag master-1
+    log:
+      by: kube-apiserver
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        Error: unknown flag: --insecure-port
 
 exec-failed:
   title: the executable of {component} cannot be started
@@ -652,6 +731,15 @@ exec-failed:
   advice:
     do: check the container's command, and that the image has the binary and its loader for this CPU architecture
     why: the kernel also reports a missing interpreter or dynamic loader as a missing file
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log exec-failed worker-3
+    log:
+      by: events
+      about: Pod
+      source: "opencontainers/runc [R]"
+      lines: |
+        Failed: Error: OCI runtime create failed: unable to start container process: exec: "/opt/node": stat /opt/node: no such file or directory
 
 container-create:
   title: a container of {component} cannot be created
@@ -667,12 +755,24 @@ container-create:
       fallback: true
       matches: 'failed to get sandbox runtime: no runtime for "nvidia" is configured'
       ignores: Created container web
+  recovery:
+    - error: 'Observed pod startup duration'
+      matches: 'I0502 03:04:05.000000 7 pod_startup_latency_tracker.go:104] "Observed pod startup duration" pod="shop/web-0"'
   check:
     - kubectl -n {namespace} describe pod {pod}
     - kubectl get events -A --field-selector type=Warning
   advice:
     do: fix the Secret, ConfigMap, security context or runtime class in the quoted error
     why: the kubelet retries until the container can be created
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log container-create worker-3
+    log:
+      by: events
+      about: Pod
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        Failed: Error: container has runAsNonRoot and image will run as root
 
 image-store:
   title: containerd's image store on {component} is inconsistent
@@ -692,6 +792,14 @@ image-store:
     do: remove the affected image and pull it again
     why: an unclean shutdown or a full disk can leave missing layers
     never: do not delete files under /var/lib/containerd while it runs
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log image-store worker-3
+    log:
+      by: kubelet
+      source: "containerd 2.2.10 [S]"
+      lines: |
+        E$klog log.go:32] "CreateContainer in sandbox from runtime service failed" err="failed to create containerd container: parent snapshot sha256:ab12 does not exist: not found"
 
 encryption-key:
   title: '{component} cannot decrypt stored secrets'
@@ -711,6 +819,13 @@ encryption-key:
     do: restore the previous encryption key (secretboxEncryptionSecret or aescbcEncryptionSecret on Talos)
     why: objects in etcd can be read only with the key that wrote them
     never: do not delete the unreadable secrets
+  injection:
+    symptoms: inject-log encryption-key master-1
+    log:
+      by: kube-apiserver
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog cacher.go:478] failed to list *core.Secret: unable to transform key "/registry/secrets/default/web": no matching prefix found
 
 quota-exceeded:
   title: a ResourceQuota rejects {component}
@@ -728,6 +843,15 @@ quota-exceeded:
   advice:
     do: raise the quota or lower the requests
     why: a controller cannot create pods beyond its namespace's quota
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log quota-exceeded worker-3
+    log:
+      by: events
+      about: Pod
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        FailedCreate: pods "$pod" is forbidden: exceeded quota: compute, requested: cpu=2, used: cpu=8, limited: cpu=8
 
 node-name:
   title: the kubelet on {component} has a certificate for another node name
@@ -740,10 +864,21 @@ node-name:
     - error: is not allowed to modify node|can only access node lease with the same name
       matches: 'nodes "node-2" is forbidden: node "node-1" is not allowed to modify node "node-2"'
       ignores: nodes "node-2" not found
+  recovery:
+    - error: 'Successfully registered node|Node was previously registered'
+      matches: 'Successfully registered node'
   check: talosctl -n {address} get nodename
   advice:
     do: restore the previous hostname, and set it statically if DHCP assigns it
     why: a kubelet may change only the Node and Lease named in its certificate
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log node-name worker-1
+    log:
+      by: kubelet
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog kubelet_node_status.go:107] "Unable to register node with API server" err="node \"$machine\" is not allowed to modify node \"talos-abc\""
 
 proxy-rules:
   title: kube-proxy on {component} cannot program Service rules
@@ -762,3 +897,11 @@ proxy-rules:
   advice:
     do: check that the kernel has the netfilter modules for kube-proxy's mode
     why: Service addresses are stale or unreachable on this node until the rules load
+  injection:
+    symptoms: inject-log proxy-rules worker-1
+    log:
+      by: kube-proxy
+      times: 2
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog proxier.go:1564] "Failed to execute iptables-restore" err="exit status 2"

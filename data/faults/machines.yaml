@@ -106,12 +106,14 @@ filesystem:
   severity: critical
   persistent: true
   leads-to: [crash, corrupt, diskless, unhealthy, peer-lost, chain-stands, election, no-leader, io-error]
+  source: Linux 6.12, fs/xfs, fs/ext4 and fs/btrfs
   signatures:
     - operation: '\b(?:XFS|EXT4-fs|BTRFS) (?:\w+ )?\('
       error: corrupt(?:ion|ed| leaf| node| dinode)|xfs_repair|run (?:e2)?fsck|EXT4-fs error|CRC error
-      unless: I/O error|recommended
+      unless: I/O error|recommended|Delete some EAs|directory leaf checksum
       matches: 'May  2 03:04:05 node-1 kernel: XFS (sda6): Corruption detected. Unmount and run xfs_repair'
       ignores:
+        - 'May  2 03:04:05 node-1 kernel: EXT4-fs warning (device sda1): ext4_expand_extra_isize_ea:2800: Unable to expand inode 12. Delete some EAs or run e2fsck.'
         - 'May  2 03:04:05 node-1 kernel: XFS (sda6): Ending clean mount'
         - 'May  2 03:04:05 node-1 kernel: BTRFS info (device sda1): bdev /dev/sda1 errs: wr 0, rd 0, flush 0, corrupt 0, gen 0'
     - not-program: [kernel]
@@ -188,6 +190,12 @@ stalled:
   scenario: 'pause: etcd, machine: master-2, for: 20s'
   injection:
     effect: pause etcd --machine master-2
+    symptoms: inject-log stalled master-2
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        watchdog: BUG: soft lockup - CPU#3 stuck for 22s! [etcd:4211]
 
 ended:
   title: a process exited with a fatal error on {component}
@@ -250,6 +258,10 @@ clock-skew:
   role: cause
   severity: major
   leads-to: [certificate, unhealthy, peer-lost]
+  recovery:
+    - error: 'adjusting time \(jump\) by'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] adjusting time (jump) by 1m30s via 192.0.2.123'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error adjusting time'
   check: talosctl -n {address} time
   advice:
     do: make sure that {component} reaches its time server and that all nodes use the same one
@@ -265,6 +277,10 @@ small-skew:
   role: symptom
   severity: minor
   during-boot: true
+  recovery:
+    - error: 'adjusting time \(jump\) by'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] adjusting time (jump) by 1m30s via 192.0.2.123'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error adjusting time'
   check: talosctl -n {address} time
   advice:
     do: make sure that {component} reaches its time server
@@ -279,6 +295,10 @@ not-yet-valid:
   severity: major
   during-boot: true
   leads-to: [certificate, unhealthy, peer-lost]
+  recovery:
+    - error: 'adjusting time \(jump\) by'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] adjusting time (jump) by 1m30s via 192.0.2.123'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error adjusting time'
   check: talosctl -n {address} time
   advice:
     do: synchronize {component} and the issuer with the same time server
@@ -451,6 +471,9 @@ crash:
     - error: '\.service: Scheduled restart job, restart counter is at (?P<restarts>[3-9]|\d\d+)\b'
       matches: 'May  2 03:04:05 node-1 systemd[1]: kubelet.service: Scheduled restart job, restart counter is at 14.'
       ignores: 'May  2 03:04:05 node-1 systemd[1]: kubelet.service: Scheduled restart job, restart counter is at 1.'
+  recovery:
+    - error: 'service\[(?P<service>[\w-]+)\]\(Running\): Health check successful'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] service[cri](Running): Health check successful'
   check: talosctl -n {address} services
   advice:
     do: read the last lines it logged before exiting
@@ -512,6 +535,12 @@ open-files:
   scenario: 'fail: tron, machine: worker-3'
   injection:
     effect: kill tron --machine worker-3
+    symptoms: inject-log open-files worker-3
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        VFS: file-max limit 65536 reached
 
 connections-full:
   title: the conntrack or neighbour table of {component} is full
@@ -667,6 +696,7 @@ terminated-by-aws:
     - 'lose-disk: master-2'
   injection:
     effect: kill master-2
+    limitation: reproduces the effect only, without the fault's log lines
 
 no-instance:
   title: AWS cannot launch an instance for {component}
@@ -705,7 +735,7 @@ network-volume:
   role: cause
   severity: major
   leads-to: [io-error, hardware, stalled, crash, pending, unhealthy]
-  source: Linux, block layer and libiscsi
+  source: Linux 6.12, block layer and libiscsi
   signatures:
     - error: 'error,? (?:on )?dev(?:ice)? (?:rbd|nbd|drbd)\d|connection\d+:\d+: ping timeout of|session recovery timed out after'
       matches: 'May  2 03:04:05 node-1 kernel: I/O error, dev rbd0, sector 64 op 0x1:(WRITE)'
@@ -715,6 +745,14 @@ network-volume:
     do: check the storage system (Ceph, Longhorn or iSCSI) and the network path to it
     why: errors on a network block device say nothing about the node's own disks
     never: do not replace local hardware
+  injection:
+    effect: pause tron --machine worker-3
+    symptoms: inject-log network-volume worker-3
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        I/O error, dev rbd0, sector 64 op 0x1:(WRITE) flags 0x0 phys_seg 1 prio class 0
 
 io-error:
   title: file operations fail on {component}
@@ -744,6 +782,14 @@ io-error:
     do: look for device or file system errors in the kernel log, and check whether the path is meant to be writable
     why: read-only mounts and lost network volumes cause the same errors as a failing disk
     never: do not replace hardware on this evidence alone
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log io-error worker-3
+    log:
+      by: kubelet
+      source: "errno(3), EIO [R]"
+      lines: |
+        E$klog kubelet.go:2100] "Unable to make pod data directories for pod" err="mkdir /var/lib/kubelet/pods/5d1c: input/output error"
 
 kernel-limit:
   title: '{component} ran out of process ids, cgroups or kernel keys'
@@ -760,6 +806,14 @@ kernel-limit:
   advice:
     do: find what leaks the resource in the quoted error, or raise its limit
     why: the kernel reports these limits as EAGAIN or ENOSPC even when disks and memory are free
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log kernel-limit worker-3
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        cgroup: fork rejected by pids controller in /kubepods/burstable/pod1
 
 port-in-use:
   title: a port that {component} needs is already in use
@@ -776,6 +830,14 @@ port-in-use:
   advice:
     do: stop the other listener, or change the port
     why: host-network pods and services share the node's ports
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log port-in-use worker-1
+    log:
+      by: kubelet
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        E$klog server.go:182] "Failed to listen and serve" err="listen tcp 0.0.0.0:10250: bind: address already in use"
 
 overheating:
   title: '{component} is overheating'
@@ -783,16 +845,26 @@ overheating:
   role: cause
   severity: major
   leads-to: [stalled, peer-lost, unhealthy, stopped, booted]
-  source: Linux, drivers/thermal
+  source: Linux 6.12, drivers/thermal
   signatures:
-    - error: critical temperature reached|HARDWARE PROTECTION shutdown
+    - error: 'critical temperature reached|HARDWARE PROTECTION \w+ \(Temperature too high'
       matches: 'May  2 03:04:05 node-1 kernel: thermal thermal_zone0: critical temperature reached (101 C), shutting down'
-      ignores: 'May  2 03:04:05 node-1 kernel: CPU0: Core temperature/speed normal'
+      ignores:
+        - 'May  2 03:04:05 node-1 kernel: reboot: HARDWARE PROTECTION shutdown (Regulator HW failure? - no IC recovery)'
+        - 'May  2 03:04:05 node-1 kernel: CPU0: Core temperature/speed normal'
   check: talosctl -n {address} dmesg
   advice:
     do: check its fans and airflow
     why: the kernel shuts the machine down at the critical temperature
   scenario: 'fail: master-2'
+  injection:
+    effect: kill master-2
+    symptoms: inject-log overheating master-2
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        thermal thermal_zone0: acpitz: critical temperature reached
 
 heap-exhausted:
   title: a process on {component} cannot allocate memory
@@ -809,3 +881,11 @@ heap-exhausted:
   advice:
     do: raise its heap size or memory limit, or find what grew
     why: the language runtime failed an allocation, so the kernel logs no OOM kill
+  injection:
+    effect: restart vault --machine master-2
+    symptoms: inject-log heap-exhausted master-2
+    log:
+      by: vault
+      source: "the Go runtime [S]"
+      lines: |
+        fatal error: runtime: out of memory

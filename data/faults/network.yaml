@@ -80,8 +80,13 @@ no-way-out:
   kind: timeout
   role: cause
   severity: critical
+  state: unreachable
   during-boot: true
   leads-to: [timeout, peer-lost, sealed, chain-stands, webhook, pending, provider-away, dns, election, no-leader, lease, unhealthy, refused]
+  recovery:
+    - error: 'created route.*"destination": "default".*"family": "inet4"'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] created route {"destination": "default", "gateway": "192.0.2.1", "family": "inet4"}'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] created route {"destination": "10.244.0.0/16", "family": "inet4"}'
   check: talosctl -n {address} get routes
   advice:
     do: check on its console that an interface is up with an address and a default route; a new kernel may lack the driver
@@ -164,9 +169,10 @@ outside-away:
       component: time-server
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] time query error {"controller": "time.SyncController", "error": "read udp: i/o timeout"}'
   recovery:
-    - error: adjusting time|synchronized RTC with system clock
+    - error: 'adjusting time \((?:jump|slew)\)|synchronized RTC with system clock'
       component: time-server
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] adjusting time (slew) by 12ms via 192.0.2.123'
+      ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] error adjusting time'
   check: talosctl -n {address} logs controller-runtime
   advice:
     do: check its status page and try it from another network
@@ -328,7 +334,7 @@ nic-hang:
   role: cause
   severity: critical
   leads-to: [link, timeout, refused, peer-lost, dns, provider-away, lease, unhealthy, election, no-leader, config, mesh-down, mesh-pair-down, io-error]
-  source: Linux, e1000e, igb, igc and net/sched/sch_generic.c
+  source: Linux 6.12, e1000e, igb, igc and net/sched/sch_generic.c
   signatures:
     - error: 'Detected (?:Hardware|Tx) Unit Hang|NETDEV WATCHDOG: .*timed out|Reset adapter unexpectedly|PCIe link lost|TX timeout (?:on queue|detected)'
       matches: 'May  2 03:04:05 node-1 kernel: igb 0000:03:00.0: Detected Tx Unit Hang'
@@ -338,6 +344,14 @@ nic-hang:
     do: disable segmentation offload (TSO and GSO) on the adapter, and update its driver and firmware
     why: the node is cut off until the driver resets the adapter
   scenario: 'partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]'
+  injection:
+    effect: partition worker-1 us-east-1
+    symptoms: inject-log nic-hang worker-1
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        e1000e 0000:00:1f.6 eth0: Detected Hardware Unit Hang:
 
 link-down:
   title: a network link of {component} went down
@@ -346,24 +360,32 @@ link-down:
   severity: major
   during-boot: true
   leads-to: [timeout, peer-lost, dns, provider-away, lease, unhealthy, election, no-leader, config, mesh-down, mesh-pair-down, io-error]
-  source: Linux network drivers
+  source: Linux 6.12, drivers/net/ethernet/intel, phy and bonding
   signatures:
     - program: [kernel]
       event: [link]
-      error: Link (?:is )?Down|definitely down
+      error: '(?:(?P<link>[\w.-]+)\)?:? )?(?:(?:NIC )?Link (?:is )?Down|link status definitely down)'
       unless: 'SATA|pcie|\b(?:veth|lxc|cali)'
       matches: 'May  2 03:04:05 node-1 kernel: igc 0000:02:00.0 eth0: NIC Link is Down'
       ignores: 'May  2 03:04:05 node-1 kernel: ata2: SATA link down (SStatus 0 SControl 300)'
   recovery:
     - program: [kernel]
       event: [link]
-      error: Link (?:is )?Up|definitely up
+      error: '(?:(?P<link>[\w.-]+)\)?:? )?(?:(?:NIC )?Link (?:is )?Up|link status definitely up)'
       matches: 'May  2 03:04:05 node-1 kernel: igc 0000:02:00.0 eth0: NIC Link is Up 1000 Mbps'
   check: talosctl -n {address} get links
   advice:
     do: check the cable, the switch port and the adapter's power saving settings
     why: no traffic passes while the link is down
   scenario: 'partition: [[worker-1], [master-1, master-2, master-3, worker-2, worker-3]]'
+  injection:
+    effect: partition worker-1 us-east-1
+    symptoms: inject-log link-down worker-1
+    log:
+      by: kernel
+      source: "Linux 6.12 [S]"
+      lines: |
+        igc 0000:02:00.0 eth0: NIC Link is Down
 
 tls-mismatch:
   title: '{component} and its peer disagree about using TLS'
@@ -380,3 +402,10 @@ tls-mismatch:
   advice:
     do: use the same scheme, http or https, in the client's address and the server's listener
     why: a plain HTTP endpoint cannot complete a TLS handshake
+  injection:
+    symptoms: inject-log tls-mismatch worker-1
+    log:
+      by: kubelet
+      source: "Go, net/http [S]"
+      lines: |
+        E$klog reflector.go:205] "Failed to watch" err="Get \"https://127.0.0.1:7445/api/v1/pods\": http: server gave HTTP response to HTTPS client"

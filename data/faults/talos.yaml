@@ -75,11 +75,21 @@ kubelet-serving-certificate:
   recovery:
     - error: machine is running and ready
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] machine is running and ready'
+    - error: 'diagnostic resolved.*kubelet-csr'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] diagnostic resolved {"id": "kubelet-csr"}'
   check: kubectl get csr
   advice:
     do: verify and approve the pending kubelet-serving CSRs, and deploy an approver or turn off rotate-server-certificates
     why: Kubernetes does not approve serving CSRs automatically, and logs, exec and metrics fail without one
     never: do not approve requests from unknown nodes
+  injection:
+    symptoms: inject-log kubelet-serving-certificate worker-1
+    log:
+      by: kubelet
+      times: 3
+      source: "kubernetes/kubernetes 1.34.3 [S]"
+      lines: |
+        I$klog log.go:245] http: TLS handshake error from 192.0.2.9:4100: no serving certificate available for the kubelet
 
 etcd-not-joined:
   title: etcd on {component} is waiting to be bootstrapped or to join
@@ -102,6 +112,14 @@ etcd-not-joined:
     why: Talos starts etcd only after a bootstrap or a successful join
     never: do not bootstrap a cluster that already has data
   scenario: 'fail: etcd, machine: master-2'
+  injection:
+    effect: kill etcd --machine master-2
+    symptoms: inject-log etcd-not-joined master-2
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] etcd is waiting to join the cluster, if this node is the first node in the cluster, please run `talosctl bootstrap`
 
 machine-config:
   title: '{component} cannot load its machine configuration'
@@ -122,6 +140,14 @@ machine-config:
   advice:
     do: fix the quoted error, check the file with talosctl validate, and apply it again
     why: Talos does not start its services without a valid configuration
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log machine-config worker-1
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "config.AcquireController", "error": "failed to load config via platform metal: unknown keys found during decoding"}
 
 install-failed:
   title: the Talos installation or upgrade failed on {component}
@@ -145,6 +171,13 @@ install-failed:
     do: check the installer image and that machine.install.disk names an existing disk of sufficient size
     why: the node stays in maintenance mode or on its old version
     never: do not upgrade further nodes until this one succeeds
+  injection:
+    symptoms: inject-log install-failed worker-1
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] error running phase 8 in upgrade sequence: task 1/1: failed, task "upgrade" failed: exit code 1
 
 talos-volume:
   title: Talos cannot provision or unlock a volume on {component}
@@ -155,15 +188,30 @@ talos-volume:
   leads-to: [unhealthy, pending, refused]
   source: Talos, controllers/block and internal/pkg/encryption
   signatures:
-    - error: no disks matched (?:selector )?for volume|error opening encrypted volume|no handlers available to get encryption keys|encryption key rejected|filesystem type mismatch
+    - operation: '"volume": "(?P<volume>[\w-]+)"'
+      error: no disks matched (?:selector )?for volume|error opening encrypted volume|no handlers available to get encryption keys|encryption key rejected|filesystem type mismatch
       unless: KMS
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "u-data", "phase": "failed", "error": "no disks matched selector for volume"}'
       ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "u-data", "phase": "provisioned -> ready"}'
+    - error: 'no disks matched (?:selector )?for volume|error opening encrypted volume|no handlers available to get encryption keys|encryption key rejected|filesystem type mismatch'
+      unless: KMS
+      matches: 'error opening encrypted volume: encryption key rejected'
+  recovery:
+    - error: 'volume status.*"volume": "(?P<volume>[\w-]+)", "phase": "\w+ -> ready"'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] volume status {"volume": "u-data", "phase": "failed -> ready"}'
   check: talosctl -n {address} get volumestatus
   advice:
     do: check the volume's disk selector and free space or, if it is encrypted, its key provider (TPM, KMS or node id)
     why: services that need the volume wait for it
     never: 'do not wipe an encrypted volume: its data is intact if the key returns'
+  injection:
+    effect: kill tron --machine worker-3
+    symptoms: inject-log talos-volume worker-3
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] volume status {"controller": "block.VolumeManagerController", "volume": "u-data", "phase": "waiting -> failed", "error": "no disks matched selector for volume"}
 
 talos-network-config:
   title: Talos cannot apply a route, address or link on {component}
@@ -183,6 +231,15 @@ talos-network-config:
   advice:
     do: compare machine.network with the node's links and addresses; a gateway must be inside a configured subnet
     why: the kernel rejects the setting, and Talos keeps retrying
+  injection:
+    effect: partition worker-1 us-east-1
+    symptoms: inject-log talos-network-config worker-1
+    log:
+      by: kernel
+      every: 10
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "network.RouteSpecController", "error": "error adding route: netlink receive: invalid argument"}
 
 node-ip:
   title: no address of {component} matches the configured subnets
@@ -204,6 +261,14 @@ node-ip:
     do: correct kubelet.nodeIP.validSubnets or etcd.advertisedSubnets
     why: the kubelet and etcd wait for a matching address
   scenario: 'fail: kubelet, machine: worker-1'
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log node-ip worker-1
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] no suitable node IP found, please make sure .machine.kubelet.nodeIP filters and pod/service subnets are set up correctly
 
 subnet-overlap:
   title: the addresses of {component} overlap the pod or service subnet
@@ -217,10 +282,21 @@ subnet-overlap:
       unless: resolved
       matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] new diagnostic {"message": "host and Kubernetes pod/service CIDR addresses overlap"}'
       ignores: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] diagnostic resolved {"id": "address-overlap"}'
+  recovery:
+    - error: 'diagnostic resolved.*address-overlap'
+      matches: 'user: warning: [2026-05-02T03:04:05.1Z]: [talos] diagnostic resolved {"id": "address-overlap"}'
   check: talosctl -n {address} get diagnostics
   advice:
     do: choose pod and service subnets outside the node network
     why: Talos ignores node addresses inside those subnets
+  injection:
+    effect: kill kubelet --machine worker-1
+    symptoms: inject-log subnet-overlap worker-1
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] new diagnostic {"id": "address-overlap", "message": "host and Kubernetes pod/service CIDR addresses overlap"}
 
 trustd-unreachable:
   title: '{component} cannot get its Talos API certificate signed'
@@ -241,6 +317,13 @@ trustd-unreachable:
   advice:
     do: check that {component} reaches the control plane on TCP 50001 and has this cluster's machine token
     why: apid on a worker starts only after trustd signs its certificate
+  injection:
+    symptoms: inject-log trustd-unreachable worker-1
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "secrets.APIController", "error": "failed to sign API server CSR: i/o timeout"}
 
 kernel-module:
   title: a kernel module cannot be loaded on {component}
@@ -258,3 +341,10 @@ kernel-module:
   advice:
     do: install the system extension that provides the module for this Talos version, or remove it from machine.kernel.modules
     why: an upgrade with a different installer image drops extensions
+  injection:
+    symptoms: inject-log kernel-module worker-1
+    log:
+      by: kernel
+      source: "siderolabs/talos 1.13.9 [S]"
+      lines: |
+        [talos] controller failed {"component": "controller-runtime", "controller": "runtime.KernelModuleSpecController", "error": "error loading module \"zfs\": module not found"}

@@ -71,6 +71,7 @@ audit-blocked:
     - event: [audit-blocked]
       matches: '2026-05-02T03:04:05.120Z [ERROR] core: failed to audit response'
   recovery:
+    # Unconfirmed: current Vault releases do not contain this message.
     - error: audit device recovered
       matches: audit device recovered
   check:
@@ -107,7 +108,7 @@ keeper-away:
       matches: '2026-05-02T03:04:05.120Z [ERROR] failed to unseal core: error="fetching stored unseal keys failed: AccessDeniedException"'
       ignores: '2026-05-02T03:04:05.120Z [ERROR] failed to unseal core: error="fetching stored unseal keys failed: cipher: message authentication failed"'
   recovery:
-    - error: vault is unsealed|unsealed with stored key
+    - error: vault is unsealed|unsealed with stored key|seal wrapper is now healthy again
       matches: 'core: vault is unsealed'
   check:
     - kubectl -n {namespace} logs {pod}
@@ -170,8 +171,12 @@ uninitialized:
   role: intermediate
   severity: major
   subject: vault
+  state: sealed
   persistent: true
   leads-to: [sealed, unhealthy]
+  recovery:
+    - error: 'vault is unsealed'
+      matches: 'core: vault is unsealed'
   check: kubectl get pvc -A
   advice:
     do: for a new cluster, run vault operator init once on one server; otherwise find the old volume first
@@ -280,6 +285,7 @@ sealed:
   role: intermediate
   severity: major
   subject: vault
+  state: sealed
   persistent: true
   leads-to: [unhealthy, election, no-leader]
   check:
@@ -307,6 +313,9 @@ vault-mlock:
     - error: 'Failed to lock memory: \w'
       matches: 'Error initializing core: Failed to lock memory: cannot allocate memory'
       ignores: 'Mlock: supported: true, enabled: false'
+  recovery:
+    - error: 'vault is unsealed'
+      matches: 'core: vault is unsealed'
   check:
     - kubectl -n {namespace} logs {pod} --previous
     - kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
@@ -314,6 +323,14 @@ vault-mlock:
     do: grant the IPC_LOCK capability, or set disable_mlock with integrated storage and no swap
     why: Vault exits at startup when mlock fails
   scenario: 'seal: vault, machine: master-2'
+  injection:
+    effect: kill vault --machine master-2
+    symptoms: inject-log vault-mlock master-2
+    log:
+      by: vault
+      source: "hashicorp/vault 2.0.1 [S]"
+      lines: |
+        Error initializing core: Failed to lock memory: cannot allocate memory
 
 vault-storage:
   title: '{component} cannot open its storage'
@@ -330,6 +347,9 @@ vault-storage:
       error: permission denied|timeout|no such file|read-only file system|connection refused
       matches: 'Error initializing storage of type raft: failed to open bolt file: open /vault/data/vault.db: permission denied'
       ignores: 'error reading secret/app: permission denied'
+  recovery:
+    - error: 'vault is unsealed'
+      matches: 'core: vault is unsealed'
   check:
     - kubectl -n {namespace} logs {pod} --previous
     - kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
@@ -338,6 +358,14 @@ vault-storage:
     why: Vault needs exclusive write access to its database files
     never: do not delete vault.db or raft.db
   scenario: 'seal: vault, machine: master-2'
+  injection:
+    effect: kill vault --machine master-2
+    symptoms: inject-log vault-storage master-2
+    log:
+      by: vault
+      source: "hashicorp/vault 2.0.1 [S]"
+      lines: |
+        Error initializing storage of type raft: failed to open bolt file: open /vault/data/vault.db: permission denied
 
 vault-leases:
   title: '{component} holds too many leases'
@@ -356,6 +384,13 @@ vault-leases:
     do: find the client that keeps logging in, and shorten its TTL or make it reuse tokens
     why: every lease is held in memory and reloaded after a leader change
     never: do not revoke all leases at once
+  injection:
+    symptoms: inject-log vault-leases master-2
+    log:
+      by: vault
+      source: "hashicorp/vault 2.0.1 [S]"
+      lines: |
+        $iso [WARN]  expiration: lease count exceeds warning lease threshold: have=300000 threshold=256000
 
 vault-config:
   title: '{component} rejects its configuration'
@@ -372,9 +407,20 @@ vault-config:
       unless: address already in use
       matches: 'Error initializing listener of type tcp: error loading TLS cert: open /vault/tls/tls.crt: no such file or directory'
       ignores: 'Listener 1: tcp (addr: "[::]:8200", tls: "enabled")'
+  recovery:
+    - error: 'vault is unsealed'
+      matches: 'core: vault is unsealed'
   check:
     - kubectl -n {namespace} logs {pod} --previous
     - kubectl get pods -A -o wide -l 'app.kubernetes.io/name in (vault,openbao)'
   advice:
     do: correct the listener, seal or storage setting in the quoted error
     why: Vault validates its configuration at startup and exits
+  injection:
+    effect: kill vault --machine master-2
+    symptoms: inject-log vault-config master-2
+    log:
+      by: vault
+      source: "hashicorp/vault 2.0.1 [S]"
+      lines: |
+        Error initializing listener of type tcp: error loading TLS cert: open /vault/tls/tls.crt: no such file or directory

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any
@@ -10,12 +11,12 @@ from typing import Any
 from meshlab.incident.advise.actions import advice, check_command
 from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.interface import Evidence, Finding
+from meshlab.incident.detect.interface import Evidence, Finding, cited_line
 from meshlab.incident.detect.vault.pods import pod
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
-from meshlab.incident.episodes.grouping import NOTABLE, Episode, changes_before, episodes, uncited
+from meshlab.incident.episodes.grouping import NOTABLE, Episode, episodes, uncited
 from meshlab.incident.episodes.selection import MAX_ERRORS
-from meshlab.incident.episodes.signals import Signal, midpoint, signals
+from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint, signals
 from meshlab.incident.rank.hypotheses import EpisodeRanking, Hypothesis, rank_episode, suspicion
 from meshlab.incident.rank.ranking import SURE, nothing_failed
 from meshlab.incident.store.events import rfc3339
@@ -120,10 +121,8 @@ class _Writer:
         self.numbers = {id(one): number for number, one in enumerate(found)}
         self._evidence, self._capture, self._baseline = evidence, capture, baseline
         self._bursts = [one for one in bursts if one.reason != "background"]
-        self._changes = [(midpoint(one.start), one) for one in found if one.component == LANE]
-        self._events = [
-            (midpoint(one.start), n) for n, one in enumerate(found) if not one.state and not one.fault
-        ]
+        events = ((midpoint(one.start), n) for n, one in enumerate(found) if not one.state and not one.fault)
+        self._events = sorted(event for event in events if math.isfinite(event[0]))
         self._found = found
         self._texts = {row.evidence: row.text for row in reversed(evidence.rows)}
         self._quotes: list[tuple[Json, str, str]] = []
@@ -140,7 +139,13 @@ class _Writer:
         causes = [self._cause(one, hypotheses) for one in hypotheses]
         members = [one for one in (*episode.signals, *episode.context) if one.finding]
         numbers = {self.numbers[id(one.finding)] for one in members}
-        numbers |= {number for time, number in self._events if episode.start - 1 <= time <= end + 1}
+        numbers |= {number for _, number in self._between(episode.start - 1, end + 1)}
+        before = self._between(episode.start - 6 * GAP_S, episode.start + RETRY_S)
+        changes = [
+            {"at": rfc3339(time), "component": LANE, "text": one.text, "proof": list(one.proof)}
+            for time, number in sorted(before, key=lambda event: -event[0])
+            if (one := self._found[number]).component == LANE
+        ]
         spans = self._baseline.spans
         return {
             "from": rfc3339(episode.start),
@@ -160,17 +165,14 @@ class _Writer:
             **self._advice(hypotheses),
             "quiet": not members,
             "findings": sorted(numbers),
-            "changes": [
-                {
-                    "at": rfc3339(midpoint(one.start)),
-                    "component": LANE,
-                    "text": one.text,
-                    "proof": list(one.proof),
-                }
-                for one in changes_before(episode, self._changes)[:MAX_CHANGES]
-            ],
+            "changes": changes[:MAX_CHANGES],
             "anomalies": [self.error(one, one.reason) for one in self._anomalies(episode, end)],
         }
+
+    def _between(self, start: float, end: float) -> list[tuple[float, int]]:
+        return self._events[
+            bisect_left(self._events, (start, 0)) : bisect_left(self._events, (end, math.inf))
+        ]
 
     def _anomalies(self, episode: Episode, end: float) -> list[Burst]:
         """Return the episode's unclassified errors, then the other unusual messages of its period."""
@@ -256,11 +258,7 @@ class _Writer:
         ]
 
     def _line(self, place: str, key: str) -> Json:
-        file, _, number = place.rpartition(":")
-        line: Json = (
-            {"file": file, "line": int(number)} if number.isdecimal() else {"file": place, "line": None}
-        )
-        line["text"] = self._texts.get(place, "")
+        line = cited_line(place, self._texts.get(place, ""))
         self._quotes.append((line, key, place))
         return line
 

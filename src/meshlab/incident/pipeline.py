@@ -21,7 +21,7 @@ from meshlab.incident.detect.capture import Capture, capture_state, unreported
 from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.observations import facts
 from meshlab.incident.detect.signatures import scan
-from meshlab.incident.detect.state import heard, members, seals, silent
+from meshlab.incident.detect.state import heard, leaders, members, seals, silent
 from meshlab.incident.detect.table import findings, in_order
 from meshlab.incident.detect.timeline import timeline
 from meshlab.incident.diagnosis import diagnose
@@ -271,6 +271,7 @@ def _analyse(
     summary = select({**_summary(read, known, evidence, found, samples), **diagnosis}, at=at)
     summary["silent"] = silent(summary, [machine.name for machine in cluster.machines] if designed else ())
     named = _with_names(evidence, samples)
+    about = _about_watch(read, samples) if samples else {"gathered": True, "leaders": leaders(whole)}
     incident = replace(
         known,
         topology=cluster if designed else derived(read, summary["members"], cluster),
@@ -278,7 +279,7 @@ def _analyse(
         rows=named,
         findings=found,
         not_collected=(*known.not_collected, *unwatched),
-        about={**known.about, **(_about_watch(read, samples) if samples else {"gathered": True})},
+        about={**known.about, **about},
     ).save(folder)
     (folder / GATHERED).write_text(json.dumps(summary, indent=2, ensure_ascii=False), encoding="utf-8")
     return Gathered(incident, read, found, summary)

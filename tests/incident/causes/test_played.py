@@ -37,6 +37,5 @@ def test_every_kind_of_a_scenario_has_a_word_and_every_word_that_a_watch_names_i
     assert {word: kind_of(faults[word][0], cluster) for word in named} == {word: word for word in named}
 
 
-def test_every_fault_has_an_injection_or_sourced_signatures() -> None:
-    required = [one for one in FAULTS.values() if not (one.signatures and one.source)]
-    assert [one.id for one in required if not (one.injection.effect or one.injection.symptoms)] == []
+def test_every_fault_has_an_injection() -> None:
+    assert [one.id for one in FAULTS.values() if not (one.injection.effect or one.injection.symptoms)] == []

@@ -256,7 +256,8 @@ def test_a_node_that_answers_at_one_height_stands() -> None:
     asked = [node(clock, 699) for clock in ("03:00", "03:04", "03:09")]
     (stands,) = found(heights.standing, {"polls.jsonl": "\n".join(asked)})
     assert mentions(stands, "tron", "block 699", "03:00:00Z", "9 min")
-    assert not found(heights.standing, {"polls.jsonl": "\n".join([*asked, node("03:10", 730)])})
+    (over,) = found(heights.standing, {"polls.jsonl": "\n".join([*asked, node("03:10", 730)])})
+    assert (stands.end, over.recovery) == (None, "polls.jsonl:4")
 
 
 def test_a_height_that_is_measured_may_stand_too() -> None:
@@ -298,10 +299,11 @@ def test_a_limit_may_be_known_from_what_somebody_typed() -> None:
 def test_a_validator_that_finds_only_slow_snapshots_does_not_start() -> None:
     given_up = "The snapshot download is too slow, throughput: {} < min speed 10485760 bytes/sec, try a different node"
     log = "".join(agave(f"03:0{n}:00", given_up.format(1048576 * n)) for n in (1, 2, 3))
-    (slow,) = found(limits.slow_snapshots, {"agave.log": log})
-    assert mentions(slow, "solana", "3", "3 MiB/s", "10 MiB/s")
+    (slow,) = found(faults("snapshot"), {"agave.log": log})
+    assert (slow.component, slow.count) == ("solana", 3) and mentions(slow, "10485760", "3145728")
     loaded = agave("03:09:00", "snapshot untar took 59.3s")
-    assert not found(limits.slow_snapshots, {"agave.log": log + loaded})
+    (over,) = found(faults("snapshot"), {"agave.log": log + loaded})
+    assert (slow.recovery, over.recovery) == ("", "agave.log:4")
 
 
 def alone(*minutes: int, lacks: str = "no consensus updates received in a while") -> str:

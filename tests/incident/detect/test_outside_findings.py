@@ -7,7 +7,7 @@ import json
 import pytest
 from found_in import faults, found
 
-from meshlab.incident.detect import certificates, harmless, outside
+from meshlab.incident.detect import certificates, outside
 
 
 def vault(second: int, text: str, level: str = "ERROR") -> str:
@@ -103,9 +103,9 @@ def test_who_shows_a_certificate_does_not_know_why_it_is_refused() -> None:
 
 
 def test_a_connection_that_is_closed_without_a_word_is_a_check_and_no_fault() -> None:
-    (finding,) = found(harmless.probes, {"etcd-m-1.log": etcd("EOF")})
+    (finding,) = found(outside.probes, {"etcd-m-1.log": etcd("EOF")})
     assert (finding.kind, finding.state) == ("probe", None)
-    assert not found(harmless.probes, {"etcd-m-1.log": etcd("remote error: tls: bad certificate")})
+    assert not found(outside.probes, {"etcd-m-1.log": etcd("remote error: tls: bad certificate")})
 
 
 @pytest.mark.parametrize("stamp", ["", "2026/05/02 03:04:05 ", "2026-05-02T03:04:05.181Z "])

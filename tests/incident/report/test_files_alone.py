@@ -17,6 +17,7 @@ from meshlab.incident.pipeline import Gathered, gather
 from meshlab.incident.rank.scenario import NotPlayedError, staged
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, REPLAY
+from meshlab.incident.report.counterfactuals import worthwhile
 from meshlab.incident.report.files.downtime import shorter
 from meshlab.incident.report.files.impact import Impact, impacts
 from meshlab.incident.report.files.page import log_report
@@ -150,6 +151,35 @@ def test_the_program_that_ends_is_the_one_that_lines_name_and_not_that_of_the_ex
         staged(made(killed, rows=(replace(line, keys={"process": "vault-agent"}),)), killed)
 
 
+@pytest.mark.parametrize(
+    ("component", "expected"), [("worker-2", ("fail", "worker-2")), ("web-0", ("refuse-pods", ""))]
+)
+def test_a_missing_cni_plugin_is_simulated_for_a_node_or_for_pods(
+    component: str, expected: tuple[str, str]
+) -> None:
+    missing = fact("network-plugin", component, 100, None)
+    (fault,) = staged(made(missing), missing).scenario.faults
+    assert (fault.kind, fault.machine) == expected
+
+
+def test_the_simulation_starts_with_the_leader_before_the_fault_or_assumes_the_worst() -> None:
+    slow = fact("slow-disk", "master-3", 100, 145)
+    incident = made(slow)
+    leaders = [[0, "etcd", "master-1"], [50, "etcd", "master-2"], [105, "etcd", "master-1"]]
+    played = staged(replace(incident, about={**incident.about, "leaders": leaders}), slow)
+    assert (played.scenario.initial, played.logged) == ({"etcd": "master-2", "vault": "master-3"}, {"etcd"})
+
+
+def test_a_stalled_leader_has_a_counterfactual_that_is_not_an_action(read: Read, cluster: Topology) -> None:
+    log = etcd("02:00:00", "starting member", **{"local-member-id": "1ad0c5b7a2d4c311"})
+    log += etcd("02:00:05", "1ad0c5b7a2d4c311 became leader at term 2")
+    night = read(log + etcd("03:00:40", "slow fdatasync", took="40s"), cluster)
+    played = simulated(night.incident, night.known)
+    assert played.to_dict()["leaders_assumed"] == ["vault"]
+    (luck,) = (one for one in played.tried if one.chance and one.service == "etcd")
+    assert luck.was > luck.would == 0 and luck.change not in worthwhile(played.tried)
+
+
 def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> None:
     ended, off = (
         fact("terminated-by-person", "master-1", 100, 160, None),
@@ -162,6 +192,7 @@ def test_an_instance_is_away_from_when_it_is_off_and_not_from_the_decision() -> 
 @pytest.mark.parametrize(
     ("finding", "why"),
     [
+        (fact("rule-of-a-user", "master-1", 100, 200), "has no scenario"),
         (fact("misjoined", "master-1", 100, 200), "has no scenario"),
         (fact("slow-disk", "cp-9", 100, 200), "--map cp-9="),
         (fact("slow-disk", "master-1", 100, 100), "same time"),

@@ -359,7 +359,7 @@ def test_a_change_is_proposed_by_its_place_in_the_spec_where_it_saves_more_than_
         Counterfactual(CHANGES[0][0], "etcd", 60.0, 2.0, (50.0, 58.0, 59.0)),
         Counterfactual(CHANGES[3][0], "vault", 9.0, 7.0, (-4.0, 2.0, 8.0)),
     )
-    found = actions(judged.incident, judged.explanation, (), Parameters.embedded(), tried)
+    found = actions(judged.incident, judged.explanation, (), tried)
     (one,) = [action for action in found if action.why.startswith("in this incident")]
     assert "role: control-plane" in one.text and "saves 58 s (50 s to 59 s) of etcd" in one.why
     assert IN_THE_SPEC.keys() == dict(CHANGES).keys()

@@ -27,7 +27,17 @@ def advice(finding: Finding, evidence: Evidence | None = None, *, resolved: bool
         raise ValueError(f"a finding of kind {finding.kind!r} is not a fault")
     values = _values(finding, evidence)
     name = values.get("pod", finding.component) if fault.subject == "vault" else finding.component
-    return _advice(fault, name, values, finding.corroborated and not (resolved or finding.recovery))
+    steps, words = fault.advice, {"component": " and ".join(name.split("--"))}
+    destructive = finding.corroborated and not (resolved or finding.recovery) and bool(steps.destructive)
+    do = f"{steps.do}; then (destructive) {steps.destructive}" if destructive else steps.do
+    changes = (*steps.commands, *(steps.destructive_commands if destructive else ()))
+    return {
+        "do": fill(do, words),
+        "why": fill(steps.why, words),
+        "never": fill(steps.never, words),
+        "destructive": destructive,
+        "commands": [one for one in (_check(fault, values), *_commands(changes, values)) if one],
+    }
 
 
 def check_command(finding: Finding, evidence: Evidence | None = None) -> str:
@@ -40,34 +50,17 @@ def advice_for(
     fault: Fault, component: str, topology: Topology | None = None, *, confirmed: bool = False
 ) -> dict[str, Any]:
     """Return `advice` for a fault that was simulated or stated; `confirmed` includes the destructive steps."""
-    return _advice(fault, component, _of_component(component, topology), confirmed)
+    stated = Finding(fault.kind, component, "", corroborated=confirmed, definition=fault)
+    return advice(stated, None if topology is None else Evidence((), topology))
 
 
-def command_for(fault: Fault, component: str, topology: Topology | None = None) -> str:
+def command_for(fault: Fault, component: str, topology: Topology) -> str:
     """Return `check_command` for a fault that was simulated or stated."""
-    return _check(fault, _of_component(component, topology))
-
-
-def _of_component(component: str, topology: Topology | None) -> dict[str, str]:
-    return identify(component, Evidence((), topology)) if topology is not None else {}
+    return _check(fault, identify(component, Evidence((), topology)))
 
 
 def _values(finding: Finding, evidence: Evidence | None) -> dict[str, str]:
     return {**(identify(finding.component, evidence) if evidence else {}), **finding.details}
-
-
-def _advice(fault: Fault, component: str, values: Mapping[str, str], confirmed: bool) -> dict[str, Any]:
-    steps, words = fault.advice, {"component": " and ".join(component.split("--"))}
-    destructive = confirmed and bool(steps.destructive)
-    do = f"{steps.do}; then (destructive) {steps.destructive}" if destructive else steps.do
-    changes = (*steps.commands, *(steps.destructive_commands if destructive else ()))
-    return {
-        "do": fill(do, words),
-        "why": fill(steps.why, words),
-        "never": fill(steps.never, words),
-        "destructive": destructive,
-        "commands": [one for one in (_check(fault, values), *_commands(changes, values)) if one],
-    }
 
 
 def _check(fault: Fault, values: Mapping[str, str]) -> str:

@@ -7,6 +7,7 @@ from typing import Any
 
 from meshlab.incident.advise.actions import advice_for, command_for
 from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.interface import cited_line
 from meshlab.incident.rank.ranking import MOST_PROOF, SURE
 from meshlab.incident.rank.simulation.candidates import candidates
 from meshlab.incident.rank.simulation.explain import Cause, Explanation, Named
@@ -62,7 +63,7 @@ def _cause(cause: Cause, found: Explanation, observed: Timeline, topology: Topol
         "chain": _chain(cause, kinds, [one for one in told if observed.of(one.component)], topology),
         "for": _lines(told),
         "against": [
-            *(_line(place, one.text) for one in found.beside for place in one.proof[:1]),
+            *(cited_line(place, one.text) for one in found.beside for place in one.proof[:1]),
             *_lines(one for one in found.deviations if one not in told),
         ],
     }
@@ -89,7 +90,7 @@ def _named(one: Named, observed: Timeline) -> dict[str, Any]:
         "probability": one.probability,
         "at": _instant(one.at, observed),
         "chain": chain,
-        "for": [_line(place, one.text) for place in one.proof[:MOST_PROOF]],
+        "for": [cited_line(place, one.text) for place in one.proof[:MOST_PROOF]],
         "against": [],
         "alike": [],
     }
@@ -132,13 +133,7 @@ def _chain(
 def _lines(deviations: Iterable[Interval]) -> list[dict[str, Any]]:
     """Gives the first samples that showed trouble, by file and line."""
     return [
-        _line(place, f"{one.component} {one.state}" + (f": {one.cause}" if one.cause else ""))
+        cited_line(place, f"{one.component} {one.state}" + (f": {one.cause}" if one.cause else ""))
         for one in deviations
         for place in one.evidence[:1]
     ][:MOST_PROOF]
-
-
-def _line(place: str, text: str) -> dict[str, Any]:
-    file, _, line = place.rpartition(":")
-    numbered = line.isdecimal()
-    return {"file": file if numbered else place, "line": int(line) if numbered else None, "text": text}

@@ -11,6 +11,8 @@ PRIORS = {"cause": CAUSE, "intermediate": LIKELY, "symptom": SIGN}
 """By role, how often a detected fault is the root cause. Estimates that order faults which explain the same."""
 SEVERITIES = ("critical", "major", "minor")
 LEVELS = ("debug", "info", "notice", "warning", "error", "critical")
+BURST_GAP_S = 600.0
+"""Silence that ends a burst: twice the longest back-off of the kubelet."""
 VARIABLE = re.compile(r"(?<![{%$])\{([a-z_][a-z_0-9]*)\}")
 """A variable in a template. JSONPath, Go templates and shell variables are left alone."""
 
@@ -35,6 +37,7 @@ class Signature:
     fallback: bool = False
     min_count: int = 1
     min_seconds: float = 0.0
+    max_gap: float = BURST_GAP_S
     matches: tuple[str, ...] = ()
     ignores: tuple[str, ...] = ()
 
@@ -96,6 +99,7 @@ class Fault:
     recovery: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     confirmation: tuple[Signature, ...] = field(default=(), compare=False, repr=False)
     scenario: tuple[str, ...] = ()
+    pod_scenario: tuple[str, ...] = ()
     names_scenario: bool = False
     injection: Injection = Injection()
     source: str = ""

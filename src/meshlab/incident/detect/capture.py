@@ -8,11 +8,11 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any
 
+from meshlab.incident.detect.bursts import finding
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, fault_of
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 
 STARTING_S = 300.0
 """A pod or service that has been starting for less than this is neither healthy nor failing."""
@@ -160,7 +160,7 @@ def _verdict(row: Row, at: float) -> bool | None:
 
 def unreported(capture: Capture, found: Sequence[Finding], evidence: Evidence) -> Iterator[Finding]:
     """Yield a symptom for each failing check that no finding cites."""
-    cited = {place for finding in found if fault_of(finding) for place in finding.proof}
+    cited = {place for one in found if fault_of(one) for place in one.proof}
     for check in capture.failing:
         if check.proof not in cited:
             noun, problem = _FAILING[check.kind]
@@ -168,16 +168,7 @@ def unreported(capture: Capture, found: Sequence[Finding], evidence: Evidence) -
             start = (since, since) if math.isfinite(since) else UNKNOWN
             component = check.name if check.kind == "pod" else check.node or check.name
             text = f"{noun} {check.label} is {problem} at capture: {check.status}".removesuffix(": ")
-            kind, fault = ("crash", "ends-again") if "CrashLoopBackOff" in check.status else ("unhealthy", "")
-            details = {"pod": check.name, "namespace": check.namespace} if check.namespace else {}
-            yield Finding(
-                kind,
-                component,
-                text,
-                start,
-                None,
-                State.DEGRADED,
-                (check.proof,),
-                fault,
-                details={**identify(component, evidence), **details},
-            )
+            fault = "ends-again" if "CrashLoopBackOff" in check.status else "unhealthy"
+            details = identify(component, evidence)
+            details |= {"pod": check.name, "namespace": check.namespace} if check.namespace else {}
+            yield finding(fault, component, text, (), start=start, proof=(check.proof,), details=details)

@@ -2,28 +2,27 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 
-from meshlab.incident.detect.clocks import OFF_S, ahead, to_limit
-from meshlab.incident.detect.interface import Evidence, Finding, each_burst, places, span
+from meshlab.incident.detect.bursts import bursts, finding, subject
+from meshlab.incident.detect.clocks import OFF_S, ahead, rejections, to_limit
+from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.words import clock, day, times
 from meshlab.incident.parse.timestamps import full
-from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 from meshlab.model.units import duration
 
 
 def expired(evidence: Evidence) -> Iterator[Finding]:
     """Certificates rejected as expired, checked against the clock of the node that rejects them."""
-    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in evidence.rows:
-        if row.keys.get("way") == "after" and row.keys.get("limit") and not row.keys.get("remote"):
-            of[row.component or row.actor, str(row.keys["limit"])].append(row)
+    rejected = (row for row in rejections(evidence, "after") if not row.keys.get("remote"))
     off = {row.component: by for row in evidence.of("clock") if (by := ahead(row)) and by >= OFF_S}
-    for (machine, limit), rows in each_burst(of):
-        text = _expired(machine or "a program", limit, rows, off.get(machine, 0.0))
-        yield Finding("certificate", machine, text, *span(rows), State.DEGRADED, places(rows))
+    for (machine, limit), rows in bursts(rejected, lambda row: (subject(row), str(row.keys["limit"]))):
+        late, end = -max(map(to_limit, rows)), full(limit)
+        when = f"{day(end.seconds)}, {clock(end.seconds)}" if end else limit
+        text = f"a certificate expired on {when}: {machine or 'a program'} rejected it {duration(late)} later"
+        if off.get(machine, late) > late:
+            text += f"; but its clock is {duration(off[machine])} ahead, so it may still be valid"
+        yield finding("certificate", machine, text, rows)
 
 
 def shown(evidence: Evidence) -> Iterator[Finding]:
@@ -31,25 +30,9 @@ def shown(evidence: Evidence) -> Iterator[Finding]:
 
     ``remote error: tls: bad certificate`` is the alert that the other end sent (crypto/tls, alert.go).
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.of("certificate"):
-        if row.keys.get("remote"):
-            of[row.component or row.actor].append(row)
-    if any(row.keys.get("remote") is None for row in evidence.of("certificate")):
-        return
-    for machine, rows in each_burst(of):
-        text = f"peers rejected the certificate of {machine} ({times(len(rows))}); their logs give the reason"
-        start, end = span(rows)
-        yield Finding(
-            "certificate", machine, text, start, end, State.DEGRADED, places(rows), "certificate-shown"
-        )
-
-
-def _expired(who: str, limit: str, rows: Sequence[Row], ahead_s: float) -> str:
-    """Says since when a certificate is too old, by the clock of who refuses it."""
-    late, end = -max(to_limit(row) for row in rows), full(limit)
-    when = f"{day(end.seconds)}, {clock(end.seconds)}" if end else limit
-    text = f"a certificate expired on {when}: {who} rejected it {duration(late)} later"
-    if ahead_s > late:
-        text += f"; but its clock is {duration(ahead_s)} ahead, so it may still be valid"
-    return text
+    for machine, rows in bursts(
+        (row for row in evidence.of("certificate") if row.keys.get("remote")), subject
+    ):
+        if all(row.keys.get("remote") for row in evidence.around(rows, "certificate")):
+            text = f"peers rejected the certificate of {machine} ({times(len(rows))})"
+            yield finding("certificate-shown", machine, f"{text}; their logs give the reason", rows)

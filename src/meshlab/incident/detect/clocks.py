@@ -2,23 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 
 from meshlab.incident.clocks.witnesses.measured import seconds
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    distinct,
-    each_burst,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.bursts import bursts, finding
+from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places
 from meshlab.incident.detect.words import clock, times
 from meshlab.incident.parse.timestamps import DAY_S, full
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 from meshlab.model.units import duration
 
 HARMS_S = 30.0
@@ -34,20 +25,14 @@ def too_new(evidence: Evidence) -> Iterator[Finding]:
     Go says ``has expired or is not yet valid`` of both, and which it is only in the times behind it (crypto/x509). It
     passes by itself when the clock that is behind has reached the first second of the certificate.
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.rows:
-        if row.keys.get("way") == "before" and row.keys.get("limit"):
-            of[str(row.keys["limit"])].append(row)
-    for limit, rows in sorted(of.items()):
-        known = [row for row in rows if row.dated] or rows
-        machine = min(known, key=lambda row: row.time if row.dated else 0.0).component
+    for limit, rows in bursts(rejections(evidence, "before"), lambda row: str(row.keys["limit"])):
+        machine = rows[0].component
         mine = distinct(row for row in rows if row.component == machine)
         behind = max(to_limit(row) for row in mine)
         valid = full(limit)
         if valid is None or behind <= 0:
             continue
-        first_, (start, _) = str(mine[0].keys["now"]), span(mine)
-        own = full(first_)
+        own, start = full(str(mine[0].keys["now"])), moment(mine[0])
         text = (
             f"the clock of {machine} is at least {duration(behind)} behind that of a certificate's issuer: "
         )
@@ -57,29 +42,23 @@ def too_new(evidence: Evidence) -> Iterator[Finding]:
         text += f", when its own clock read {clock(own.seconds)}" if own and behind < DAY_S else ""
         text += "; the error clears at that time"
         end = (start[0] + behind, start[1] + behind) if behind < DAY_S and mine[0].dated else None
-        yield Finding(
-            "clock-skew", machine, text, start, end, State.DEGRADED, places([*mine, *rows]), "not-yet-valid"
-        )
+        yield finding("not-yet-valid", machine, text, rows, *mine, end=end)
 
 
 def off(evidence: Evidence) -> Iterator[Finding]:
     """Clocks that were held against another one and are off by a second or more."""
-    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in evidence.of("clock"):
-        if abs(ahead(row)) >= OFF_S:
-            other = row.keys.get("peer")
-            than = (
-                f"that of {evidence.name(other)}"
-                if other
-                else str(row.keys.get("server") or "the time server's")
-            )
-            of[row.component, than].append(row)
-    for (machine, than), rows in each_burst(of):
+
+    def clocks(row: Row) -> tuple[str, str]:
+        peer, server = row.keys.get("peer"), row.keys.get("server") or "the time server's"
+        return row.component, f"that of {evidence.name(peer)}" if peer else str(server)
+
+    skewed = (row for row in evidence.of("clock") if abs(ahead(row)) >= OFF_S)
+    for (machine, than), rows in bursts(skewed, clocks):
         worst = max(rows, key=lambda row: abs(ahead(row)))
         way = "ahead of" if ahead(worst) > 0 else "behind"
         text = f"the clock of {machine} is {duration(abs(ahead(worst)))} {way} {than}"
-        proof, fault = places([worst, *rows]), "" if abs(ahead(worst)) >= HARMS_S else "small-skew"
-        yield Finding("clock-skew", machine, text, span(rows)[0], None, State.DEGRADED, proof, fault)
+        fault = "clock-skew" if abs(ahead(worst)) >= HARMS_S else "small-skew"
+        yield finding(fault, machine, text, rows, worst, end=rows.open_end)
 
 
 def was_set(evidence: Evidence) -> Iterator[Finding]:
@@ -92,6 +71,11 @@ def was_set(evidence: Evidence) -> Iterator[Finding]:
         elif way := str(row.keys.get("way") or ""):
             text = f"the clock of {row.component} jumped {way.lower()} by an unknown amount"
             yield Finding("clock-step", row.component, text, moment(row), moment(row), None, places([row]))
+
+
+def rejections(evidence: Evidence, way: str) -> list[Row]:
+    """Return the rejections of a certificate because the time is ``before`` or ``after`` its validity."""
+    return [row for row in evidence.rows if row.keys.get("way") == way and row.keys.get("limit")]
 
 
 def to_limit(row: Row) -> float:

@@ -6,13 +6,13 @@ import json
 import math
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import cached_property
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
-from meshlab.incident.catalogue.interface import Fault
+from meshlab.incident.catalogue.interface import BURST_GAP_S, Fault
 from meshlab.incident.catalogue.patterns import encoded
 from meshlab.incident.catalogue.schema import fault_from_dict, fault_to_dict
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS, Matcher
@@ -26,13 +26,10 @@ from meshlab.model.states import State
 Moment = tuple[float, float]
 """An instant as far as it is known: not before, not after (Unix seconds)."""
 UNKNOWN: Moment = (-math.inf, math.inf)
-BURST_GAP_S = 600.0
-"""Silence that ends a burst: twice the longest back-off of the kubelet."""
 COPY_S = 1.0
 """Talos writes one event to several logs, with timestamps up to this far apart."""
 NOT_MESSAGES = ("command", "sample", "step")
 """Kinds of rows that signatures skip: a typed ``grep`` for an error is not that error."""
-Key = TypeVar("Key", bound=str | tuple[str, ...])
 
 
 @dataclass(frozen=True)
@@ -182,16 +179,7 @@ class Evidence:
     names: Names = field(default_factory=Names)
     matches: tuple[Match, ...] | None = None
     """The result of `signatures.scan`. Without it, the built-in signatures are matched against `rows`."""
-
-    def __post_init__(self) -> None:
-        kinds: dict[str, list[Row]] = defaultdict(list)
-        components: dict[str, list[Row]] = defaultdict(list)
-        for row in self.rows:
-            kinds[row.kind].append(row)
-            components[row.component].append(row)
-        object.__setattr__(self, "_kinds", kinds)
-        object.__setattr__(self, "_components", components)
-        object.__setattr__(self, "_times", {})
+    _selections: dict[object, list[Row]] = field(default_factory=dict, init=False, repr=False, compare=False)
 
     @cached_property
     def machines(self) -> Mapping[str, tuple[str, ...]]:
@@ -234,32 +222,40 @@ class Evidence:
         """Whether somebody gave the topology; else it is put together of names and assumptions."""
         return bool(self.topology.machines) and self.topology.origin not in (ORIGIN, STANDS_IN)
 
-    def of(self, *kinds: str) -> list[Row]:
-        """Gives the rows of some kinds, in the order of time."""
-        known: dict[str, list[Row]] = self.__dict__["_kinds"]
-        if len(kinds) == 1:
-            return known.get(kinds[0], [])
-        return [row for row in self.rows if row.kind in kinds]
+    def of(self, *kinds: str, by: str = "") -> list[Row]:
+        """Return the rows of some kinds in chronological order, optionally only those logged `by` one program."""
+        if (kinds, by) not in self._selections:
+            self._selections[kinds, by] = [
+                row for row in self.rows if row.kind in kinds and by in ("", row.actor)
+            ]
+        return self._selections[kinds, by]
 
     def about(self, component: str) -> list[Row]:
         """Gives the rows of one component, in the order of time."""
-        known: dict[str, list[Row]] = self.__dict__["_components"]
-        return known.get(component, [])
+        if component not in self._selections:
+            self._selections[component] = [row for row in self.rows if row.component == component]
+        return self._selections[component]
 
-    def near(self, time: float, before: float, after: float, *kinds: str) -> list[Row]:
+    def near(self, time: float, before: float, after: float, *kinds: str, by: str = "") -> list[Row]:
         """Gives the rows of some kinds from so many seconds before a moment to so many after it, in that order."""
-        times: dict[str, list[float]] = self.__dict__["_times"]
-        found: list[Row] = []
-        for kind in kinds:
-            if kind not in times:
-                times[kind] = [row.time for row in self.of(kind) if row.dated]
-            low = bisect_left(times[kind], time - before)
-            found += self.of(kind)[low : bisect_right(times[kind], time + after)]
-        return sorted(found, key=lambda row: row.time)
+        rows = self.of(*kinds, by=by)
+        return rows[bisect_left(rows, time - before, key=_time) : bisect_right(rows, time + after, key=_time)]
+
+    def around(self, burst: Iterable[Row], *kinds: str, by: str = "") -> list[Row]:
+        """Return the rows of some kinds that are undated or within `BURST_GAP_S` of a burst."""
+        (start, end), rows = span(burst), self.of(*kinds, by=by)
+        if end is None:
+            return rows
+        dated = self.near(start[0], BURST_GAP_S, end[1] - start[0] + BURST_GAP_S, *kinds, by=by)
+        return dated + rows[bisect_left(rows, math.inf, key=_time) :]
 
     def name(self, of: object) -> str:
         """Gives the machine that goes by a name, an address or an id; what is not known stays as it is."""
         return self.names.meant(str(of)).component or str(of)
+
+
+def _time(row: Row) -> float:
+    return row.time if row.dated else math.inf
 
 
 Rule = Callable[[Evidence], Iterable[Finding]]
@@ -298,19 +294,6 @@ def distinct(rows: Iterable[Row]) -> list[Row]:
     return [row for row in all_ if id(row) in kept]
 
 
-def bursts(rows: Iterable[Row]) -> list[list[Row]]:
-    """Split rows wherever `BURST_GAP_S` pass without one. Undated rows join the last burst."""
-    rows = list(rows)
-    runs = spells(rows, BURST_GAP_S)
-    undated = [row for row in rows if not row.dated]
-    return [*runs[:-1], runs[-1] + undated] if runs else [undated] if undated else []
-
-
-def each_burst(groups: Mapping[Key, Sequence[Row]]) -> Iterator[tuple[Key, list[Row]]]:
-    """Yield each burst of each group of rows with its key, in the order of the keys."""
-    return ((key, burst) for key in sorted(groups) for burst in bursts(groups[key]))
-
-
 def as_said(rows: Iterable[Row]) -> list[Row]:
     """Gives rows as they followed each other: what has no time stands after the line before it in its file."""
     times: list[tuple[float, str, int, Row]] = []
@@ -320,17 +303,6 @@ def as_said(rows: Iterable[Row]) -> list[Row]:
         source = row.source
         times.append((time, source, row.line, row))
     return [one[3] for one in sorted(times, key=lambda one: one[:3])]
-
-
-def spells(rows: Iterable[Row], apart: float) -> list[list[Row]]:
-    """Gives dated rows in runs, in the order of time: what comes more than `apart` seconds later begins another."""
-    runs: list[list[Row]] = []
-    for row in sorted((row for row in rows if row.dated), key=lambda row: row.time):
-        if runs and gap(runs[-1][-1], row)[0] <= apart:
-            runs[-1].append(row)
-        else:
-            runs.append([row])
-    return runs
 
 
 def gap(one: Row, other: Row) -> Moment:
@@ -363,3 +335,10 @@ def places(rows: Iterable[Row], most: int = 6) -> tuple[str, ...]:
     found = tuple(dict.fromkeys(row.evidence for row in rows))[:most]
     latest = max((row for row in rows if row.dated), key=lambda row: row.time, default=None)
     return found if latest is None or latest.evidence in found else (*found[:-1], latest.evidence)
+
+
+def cited_line(place: str, text: str = "") -> dict[str, Any]:
+    """Return a ``file:line`` and its text for JSON. The line is None if the place names only a file."""
+    file, _, number = place.rpartition(":")
+    line = int(number) if number.isdecimal() else None
+    return {"file": place if line is None else file, "line": line, "text": text}

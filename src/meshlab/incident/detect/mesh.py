@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
+from meshlab.incident.detect.bursts import bursts, finding, grouped, split
 from meshlab.incident.detect.interface import (
     UNKNOWN,
     UNNAMED,
@@ -12,11 +13,8 @@ from meshlab.incident.detect.interface import (
     Finding,
     Moment,
     distinct,
-    each_burst,
     machine_of,
     places,
-    span,
-    spells,
 )
 from meshlab.incident.detect.values import number
 from meshlab.incident.detect.words import first, joined, times
@@ -49,16 +47,7 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
     for (one, other), pairs in _sites_apart(evidence, down, up):
         rows = [row for pair in pairs for row in down.pop(pair)]
         text = f"{len(pairs)} KubeSpan tunnels between {one} and {other} are down, and none is reported up"
-        yield Finding(
-            "mesh-pair-down",
-            f"{one}--{other}",
-            text,
-            _since(rows),
-            None,
-            State.DOWN,
-            places(rows),
-            "cut-apart",
-        )
+        yield finding("cut-apart", f"{one}--{other}", text, rows, start=_since(rows), state=State.DOWN)
     alone: dict[str, list[Pair]] = defaultdict(list)
     for pair in down:
         for machine in pair:
@@ -76,11 +65,7 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
         text = f"{joined(pair)} have no working KubeSpan tunnel"
         text += _shaken(rows)
         if not any(row.keys.get("received") for row in rows):
-            text += (
-                ", and neither end received anything (receiveBytes 0)"
-                if len(rows) > 1
-                else " (receiveBytes 0)"
-            )
+            text += ", and neither end received anything" * (len(rows) > 1) + " (receiveBytes 0)"
         if any(_rotates(row) for row in rows):
             text += "; their endpoints rotate"
         reached = sorted(f"{one} to {other}" for one, other in up if {one, other} & set(pair))
@@ -98,11 +83,8 @@ def _sites_apart(
     site = {one.name: one.site for one in evidence.topology.machines if evidence.designed}
 
     def by_sites(pairs: Iterable[Pair]) -> dict[Pair, list[Pair]]:
-        found: dict[Pair, list[Pair]] = defaultdict(list)
-        for pair in (pair for pair in sorted(pairs) if site.keys() >= set(pair)):
-            one, other = sorted(site[name] for name in pair)
-            found[one, other].append(pair)
-        return found
+        known = (pair for pair in sorted(pairs) if site.keys() >= set(pair))
+        return grouped(known, lambda pair: _pair(site[pair[0]], site[pair[1]]))
 
     joined_up = by_sites(up)
     return [
@@ -118,16 +100,19 @@ def handshakes(evidence: Evidence) -> Iterator[Finding]:
 
     It tries again every five seconds. Which way is lost, and whether anybody listens there, it cannot know.
     """
-    of: dict[Pair, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("mesh")):
-        if "did not complete after" in row.text and row.keys.get("peer"):
-            of[machine_of(row), evidence.name(row.keys["peer"])].append(row)
-    for (machine, peer), told in each_burst(of):
-        rows = max(spells(told, RETRIES_S) or [told], key=len)
-        if len(rows) > 1:
-            start, end = span(rows)
+    retries = (
+        row for row in evidence.of("mesh") if "did not complete after" in row.text and row.keys.get("peer")
+    )
+    for (machine, peer), burst in bursts(
+        distinct(retries), lambda row: (machine_of(row), evidence.name(row.keys["peer"]))
+    ):
+        if len(rows := max(split(burst, RETRIES_S), key=len)) > 1:
             text = f"WireGuard handshakes from {machine} to {peer} time out ({times(len(rows))})"
-            yield Finding("timeout", f"{machine}--{peer}", text, start, end, State.DEGRADED, places(rows))
+            yield finding("timeout", f"{machine}--{peer}", text, rows)
+
+
+def _pair(one: str, other: str) -> Pair:
+    return min(one, other), max(one, other)
 
 
 def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
@@ -147,10 +132,9 @@ def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
             last[asked, evidence.name(peer)] = row
     if any(asked != UNNAMED for asked, _ in last):  # who that was is not known, and others are
         last = {pair: row for pair, row in last.items() if pair[0] != UNNAMED}
-    found: dict[Pair, list[Row]] = defaultdict(list)
-    for (one, other), row in last.items():
-        found[min(one, other), max(one, other)].append(row)
-    return found
+    return {
+        pair: [last[one] for one in ends] for pair, ends in grouped(last, lambda one: _pair(*one)).items()
+    }
 
 
 def _is_down(rows: Sequence[Row]) -> bool:
@@ -197,7 +181,7 @@ def _translated(seen: Mapping[Pair, Sequence[Row]], up: set[Pair], pair: Pair) -
     for near, far in (pair, pair[::-1]):
         for one in up:
             neighbour = next((name for name in one if name != far), "") if far in one else ""
-            way = (min(neighbour, near), max(neighbour, near))
+            way = _pair(neighbour, near)
             if not neighbour or neighbour == near or way not in up:
                 continue
             at = {row.component: str(row.keys.get("endpoint", "")) for row in (*seen[way], *seen[one])}

@@ -6,8 +6,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
+from meshlab.incident.detect.bursts import grouped
 from meshlab.incident.detect.interface import Evidence, Finding, places
-from meshlab.incident.detect.values import number
+from meshlab.incident.detect.values import number, values
 from meshlab.incident.detect.words import clock, first
 from meshlab.incident.parse.parsers.prometheus import MISSING
 from meshlab.incident.store.rows import Row
@@ -55,10 +56,10 @@ def unmeasured(evidence: Evidence) -> Iterator[Finding]:
     a change of leader). A counter goes on counting unseen: one with the same value before and after says that nothing
     happened in between, unless it was so low that its process may have begun anew.
     """
-    measured: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.rows:
-        if row.dated and row.keys.get("metric") and row.keys["metric"] not in _ITS_OWN:
-            measured[str(row.keys.get("target", ""))].append(row)
+    sampled = (
+        row for row in evidence.rows if row.dated and row.keys.get("metric") not in (None, "", *_ITS_OWN)
+    )
+    measured = grouped(sampled, lambda row: str(row.keys.get("target", "")))
     gaps = [gap for target, rows in measured.items() for gap in _gaps(target, rows)]
     for component, alike in _by_component(evidence, measured, gaps):
         begin, end = max(gap.begin for gap in alike), min(gap.end for gap in alike)
@@ -70,13 +71,11 @@ def unmeasured(evidence: Evidence) -> Iterator[Finding]:
         counted = (told for gap in alike for told in _counted(gap, measured[gap.target]))
         text += "".join(f"; {told}" for told in dict.fromkeys(counted))
         alerts = _alerts(evidence, alike, begin, end, everything=len(alike) == len(measured))
-        if alerts:
-            names = first(sorted({str(row.keys["alert"]) for row in alerts}))
-            text += f"; alerts that fired on missing data: {names}"
+        text += f"; alerts that fired on missing data: {first(values(alerts, 'alert'))}" if alerts else ""
         unsure = max(row.uncertainty for row in rows)
-        moments = [(time - unsure, time + unsure) for time in (begin, end)]
+        since, until = ((time - unsure, time + unsure) for time in (begin, end))
         yield Finding(
-            "observation-gap", component, text, moments[0], moments[1], None, places([*rows, *asked, *alerts])
+            "observation-gap", component, text, since, until, None, places([*rows, *asked, *alerts])
         )
 
 
@@ -88,8 +87,8 @@ def _gaps(target: str, rows: Sequence[Row]) -> Iterator[_Gap]:
     missing = [row for row in rows if row.keys.get("missing_s")]
     if not missing:
         return
-    values = [row for row in rows if "value" in row.keys]
-    read = [row for row in values if ":" not in str(row.keys["metric"])] or values
+    samples = [row for row in rows if "value" in row.keys]
+    read = [row for row in samples if ":" not in str(row.keys["metric"])] or samples
     seen = sorted((row.time, row.time + row.took) for row in read)
     until = seen[0][1] if seen else 0.0
     for begin, end in seen:
@@ -119,15 +118,12 @@ def _by_component(
         for one in left:
             if one.service == gap.service and all(_overlap(one, other) for other in alike):
                 alike.append(one)
-        if gap.service and {one.target for one in alike} == targets[gap.service]:
+        entire = gap.service and {one.target for one in alike} == targets[gap.service]
+        if entire or len(alike) >= MANY:
             left = [one for one in left if one not in alike]
-            yield gap.service, alike
-        elif len(alike) >= MANY:
-            left = [one for one in left if one not in alike]
-            yield f"{len(alike)} targets", alike
+            yield gap.service if entire else f"{len(alike)} targets", alike
         else:
-            machine = evidence.name(gap.target) if gap.target else "prometheus"
-            yield machine, [gap]
+            yield evidence.name(gap.target) if gap.target else "prometheus", [gap]
 
 
 def _overlap(one: _Gap, other: _Gap) -> bool:
@@ -170,9 +166,8 @@ def _alerts(
     targets, service = {gap.target for gap in gaps}, gaps[0].service
     return [
         row
-        for row in evidence.of("unhealthy")
+        for row in evidence.near(begin, 0.0, end - begin, "unhealthy")
         if row.keys.get("alert")
-        and row.dated
         and begin < row.time < end
         and (
             everything

@@ -80,11 +80,8 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
     for one in watch.intervals:
         if one.state is State.UP or one.length <= LASTING_S:
             continue
-        kind, fault, text = (
-            "unhealthy",
-            "",
-            f"{one.component} is {one.state}" + (f": {one.cause}" if one.cause else ""),
-        )
+        kind, fault = "unhealthy", ""
+        text = f"{one.component} is {one.state}" + (f": {one.cause}" if one.cause else "")
         if one.component in machines and not one.state.serving:
             kind, fault = "stopped", "machine-lost"
         elif one.state in (State.NO_LEADER, State.NO_QUORUM):
@@ -94,10 +91,8 @@ def _signs(watch: Timeline, topology: Topology) -> Iterator[Finding]:
         elif one.state is State.DEGRADED and one.component in chains:
             kind = "chain-stands"
         elif _stands(one, watch):
-            kind, text = (
-                "chain-stands",
-                f"{one.component} responds but falls behind for {duration(round(one.length))}",
-            )
+            kind = "chain-stands"
+            text = f"{one.component} responds but falls behind for {duration(round(one.length))}"
         elif one.state is State.SYNCING:
             kind = "chain-behind"
         over = _moment(watch, one.ended) if one.end < watch.horizon else None

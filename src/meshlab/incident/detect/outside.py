@@ -3,23 +3,12 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterator
 
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    distinct,
-    each_burst,
-    machine_of,
-    places,
-    span,
-    spells,
-)
-from meshlab.incident.detect.values import number
+from meshlab.incident.detect.bursts import bursts, finding, grouped, subject
+from meshlab.incident.detect.interface import Evidence, Finding, distinct, machine_of
+from meshlab.incident.detect.values import number, values
 from meshlab.incident.detect.words import first, times
-from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 
 _NO_WAY = re.compile(r"dial \w+ \d+\.[\d.]+:\d+: connect: network is unreachable")
 BOOTS_S = 60.0
@@ -34,31 +23,19 @@ def unconnected(evidence: Evidence) -> Iterator[Finding]:
 
     For the first seconds of a boot that is so everywhere, and for addresses of IPv6 it stays so on many.
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("timeout", "dns")):
-        if _NO_WAY.search(row.text):
-            of[machine_of(row)].append(row)
-    # Two boots are two runs; of lines without a time the uptime tells.
-    runs = [(name, run) for name in sorted(of) for run in spells(of[name], 2 * BOOTS_S) or [of[name]]]
-    for machine, rows in runs:
-        start, end = span(rows)
-        lasted = end[0] - start[1] if end else 0.0
-        if max(lasted, *(number(row, "uptime") for row in rows)) >= BOOTS_S:
-            text = (
-                f"{machine} has no route: connections fail with 'network is unreachable' ({times(len(rows))})"
-            )
-            yield Finding("timeout", machine, text, start, end, State.UNREACHABLE, places(rows), "no-way-out")
+    failed = (row for row in distinct(evidence.of("timeout", "dns")) if _NO_WAY.search(row.text))
+    for machine, rows in bursts(failed, machine_of, 2 * BOOTS_S):
+        if max(rows.seconds, *(number(row, "uptime") for row in rows)) >= BOOTS_S:
+            text = f"{machine} has no route: connections fail with 'network is unreachable'"
+            yield finding("no-way-out", machine, f"{text} ({times(len(rows))})", rows)
 
 
 def unanswered(evidence: Evidence) -> Iterator[Finding]:
     """Destinations to which connections repeatedly fail. etcd and Vault have their own rules."""
-    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("timeout", "refused")):
-        own = row.actor in ("etcd", "vault") or _NO_WAY.search(row.text)
-        if row.severity in _WAITS and row.keys.get("peer") and not own:
-            of[str(row.keys["peer"]), row.kind].append(row)
-    for (address, kind), rows in each_burst(of):
-        if len(rows) < 2:
+    failed = (row for row in distinct(evidence.of("timeout", "refused")) if row.severity in _WAITS)
+    failed = (row for row in failed if row.actor not in ("etcd", "vault") and not _NO_WAY.search(row.text))
+    for (address, kind), rows in bursts(failed, lambda row: (str(row.keys.get("peer") or ""), row.kind)):
+        if not address or len(rows) < 2:
             continue
         host, _, port = address.rpartition(":")
         local = address.startswith(("127.", "localhost", "[::1]", "/"))
@@ -69,17 +46,7 @@ def unanswered(evidence: Evidence) -> Iterator[Finding]:
         text += "" if target in address else f" on {target}"
         text += f" {'were refused' if kind == 'refused' else 'got no response'} ({times(len(rows))})"
         details = {"host": host, "port": port} if port.isdecimal() and not local else {}
-        yield Finding(
-            kind,
-            target,
-            text,
-            *span(rows),
-            State.DEGRADED,
-            places(rows),
-            "no-answer",
-            count=len(rows),
-            details=details,
-        )
+        yield finding("no-answer", target, text, rows, kind=kind, count=len(rows), details=details)
 
 
 def disconnected(evidence: Evidence) -> Iterator[Finding]:
@@ -98,9 +65,8 @@ def disconnected(evidence: Evidence) -> Iterator[Finding]:
         lives = [row for row in states if row.keys.get("holder") == machine and row.t_lo > said.t_hi]
         if lives and said.keys["connected"] is False:
             text = f"Omni reports {machine} as disconnected, but its kubelet has renewed its lease since"
-            proof = places([said, lives[-1]])
             start = said.t_lo - NOTICED_S, said.t_hi
-            yield Finding("peer-lost", machine, text, start, None, State.DEGRADED, proof, "omni-link")
+            yield finding("omni-link", machine, text, [said, lives[-1]], start=start, end=None)
 
 
 def unresolved(evidence: Evidence) -> Iterator[Finding]:
@@ -109,15 +75,22 @@ def unresolved(evidence: Evidence) -> Iterator[Finding]:
     A pod of a StatefulSet has its name only while it runs, and while it is ready unless its service publishes it
     earlier: one such name alone tells of its pod, not of the name server.
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure"))):
-        if not _NO_WAY.search(row.text):
-            of[row.component or row.actor].append(row)
-    for who, rows in each_burst(of):
-        names = sorted({str(row.keys["asked"]) for row in rows if row.keys.get("asked")})
-        asked = sorted({str(row.keys["resolver"]) for row in rows if row.keys.get("resolver")})
+    failed = distinct(row for row in evidence.rows if "dns" in (row.kind, row.keys.get("failure")))
+    for who, rows in bursts((row for row in failed if not _NO_WAY.search(row.text)), subject):
+        names, asked = values(rows, "asked"), values(rows, "resolver")
         text = f"{who or 'a program'} cannot resolve {first(names) or 'names'}"
         text += f" (resolver {first(asked)}, {times(len(rows))})" if asked else f" ({times(len(rows))})"
-        start, end = span(rows)
-        fault = "name-gone" if len(names) == 1 and not any(row.keys.get("servfail") for row in rows) else ""
-        yield Finding("dns", who, text, start, end, State.DEGRADED, places(rows), fault)
+        fault = "name-gone" if len(names) == 1 and not values(rows, "servfail") else "dns"
+        yield finding(fault, who, text, rows)
+
+
+def probes(evidence: Evidence) -> Iterator[Finding]:
+    """Connections that somebody opened and closed without a word, which a program that wants TLS logs as refused.
+
+    Load balancers and the kubelet look in this way whether a port is open, and clients with several endpoints keep one
+    of the connections that they open (etcd-io/etcd#9285, #10391, #12779). A client that is really refused says why.
+    """
+    for component, rows in grouped(distinct(evidence.of("probe")), subject).items():
+        text = f"{component} logged connections that closed before the TLS handshake {times(len(rows))}"
+        text += f" (from {first(clients)})" if (clients := values(rows, "by")) else ""
+        yield finding("probe", component, f"{text}; this is typical of TCP health checks and harmless", rows)

@@ -7,10 +7,11 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from meshlab.incident.detect.interface import Evidence, Finding, places, span
+from meshlab.incident.detect.bursts import finding, grouped, split
+from meshlab.incident.detect.interface import Evidence, Finding
+from meshlab.incident.detect.values import number
 from meshlab.incident.detect.words import joined, times
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 from meshlab.model.units import duration
 
 HEADERS = 28
@@ -29,11 +30,8 @@ def largest(evidence: Evidence) -> Iterator[Finding]:
     (siderolabs/talos#13457, cilium/cilium#37919). A ping that fails below the size of one that passes was lost by
     chance, and says nothing of sizes.
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.of("mtu", "healthy"):
-        if row.keys.get("target") and row.keys.get("size"):
-            of[str(row.keys["target"])].append(row)
-    for target, rows in sorted(of.items()):
+    pings = (row for row in evidence.of("mtu", "healthy") if row.keys.get("target") and row.keys.get("size"))
+    for target, rows in grouped(pings, lambda row: str(row.keys["target"])).items():
         passed = [row for row in rows if row.keys["passed"]]
         failed = [row for row in rows if not row.keys["passed"]]
         if not passed or not failed:
@@ -48,17 +46,11 @@ def largest(evidence: Evidence) -> Iterator[Finding]:
         text += " and no larger ones" if least.keys["size"] == most.keys["size"] + 1 else " at least"
         text += f": ping size {most.keys['size']} passes, {least.keys['size']} does not"
         text += f"; senders receive an error (mtu {told})" if told else ", and senders receive no error"
-        text += "; small requests work" + _quick(passed)
+        trips = [rtt / 1000 for row in passed if (rtt := number(row, "rtt_ms")) > 0]
+        text += "; small requests work" + (f", within {duration(max(trips))}" if trips else "")
         text += _interfaces(evidence, packet)
-        late = _late(evidence, target, rows)
-        start, _ = span(late or rows)
-        proof = places([least, most, *late, *rows])
-        yield Finding("mtu", _link(evidence, target, passed), text, start, None, State.DEGRADED, proof)
-
-
-def _quick(passed: Sequence[Row]) -> str:
-    times = [float(row.keys["rtt_ms"]) for row in passed if row.keys.get("rtt_ms")]
-    return f", within {duration(max(times) / 1000)}" if times else ""
+        late, link = _late(evidence, target, rows), _link(evidence, trips) or evidence.name(target)
+        yield finding("mtu", link, text, late or rows, least, most, *late, *rows)
 
 
 def _interfaces(evidence: Evidence, packet: int) -> str:
@@ -90,20 +82,16 @@ def _late(evidence: Evidence, target: str, rows: Sequence[Row]) -> list[Row]:
     ]
 
 
-def _link(evidence: Evidence, target: str, passed: Sequence[Row]) -> str:
-    """Gives the link that a path takes, where the design draws one that is as long as the answers took; else its end.
+def _link(evidence: Evidence, trips: Sequence[float]) -> str:
+    """Gives the link that a path takes, where the design draws one that is as long as the answers took.
 
     Pods and services have addresses that say nothing of a place, so the round trip has to tell: sites are milliseconds
     apart, the machines of a site far less.
     """
-    name = evidence.name(target)
-    times = [float(row.keys["rtt_ms"]) / 2000 for row in passed if row.keys.get("rtt_ms")]
-    if not times or min(times) <= 0:
-        return name
-    lengths = {link.name: link.latency.quantile(0.5) for link in evidence.topology.links}
-    far = {link: abs(math.log(length / min(times))) for link, length in lengths.items() if length > 0}
+    lengths = {link.name: link.latency.quantile(0.5) for link in evidence.topology.links if trips}
+    far = {link: abs(math.log(2 * length / min(trips))) for link, length in lengths.items() if length > 0}
     near = [link for link, distance in far.items() if distance <= math.log(ALIKE)]
-    return near[0] if len(near) == 1 else name
+    return near[0] if len(near) == 1 else ""
 
 
 def one_way(evidence: Evidence) -> Iterator[Finding]:
@@ -117,13 +105,12 @@ def one_way(evidence: Evidence) -> Iterator[Finding]:
         ends = evidence.name(row.keys["source"]), evidence.name(row.keys["target"])
         asked[ends if row.keys["asks"] else ends[::-1]].append(row)
     captured = {row.component for row in evidence.of("packet")}
-    for (one, other), rows in sorted(asked.items()):
-        told, (start, _) = _lost(one, other, rows, captured), span(rows)
+    for (one, other), rows in ((ends, burst) for ends in asked for burst in split(asked[ends])):
         pair = "--".join(sorted((one, other)))
-        if told:
+        if told := _lost(one, other, rows, captured):
             source, target, how = told
             text = f"packets from {source} to {target} are lost, those from {target} to {source} pass: {how}"
-            yield Finding("one-way-path", pair, text, start, None, State.DEGRADED, places(rows))
+            yield finding("one-way-path", pair, text, rows)
         elif len(rows) >= MANY and all(row.keys["asks"] for row in rows):
             text = f"{other} does not respond to {one}, which tried {times(len(rows))}"
             heard = other in {row.component for row in rows}
@@ -132,7 +119,7 @@ def one_way(evidence: Evidence) -> Iterator[Finding]:
                 if heard
                 else "; the capture does not show which direction is dropped"
             )
-            yield Finding("timeout", pair, text, start, None, State.DEGRADED, places(rows))
+            yield finding("timeout", pair, text, rows, end=None)
 
 
 def _lost(one: str, other: str, rows: Sequence[Row], captured: set[str]) -> tuple[str, str, str] | None:

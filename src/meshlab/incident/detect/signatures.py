@@ -4,25 +4,28 @@ from __future__ import annotations
 
 import math
 import re
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from meshlab.incident.catalogue import patterns
+from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.catalogue.table import BUILT_IN, Catalogue, Matcher
+from meshlab.incident.detect.bursts import finding, grouped, split
 from meshlab.incident.detect.chains import nodes as chains
 from meshlab.incident.detect.interface import (
-    BURST_GAP_S,
     NOT_MESSAGES,
+    UNKNOWN,
     UNNAMED,
     Evidence,
     Finding,
     Match,
-    bursts,
     distinct,
+    fault_of,
     machine_of,
     moment,
-    places,
     span,
 )
 from meshlab.incident.detect.kubernetes.pods import pod_of, workload_of
@@ -30,9 +33,8 @@ from meshlab.incident.detect.subjects import identify
 from meshlab.incident.detect.values import whole
 from meshlab.incident.detect.words import first, short, times
 from meshlab.incident.parse.blocks import ANSI
-from meshlab.incident.store.rows import ALWAYS, Row
+from meshlab.incident.store.rows import Row, ordered
 from meshlab.incident.store.search import Candidate, search
-from meshlab.model.states import State
 
 UNFOLDED, FOLD_S = 100, 30.0
 """After this many matches of a signature in a log, only the first and last line of each half minute are kept."""
@@ -53,14 +55,12 @@ _POD_NOTATIONS = (
 Burst = list[Match]
 
 
-def scan(
-    folder: Path, catalogue: Catalogue = BUILT_IN, within: tuple[float, float] = ALWAYS
-) -> tuple[Match, ...]:
-    """Match a catalogue against the original lines of an incident, within a range of Unix time."""
+def scan(folder: Path, catalogue: Catalogue = BUILT_IN) -> tuple[Match, ...]:
+    """Match a catalogue against the original lines of an incident."""
     series: dict[tuple[Matcher, str, str], list[tuple[Candidate, list[int]]]] = defaultdict(list)
     for one in search(folder, catalogue.prefilters, catalogue.events):
         entry, when = one.entry, one.concluded
-        if entry.kind in NOT_MESSAGES or when.latest + entry.took < within[0] or when.earliest > within[1]:
+        if entry.kind in NOT_MESSAGES:
             continue
         for matcher in catalogue.classify(one.searchable, one.program, entry.kind, entry.level, entry.file):
             kept = series[matcher, entry.file, when.component]
@@ -76,34 +76,62 @@ def scan(
     )
 
 
-def detect(evidence: Evidence, excused: Collection[str] = ()) -> Iterator[Finding]:
+class Recoveries:
+    """The lines that match `recovery` signatures. They close the findings of signatures and Python rules alike."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        lines = [one for one in evidence.matched if one.role == "recovery" and one.row.dated]
+        lines.sort(key=lambda one: one.row.time)
+        self._lines = grouped(lines, lambda one: (one.fault.id, _component(one, evidence)))
+
+    def close(self, found: Finding) -> Finding:
+        """End a finding at the first later recovery of its component whose named groups agree with its details."""
+        fault, last = fault_of(found), sum(found.last) / 2
+        if fault is None or found.recovery or not math.isfinite(last):
+            return found
+        lines = self._lines[fault.id, found.component]
+        for row, matcher, text, _ in lines[bisect_right(lines, last, key=lambda one: one.row.time) :]:
+            ends_it = found.end is None or row.time < found.last[1] + BURST_GAP_S
+            if not (ends_it or fault.persistent):
+                break
+            named = patterns.captures(matcher.signature, text)
+            if all(found.details.get(name) == value for name, value in named.items()):
+                return replace(found, end=moment(row) if ends_it else found.end, recovery=row.evidence)
+        return found
+
+
+def detect(evidence: Evidence, recoveries: Recoveries, excused: Collection[str] = ()) -> Iterator[Finding]:
     """Yield the findings of all signatures, ignoring the lines at the `excused` places."""
-    groups: dict[tuple[str, str, str], Burst] = defaultdict(list)
-    for match in evidence.matched:
-        if match.role != "harmless" and match.row.evidence not in excused:
-            groups[match.role, match.fault.id, _component(match, evidence)].append(match)
-    pods: dict[tuple[str, str], list[tuple[str, Burst]]] = defaultdict(list)
-    for (role, fault, component), matches in sorted(groups.items()):
-        if role != "fault":
+    matches = (one for one in evidence.matched if one.role != "harmless" and one.row.evidence not in excused)
+    groups = grouped(matches, lambda one: (one.role, one.fault.id, _component(one, evidence)))
+    pods: dict[tuple[str, str], list[tuple[list[str], Burst]]] = defaultdict(list)
+    found = []
+    for (role, fault, component), own in sorted(groups.items()):
+        by_row = {id(match.row): match for match in own if role == "fault"}
+        for rows in split(ordered(distinct(match.row for match in by_row.values()))):
+            if _significant(burst := [by_row[id(row)] for row in rows]):
+                confirmation = _confirmation(burst, groups.get(("confirmation", fault, component), ()))
+                found.append(
+                    (recoveries.close(_finding(component, component, burst, rows, confirmation)), burst)
+                )
+    for one, burst in sorted(found, key=lambda pair: (pair[0].start[0], pair[0].component)):
+        if (
+            burst[0].fault.subject != "pod"
+            or one.recovery
+            or one.corroborated
+            or _is_node(one.component, burst, evidence)
+        ):
+            yield one
             continue
-        by_row = {id(match.row): match for match in matches}
-        runs = [
-            [by_row[id(row)] for row in rows] for rows in bursts(distinct(match.row for match in matches))
-        ]
-        recoveries = [match.row for match in groups.get(("recovery", fault, component), ())]
-        for burst, following in zip(runs, [*runs[1:], None], strict=True):
-            if not _significant(burst):
-                continue
-            recovery = _recovery(burst, following, recoveries)
-            confirmation = _confirmation(burst, groups.get(("confirmation", fault, component), ()))
-            alone = recovery or confirmation or _is_node(component, burst, evidence)
-            if burst[0].fault.subject == "pod" and not alone:
-                pods[fault, workload_of(component, evidence.topology)].append((component, burst))
-            else:
-                yield _finding(component, component, burst, recovery, confirmation)
-    for (_, workload), failing in pods.items():
-        for names, burst in _together(failing):
-            yield _finding(names[0] if len(names) == 1 else workload or _PODS, first(names), burst)
+        merged = pods[burst[0].fault.id, workload_of(one.component, evidence.topology)]
+        if not merged or one.start[0] > merged[-1][1][0].row.t_lo + TOGETHER_S:
+            merged.append(([], []))
+        merged[-1][0].append(one.component)
+        merged[-1][1].extend(burst)
+    for (_, workload), merged in pods.items():
+        for names, burst in merged:
+            component = names[0] if len(names) == 1 else workload or _PODS
+            yield _finding(component, first(names), burst, [match.row for match in burst])
 
 
 def _component(match: Match, evidence: Evidence) -> str:
@@ -128,22 +156,12 @@ def _count(burst: Burst) -> int:
 
 def _significant(burst: Burst) -> bool:
     """Return whether a burst reaches the count and duration that one of its signatures requires."""
-    dated = [match.row.time for match in burst if match.row.dated]
-    count, seconds = _count(burst), dated[-1] - dated[0] if dated else 0.0
-    signatures = (matcher.signature for matcher in {match.matcher for match in burst})
-    return any(count >= one.min_count and seconds >= one.min_seconds for one in signatures)
-
-
-def _recovery(burst: Burst, following: Burst | None, rows: Sequence[Row]) -> Row | None:
-    """Return the first recovery line between a burst and the next one."""
-    _, last = span(match.row for match in burst)
-    if last is None:
-        return None
-    until = following[0].row.time if following else math.inf
-    if not burst[0].fault.persistent:
-        until = min(until, last[1] + BURST_GAP_S)
-    later = (row for row in rows if row.dated and sum(last) / 2 < row.time < until)
-    return min(later, key=lambda row: row.time, default=None)
+    counts = {id(match.row): _count([match]) for match in burst}
+    return any(
+        sum(counts[id(row)] for row in run) >= one.min_count and max(run.seconds, 0) >= one.min_seconds
+        for one in (matcher.signature for matcher in {match.matcher for match in burst})
+        for run in split((match.row for match in burst), one.max_gap)
+    )
 
 
 def _confirmation(burst: Burst, matches: Sequence[Match]) -> Row | None:
@@ -156,35 +174,16 @@ def _confirmation(burst: Burst, matches: Sequence[Match]) -> Row | None:
     return None
 
 
-def _together(failing: Sequence[tuple[str, Burst]]) -> list[tuple[list[str], Burst]]:
-    merged: list[tuple[list[str], Burst]] = []
-    for name, burst in sorted(failing, key=lambda one: (one[1][0].row.t_lo, one[0])):
-        if not merged or burst[0].row.t_lo > merged[-1][1][0].row.t_lo + TOGETHER_S:
-            merged.append(([], []))
-        merged[-1][0].append(name)
-        merged[-1][1].extend(burst)
-    return merged
-
-
 def _finding(
-    component: str, name: str, burst: Burst, recovery: Row | None = None, confirmation: Row | None = None
+    component: str, name: str, burst: Burst, rows: Sequence[Row], confirmation: Row | None = None
 ) -> Finding:
     fault, count = burst[0].fault, _count(burst)
     decisive = min(burst, key=lambda match: fault.signatures.index(match.matcher.signature))
-    rows = [match.row for match in burst]
-    start, last = span(rows)
-    return Finding(
-        fault.kind,
-        component,
-        f"{fault.describe(name)} ({times(count)}): {_quote(decisive)}{_variants(burst)}",
-        start,
-        moment(recovery) if recovery else None if fault.persistent else last,
-        None if fault.state == "none" else State(fault.state),
-        places([decisive.row, *filter(None, [confirmation]), *rows]),
-        "" if fault.id == fault.kind else fault.id,
-        last=last or start,
+    text = f"{fault.describe(name)} ({times(count)}): {_quote(decisive)}{_variants(burst)}"
+    return replace(
+        finding(fault, component, text, rows, decisive.row, confirmation),
+        last=span(rows)[1] or UNKNOWN,
         count=count,
-        recovery=recovery.evidence if recovery else "",
         corroborated=confirmation is not None,
         details=_details(decisive),
         definition=None if fault.group else fault,
@@ -193,12 +192,12 @@ def _finding(
 
 def _variants(burst: Burst) -> str:
     """List the values of named groups that differ within a burst, since only one line is quoted."""
-    values: dict[str, set[str]] = defaultdict(set)
+    named: dict[str, set[str]] = defaultdict(set)
     for match in burst:
         for name, value in patterns.captures(match.matcher.signature, match.text).items():
-            values[name].add(short(value, 80))
+            named[name].add(short(value, 80))
     return "".join(
-        f"; {name}: {first(sorted(seen))}" for name, seen in sorted(values.items()) if len(seen) > 1
+        f"; {name}: {first(sorted(seen))}" for name, seen in sorted(named.items()) if len(seen) > 1
     )
 
 

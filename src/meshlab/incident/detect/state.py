@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-from meshlab.incident.detect.etcd.configuration import configurations
+from meshlab.incident.detect.etcd.configuration import configurations, member_lists
 from meshlab.incident.detect.etcd.leaders import terms
 from meshlab.incident.detect.interface import Evidence, as_said, places
-from meshlab.incident.detect.vault.pods import called
+from meshlab.incident.detect.vault.pods import called, said
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import Row
 from meshlab.incident.store.store import CONCLUDED
@@ -18,6 +18,21 @@ from meshlab.incident.store.store import CONCLUDED
 def members(evidence: Evidence) -> list[dict[str, Any]]:
     """Gives the members of etcd and of Vault as they were last listed, with who led last."""
     return [*_of_etcd(evidence), *_of_vault(evidence)]
+
+
+def leaders(evidence: Evidence) -> list[tuple[float, str, str]]:
+    """Return since when (Unix seconds) who led etcd and Vault. A later entry overrides an earlier one."""
+    # Only a leader sends heartbeats or steps down, which shows who led before the first logged election.
+    late = [row for row in evidence.of("slow-disk", by="etcd") if row.keys.get("late")]
+    found = [
+        (0.0, row.actor, row.component) for row in (*late[:1], *said(evidence, "deposed", "no-quorum")[:1])
+    ]
+    since = 0.0
+    for term in terms(evidence):
+        found += [(since, "etcd", term.before)] if term.before else []
+        found.append((since := term.since.time, "etcd", term.leader))
+    active = (row for row in said(evidence, "healthy") if row.keys.get("active"))
+    return found + [(row.time, "vault", row.component) for row in active]
 
 
 def _of_etcd(evidence: Evidence) -> Iterator[dict[str, Any]]:
@@ -30,14 +45,7 @@ def _of_etcd(evidence: Evidence) -> Iterator[dict[str, Any]]:
 
 def _of_vault(evidence: Evidence) -> Iterator[dict[str, Any]]:
     listed = [row for row in evidence.of("membership") if row.actor == "vault" and "voter" in row.keys]
-    lists: list[dict[str, Row]] = []
-    for row in as_said(listed):  # of lists without a time that of the last file counts
-        name = called(evidence, row.component)
-        if not lists or name in lists[-1] or row.source != next(iter(lists[-1].values())).source:
-            lists.append({})
-        lists[-1][name] = row
-    if lists:
-        of = lists[-1]
+    for of in member_lists(as_said(listed), lambda row: called(evidence, row.component))[-1:]:
         voters = {name for name, row in of.items() if row.keys["voter"]}
         led = next((name for name, row in of.items() if row.keys.get("state") == "leader"), "")
         yield _group("vault", voters, of.keys() - voters, led, of.values())
@@ -90,8 +98,10 @@ def heard(folder: Path) -> dict[str, list[str | None]]:
     import pyarrow.compute as compute
     import pyarrow.parquet as parquet
 
-    said = parquet.read_table(folder / CONCLUDED, columns=["component", "earliest", "latest"])
-    dated = said.filter(compute.and_(compute.is_finite(said["earliest"]), compute.is_finite(said["latest"])))
+    table = parquet.read_table(folder / CONCLUDED, columns=["component", "earliest", "latest"])
+    dated = table.filter(
+        compute.and_(compute.is_finite(table["earliest"]), compute.is_finite(table["latest"]))
+    )
     spans = dated.group_by("component").aggregate([("earliest", "min"), ("latest", "max")]).to_pylist()
     found = {one["component"]: [rfc3339(one["earliest_min"]), rfc3339(one["latest_max"])] for one in spans}
     return {name: found[name] for name in sorted(found) if name}

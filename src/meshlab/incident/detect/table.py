@@ -9,20 +9,19 @@ from meshlab.incident.detect import (
     certificates,
     changes,
     clocks,
-    harmless,
     measures,
     mesh,
     metrics,
     outside,
     paths,
-    signatures,
     ways,
 )
-from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds, stores
+from meshlab.incident.detect.chains import heights, limits, partners, refusals, rewinds
 from meshlab.incident.detect.etcd import disk, leaders, learners, members, peers, storage
 from meshlab.incident.detect.interface import UNNAMED, Evidence, Finding, Rule, distinct, fault_of, span
 from meshlab.incident.detect.kubernetes import api, nodes, pods
 from meshlab.incident.detect.machines import instances, kills, talos
+from meshlab.incident.detect.signatures import Recoveries, detect
 from meshlab.incident.detect.subjects import identify
 from meshlab.incident.detect.vault import peers as peers_of_vault
 from meshlab.incident.detect.vault import seals, servers, terms
@@ -74,7 +73,6 @@ RULES: tuple[Rule, ...] = (
     api.client_fault,
     api.one_api_server,
     nodes.cut_off,
-    nodes.runtime_untold,
     pods.transient,
     # what changed
     changes.lane,
@@ -87,7 +85,7 @@ RULES: tuple[Rule, ...] = (
     measures.troubles,
     measures.unread,
     # what is none
-    harmless.probes,
+    outside.probes,
     measures.false_alarms,
     # the network, and services outside of the cluster
     outside.disconnected,
@@ -104,11 +102,9 @@ RULES: tuple[Rule, ...] = (
     rewinds.unclean,
     refusals.too_old,
     refusals.same_block,
-    stores.full,
-    stores.other_state,
+    limits.full,
     heights.standing,
     limits.reached,
-    limits.slow_snapshots,
     partners.missing,
 )
 
@@ -123,16 +119,16 @@ def findings(evidence: Evidence, rules: Sequence[Rule] = RULES) -> tuple[Finding
     claims = [one for one in evidence.matched if one.role in ("fault", "harmless")]
     visible = evidence.without(one for one in claims if one.role == "harmless" or not one.fault.group)
     unclaimed = evidence.without(one for one in claims if not one.matcher.signature.fallback)
-    rows = {row.evidence: row for row in evidence.rows}
+    rows, recoveries = {row.evidence: row for row in evidence.rows}, Recoveries(evidence)
     found = [
-        _with_evidence(one, rows)
+        recoveries.close(_with_evidence(one, rows))
         for rule in rules
         for one in rule(unclaimed if rule in _GENERIC else visible)
     ]
     # A Python rule that reports the same kind from the same line has seen more context than a signature.
     covered = {(one.kind, line) for one in found if _is_specific(one) for line in one.proof}
     excused = {line for one in found if one.kind == measures.FALSE for line in one.proof}
-    found += [one for one in signatures.detect(evidence, excused) if (one.kind, one.proof[0]) not in covered]
+    found += [one for one in detect(evidence, recoveries, excused) if (one.kind, one.proof[0]) not in covered]
     known = {line for one in found if one.fault not in _VAGUE for line in one.proof}
     return in_order(
         replace(one, details={**identify(one.component, evidence), **one.details}) if fault_of(one) else one

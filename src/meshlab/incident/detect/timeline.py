@@ -7,7 +7,9 @@ import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
+from functools import reduce
 
+from meshlab.incident.detect.bursts import grouped
 from meshlab.incident.detect.interface import Finding, Moment
 from meshlab.incident.store.rows import Row, events
 from meshlab.model import Event, Interval, Timeline
@@ -71,15 +73,13 @@ def _intervals(findings: Iterable[Finding], epoch: float, horizon: float) -> lis
     made = []
     for component, spans in of.items():
         cuts = sorted({time for start, end, _ in spans for time in (start, end)})
+        starting = grouped(spans, lambda one: one[0])
+        active: list[tuple[float, float, Finding]] = []
         for start, end in itertools.pairwise(cuts):
-            there = [one for begun, ended, one in spans if begun <= start and end <= ended]
-            if not there:
+            active = [one for one in (*active, *starting[start]) if end <= one[1]]
+            if not (there := [one for _, _, one in active]):
                 continue
-            state = there[0].state
-            for one in there:
-                if state is not None and one.state is not None:
-                    state = worse(state, one.state)
-            assert state is not None
+            state = reduce(worse, (one.state for one in there if one.state))
             unsure = max(_unsure(one.start) for one in there), max(_unsure(one.end) for one in there)
             proof = tuple(dict.fromkeys(line for one in there for line in one.proof))
             cause = "; ".join(dict.fromkeys(one.text for one in there))

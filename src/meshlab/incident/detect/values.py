@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+from collections.abc import Iterable
 
 from meshlab.incident.store.rows import Row
 
@@ -18,3 +19,8 @@ def number(row: Row, name: str) -> float:
 def whole(row: Row, name: str) -> int:
     """Gives a whole number that a line names, such as that of a block; 0 where it names none."""
     return max(int(number(row, name)), 0)
+
+
+def values(rows: Iterable[Row], *names: str) -> list[str]:
+    """Return the distinct non-empty values of some fields, sorted."""
+    return sorted({str(row.keys[name]) for row in rows for name in names if row.keys.get(name)})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
+from meshlab.incident.detect.bursts import overlapping
 from meshlab.incident.detect.interface import Evidence, Finding, lasted, places
 from meshlab.incident.detect.values import number
 from meshlab.incident.detect.words import first
@@ -27,7 +28,7 @@ def slow(evidence: Evidence) -> Iterator[Finding]:
         if row.dated and isinstance(ends, list) and len(ends) == 2:
             ways.setdefault((evidence.name(ends[0]), evidence.name(ends[1])), []).append(row)
     late = [(row, pair) for pair, rows in ways.items() for row in rows if row.kind == "slow" and row.took]
-    for spell in _at_once(late):
+    for spell in overlapping(late, lambda one: (one[0].time, one[0].time + one[0].took)):
         left: dict[Pair, list[Row]] = {}
         for row, pair in spell:
             left.setdefault(pair, []).append(row)
@@ -35,20 +36,6 @@ def slow(evidence: Evidence) -> Iterator[Finding]:
         while left:
             component, explained = _meet(left, well)
             yield _finding(component, {pair: left.pop(pair) for pair in explained}, ways)
-
-
-def _at_once(late: Sequence[tuple[Row, Pair]]) -> Iterator[list[tuple[Row, Pair]]]:
-    """Gives slow ways in runs of which each begins before the one before is over."""
-    run: list[tuple[Row, Pair]] = []
-    until = 0.0
-    for row, pair in sorted(late, key=lambda one: (one[0].time, one[1])):
-        if run and row.time > until:
-            yield run
-            run = []
-        run.append((row, pair))
-        until = max(until, row.time + row.took)
-    if run:
-        yield run
 
 
 def _meet(slow: Collection[Pair], well: Collection[Pair]) -> tuple[str, list[Pair]]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 
@@ -60,3 +61,8 @@ def short(text: str, most: int = 300) -> str:
 def first(names: Sequence[str], most: int = 4) -> str:
     """Gives the first of many names, and how many there are more."""
     return joined(names) if len(names) <= most else f"{', '.join(names[:most])} and {len(names) - most} more"
+
+
+def first_clause(text: str) -> str:
+    """Return a finding's text without the details after a colon or semicolon."""
+    return re.split("[;:] ", text, maxsplit=1)[0]

@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.store.spans import LogSpan
 from meshlab.incident.store.templates import Template
 
 if TYPE_CHECKING:
     import numpy as np
 
-GAP_S = 600.0
-"""Silence that ends a burst: twice the kubelet's longest restart back-off, so a crash loop stays one burst."""
+GAP_S = BURST_GAP_S
 CHRONIC_BURSTS, CHRONIC_S = 4, 7200.0
 """A message is chronic if it comes in this many bursts over this long, or has filled its log for this long."""
 SURGE_FACTOR, SURGE_LINES = 5.0, 10

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import math
+from bisect import bisect_left, bisect_right
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Container, Iterable, Sequence
+from itertools import product
 
 from meshlab.incident.detect.changes import LANE
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
@@ -30,6 +33,7 @@ EVERYWHERE = frozenset(
     }
 )
 """Kinds of findings that show at others than where the fault is; all others follow only in the same place."""
+_Index = dict[tuple[str, str, bool], list[int]]
 
 
 def parts_of(finding: Finding, topology: Topology) -> frozenset[str]:
@@ -38,53 +42,55 @@ def parts_of(finding: Finding, topology: Topology) -> frozenset[str]:
     return frozenset({*ends, *(workload_of(name, topology) for name in ends)} - {""})
 
 
-def followed(found: Sequence[Finding], evidence: Evidence) -> Mapping[int, frozenset[int]]:
-    """Return, by index, the other findings that each one can have caused, directly or indirectly."""
-    direct = direct_effects(found, evidence)
-    return {number: frozenset(_reached(number, direct)) for number in direct}
+class Consequences:
+    """Findings indexed by kind, place and time, so that a lookup costs about as much as the effects it returns.
 
+    Findings are identified by their position in `found`. Those in `ignored` are never returned as effects.
+    """
 
-def direct_effects(found: Sequence[Finding], evidence: Evidence) -> dict[int, set[int]]:
-    """Return, by index, the other findings that each one can have caused directly."""
-    places = [_places(one, evidence) for one in found]
-    of_kind: dict[str, list[int]] = defaultdict(list)
-    for number, one in enumerate(found):
-        if one.component != LANE:
-            of_kind[one.kind].append(number)
-    return {
-        number: {
-            other
-            for kind in _leads_to(one)
-            for other in of_kind.get(kind, ())
-            if other != number
-            and (kind in EVERYWHERE or places[number] & places[other])
-            and _in_time(found[other], one)
-        }
-        for number, one in enumerate(found)
-    }
+    def __init__(self, found: Sequence[Finding], evidence: Evidence, ignored: Container[int] = ()) -> None:
+        self._found = found
+        self._places = [_places(one, evidence) for one in found]
+        self._index: _Index = defaultdict(list)
+        for number, one in sorted(enumerate(found), key=lambda pair: pair[1].start[0]):
+            if one.component != LANE and number not in ignored:
+                for place in self._where(one.kind, number):
+                    self._index[one.kind, place, one.start[1] - one.start[0] <= LATER_S].append(number)
 
+    def direct(self, cause: int) -> list[int]:
+        """Return the findings that one can have caused directly."""
+        return sorted(self._effects(cause, self._index) - {cause})
 
-def _reached(begin: int, direct: Mapping[int, set[int]]) -> set[int]:
-    found: set[int] = set()
-    left = [begin]
-    while left:
-        new = direct[left.pop()] - found
-        found |= new
-        left += new
-    return found - {begin}
+    def reached(self, *causes: int) -> set[int]:
+        """Return the other findings that some can have caused, directly or indirectly."""
+        unvisited = {key: list(numbers) for key, numbers in self._index.items()}
+        seen, pending = set(causes), list(causes)
+        while pending:
+            new = self._effects(pending.pop(), unvisited, remove=True) - seen
+            seen |= new
+            pending += new
+        return seen.difference(causes)
 
+    def _where(self, kind: str, number: int) -> Iterable[str]:
+        return ("",) if kind in EVERYWHERE else self._places[number]
 
-def _leads_to(finding: Finding) -> Sequence[str]:
-    fault = fault_of(finding)
-    return fault.leads_to if fault else ()
-
-
-def _in_time(sign: Finding, cause: Finding) -> bool:
-    """Tells whether a sign can have begun after a fault did, and before it was long over."""
-    if UNKNOWN in (sign.start, cause.start):
-        return True
-    over = cause.end[1] if cause.end else float("inf")
-    return sign.start[1] >= cause.start[0] - SLACK_S and sign.start[0] <= over + LATER_S
+    def _effects(self, number: int, index: _Index, *, remove: bool = False) -> set[int]:
+        found, cause, effects = self._found, self._found[number], set[int]()
+        since = cause.start[0] - SLACK_S
+        until = cause.end[1] + LATER_S if cause.end and cause.start != UNKNOWN else math.inf
+        for kind in fault.leads_to if (fault := fault_of(cause)) else ():
+            for place, precise in product(self._where(kind, number), (True, False)):
+                if others := index.get((kind, place, precise)):
+                    low = (
+                        bisect_left(others, since - LATER_S, key=lambda n: found[n].start[0])
+                        if precise
+                        else 0
+                    )
+                    high = bisect_right(others, until, key=lambda n: found[n].start[0])
+                    effects.update(n for n in others[low:high] if found[n].start[1] >= since)
+                    if remove:
+                        others[low:high] = [n for n in others[low:high] if n not in effects]
+        return effects
 
 
 def _places(finding: Finding, evidence: Evidence) -> frozenset[str]:

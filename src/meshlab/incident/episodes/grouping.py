@@ -10,10 +10,11 @@ from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
 
+from meshlab.incident.detect.bursts import grouped
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding
 from meshlab.incident.episodes.baseline import GAP_S, Baseline, Burst
-from meshlab.incident.episodes.consequences import direct_effects
-from meshlab.incident.episodes.signals import RETRY_S, Signal, midpoint
+from meshlab.incident.episodes.consequences import Consequences
+from meshlab.incident.episodes.signals import RETRY_S, Signal
 
 _SEVERITY = {"critical": 6.0, "major": 4.0, "minor": 1.5}
 _ROLE = {"cause": 1.0, "intermediate": 0.8, "symptom": 0.5}
@@ -76,9 +77,9 @@ def causal_view(signal: Signal) -> Finding:
     low, high = max(low, signal.start - GAP_S), min(high, signal.start + GAP_S)
     if signal.truncated and signal.role != "symptom":
         low -= 6 * GAP_S
-    lasting = signal.resolved is False or (
-        signal.resolved is None and signal.fault and signal.fault.persistent
-    )
+    ended = signal.finding.state and signal.finding.end
+    persists = signal.resolved is None and signal.fault and signal.fault.persistent and not ended
+    lasting = signal.resolved is False or persists
     return replace(signal.finding, start=(low, high), end=None if lasting else (signal.last, signal.last))
 
 
@@ -106,10 +107,7 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
 
     boots = [row.time for row in evidence.of("booted") if row.dated and not row.keys.get("ready")]
     known = [one for one in signals if one.finding]
-    effects = direct_effects([causal_view(one) for one in known], evidence)
-    links = [(known[cause], known[effect]) for cause in effects for effect in sorted(effects[cause])]
-    foreground = [one for one in known if not one.background]
-    links = [link for link in links if _concurrent(*link)]
+    foreground, links = [one for one in known if not one.background], list(_links(known, evidence))
     current = _current(foreground, links)
     sets = UnionFind(foreground)
     for pair in _neighbours([one for one in foreground if not (one.resolved and one in current)], boots):
@@ -121,9 +119,7 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
             related[effect].append(cause)
         elif (cause in current) == (effect in current):
             sets.union(cause, effect)
-    groups: dict[Signal, list[Signal]] = defaultdict(list)
-    for one in foreground:
-        groups[sets[one]].append(one)
+    groups = grouped(foreground, sets.__getitem__)
     unknown = _attach([one for one in signals if one.burst and not one.background], list(groups.values()))
     for pair in _neighbours(unknown, boots):
         sets.union(*pair)
@@ -136,6 +132,16 @@ def episodes(signals: Sequence[Signal], evidence: Evidence) -> list[Episode]:
         for group in groups.values()
     ]
     return sorted(found, key=lambda one: one.start if math.isfinite(one.start) else math.inf)
+
+
+def _links(known: Sequence[Signal], evidence: Evidence) -> Iterator[tuple[Signal, Signal]]:
+    """Yield possible causes with their effects. Two ongoing signals need no link: they share an episode anyway."""
+    views = [causal_view(one) for one in known]
+    ongoing = {number for number, one in enumerate(known) if one.resolved is False}
+    every, ended = Consequences(views, evidence), Consequences(views, evidence, ignored=ongoing)
+    for number, cause in enumerate(known):
+        effects = (ended if number in ongoing else every).direct(number)
+        yield from ((cause, known[effect]) for effect in effects if _concurrent(cause, known[effect]))
 
 
 def _current(foreground: Sequence[Signal], links: Sequence[tuple[Signal, Signal]]) -> set[Signal]:
@@ -184,15 +190,11 @@ def _attach(unknown: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[S
     for one in unknown:
         home = None
         if not one.resolved:
-            home = next(
-                (
-                    group
-                    for group, core in current
-                    if not (one.start > core.last + GAP_S and core.status.resolved is None)
-                    if not one.last < core.start - GAP_S
-                ),
-                None,
-            )
+            for group, core in current:
+                stale = one.start > core.last + GAP_S and core.status.resolved is None
+                if not (stale or one.last < core.start - GAP_S):
+                    home = group
+                    break
         elif one.dated:
             index = bisect_left(onsets, (one.start, 0))
             for time, number in sorted(
@@ -203,9 +205,3 @@ def _attach(unknown: Sequence[Signal], groups: Sequence[list[Signal]]) -> list[S
                     break
         (left if home is None else home).append(one)
     return left
-
-
-def changes_before(episode: Episode, changes: Sequence[tuple[float, Finding]]) -> list[Finding]:
-    """Return the changes from an hour before an episode until its onset, the latest first."""
-    near = (one for time, one in changes if -RETRY_S <= episode.start - time <= 6 * GAP_S)
-    return sorted(near, key=lambda one: -midpoint(one.start))

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 
 from meshlab.incident.catalogue.interface import Fault
+from meshlab.incident.detect.bursts import grouped
 from meshlab.incident.detect.capture import Capture, Check
 from meshlab.incident.detect.changes import LANE
 from meshlab.incident.detect.interface import Evidence, Finding, Moment, fault_of
@@ -113,10 +113,9 @@ def signals(
         for of in (one.template,)
         if of.level != "warning" or (one.unusual and (one.count >= SUSTAINED_LINES or of.program == "kernel"))
     ]
-    repeats: dict[tuple[str, str], list[Signal]] = defaultdict(list)
-    for one in known:
-        if one.fault and one.dated:
-            repeats[one.fault.id, one.component].append(one)
+    repeats = grouped(
+        (one for one in known if one.fault and one.dated), lambda one: (one.fault, one.component)
+    )
     chronic = {one for group in repeats.values() for one in _usual(group)}
     classified = (history.classify(one, one in chronic) for one in (*known, *unknown))
     # A program that has been failing for days makes its own error chronic.
@@ -144,12 +143,7 @@ class _History:
         self._status_files = {check.proof.rpartition(":")[0] for check in capture.checks}
         self._namespaces = {check.namespace for check in capture.checks if check.namespace}
         self._nodes = {check.node for check in capture.checks if check.node}
-        self._nodes |= {
-            alias
-            for node, aliases in evidence.names.machines.items()
-            if node in self._nodes
-            for alias in aliases
-        }
+        self._nodes |= {alias for node in self._nodes for alias in evidence.names.machines.get(node, ())}
         for check in capture.checks:
             if check.kind == "service":
                 self._checks[check.node, check.name] = check
@@ -272,8 +266,7 @@ class _History:
             return check.healthy
         return (
             signal.file in self._status_files
-            or not self._namespaces.isdisjoint(signal.file.split("/"))
-            or not self._nodes.isdisjoint(signal.file.split("/"))
+            or any(folder in self._namespaces or folder in self._nodes for folder in signal.file.split("/"))
             or (
                 signal.program in _NODE_PROGRAMS
                 and not self._nodes.isdisjoint((signal.component, signal.node))

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.episodes.baseline import GAP_S
-from meshlab.incident.episodes.consequences import followed
+from meshlab.incident.episodes.consequences import Consequences
 from meshlab.incident.episodes.grouping import Episode, causal_view
 from meshlab.incident.episodes.signals import RETRY_S, Signal
 from meshlab.incident.rank.ranking import OTHER, QUIET
@@ -25,6 +25,8 @@ CONFIRMED = 3.0
 """Likelihood ratio of a fault that the status at capture shows."""
 DOUBTFUL = 0.15
 """Factor for a fault that is background, or that recovered while its episode continued."""
+MAX_LEADS = 10
+"""How many of a fault's earliest findings are compared to find the one that explains most."""
 _SEVERITY = {"critical": 1.2, "major": 1.0, "minor": 0.4}
 
 
@@ -56,15 +58,17 @@ class EpisodeRanking:
 def rank_episode(episode: Episode, evidence: Evidence) -> EpisodeRanking:
     """Rank the faults of an episode. Where it has only symptoms, its most unusual error is a candidate too."""
     known = [one for one in (*episode.signals, *episode.context) if one.finding]
-    effects = followed([causal_view(one) for one in known], evidence)
+    effects = Consequences([causal_view(one) for one in known], evidence)
     faults: dict[str, list[int]] = defaultdict(list)
     for number, one in enumerate(known):
         if one.fault and not (one.background and one.role == "symptom"):
             faults[one.fault.id].append(number)
     candidates = []
     for numbers in faults.values():
-        numbers.sort(key=lambda n: (_doubtful(known[n], episode), not known[n].confirmed, -len(effects[n])))
-        reached = {other for number in numbers for other in effects[number]}.difference(numbers)
+        priority = {n: (_doubtful(known[n], episode), not known[n].confirmed) for n in numbers}
+        reach = {n: len(effects.reached(n)) for n in sorted(numbers, key=priority.__getitem__)[:MAX_LEADS]}
+        numbers.sort(key=lambda n: (priority[n], -reach.get(n, 0)))
+        reached = effects.reached(*numbers)
         accounted = reached.union(numbers)
         own, explains = (tuple(known[n] for n in some) for some in (numbers, sorted(reached)))
         leaves = tuple(one for n, one in enumerate(known) if n not in accounted and not one.background)

@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from meshlab.incident.catalogue.interface import SIGN, Fault
 from meshlab.incident.detect.changes import LANE
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, fault_of
-from meshlab.incident.episodes.consequences import followed
+from meshlab.incident.episodes.consequences import Consequences
 
 HARMLESS = ("probe", "false-alarm")
 """Kinds of findings that say that something only looks like a fault."""
@@ -49,10 +49,6 @@ class Cause:
     explains: tuple[Finding, ...]
     leaves: tuple[Finding, ...]
 
-    @property
-    def name(self) -> str:
-        return self.fault.describe(self.finding.component)
-
 
 @dataclass(frozen=True)
 class Ranking:
@@ -70,7 +66,7 @@ def rank(found: Sequence[Finding], evidence: Evidence, *, complaints: bool = Fal
     if not signs:
         nothing = nothing_failed(found, complaints)
         return Ranking((), 1 - nothing, nothing, quiet=True)
-    follows = followed(signs, evidence)
+    follows = list(map(Consequences(signs, evidence).reached, range(len(signs))))
     alone = [math.log(_by_itself(one)) for one in signs]  # the product of hundreds is no number any more
     by_chance = sum(alone)
     scores = {

@@ -11,10 +11,11 @@ from typing import Any
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.detect.interface import UNKNOWN, Finding
 from meshlab.incident.rank.joined import BY_OTHERS
+from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.record import Incident
 from meshlab.incident.store.rows import Row
 from meshlab.incident.store.topology import is_derived
-from meshlab.model import State, Topology
+from meshlab.model import RaftGroup, State, Topology
 from meshlab.model.spec import reference
 from meshlab.model.units import duration
 from meshlab.simulate import Fault, Scenario, parse_scenario
@@ -57,6 +58,8 @@ class Staged:
     finding: Finding
     zero: float
     endless: bool
+    logged: frozenset[str] = frozenset()
+    """The Raft groups whose leader the logs show. In the others, a voter that the fault hits is assumed to lead."""
 
 
 def designed(incident: Incident) -> bool:
@@ -85,7 +88,9 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf) -> Sta
     if not modelled(incident):
         raise NotPlayedError(NO_DESIGN)
     word, topology = finding.fault or finding.kind, incident.topology
-    examples = _examples(word)
+    entry = FAULTS.get(word)  # a user's rule has no scenario
+    on_pod = entry and finding.component not in topology and entry.pod_scenario
+    examples = _examples(word, on_pod or (entry.scenario if entry else ()))
     rows = [row for row in incident.rows if row.evidence in finding.proof]
     faults = [_moved(one, word, finding.component, rows, topology) for one in examples]
     finding = _taking_effect(finding, incident.findings)
@@ -107,14 +112,33 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf) -> Sta
     )
     if wrong := next(faults_findings(scenario, topology), None):
         raise NotPlayedError(f"the scenario does not fit the cluster: {wrong.message}")
-    return Staged(scenario, finding, began - BEFORE_S, timed and math.isinf(lasts))
+    zero, names, groups = began - BEFORE_S, services(topology), topology.raft_groups
+    led = {
+        names.get(group): name for since, group, name in incident.about.get("leaders", ()) if since <= zero
+    }
+    logged = {one.name: led[one.name] for one in groups if led.get(one.name) in one.voters}
+    hit = ((one, voters_hit(scenario, one, topology)) for one in groups)
+    assumed = {one.name: voters[0] for one, voters in hit if 0 < len(voters) < len(one.voters)}
+    scenario = replace(scenario, initial=assumed | logged)
+    return Staged(scenario, finding, zero, timed and math.isinf(lasts), frozenset(logged))
 
 
-def _examples(word: str) -> tuple[Fault, ...]:
+def voters_hit(scenario: Scenario, group: RaftGroup, topology: Topology) -> list[str]:
+    """Return the voters of a Raft group that a scenario's faults hit or cut off."""
+    own = [one for one in scenario.faults if not one.machine or group.name in one.targets]
+    hit = {
+        name
+        for one in own
+        for name in (min(one.groups, key=len) if one.groups else machines_of(one, topology))
+    }
+    return [voter for voter in group.voters if voter in hit]
+
+
+def _examples(word: str, scenario: tuple[str, ...]) -> tuple[Fault, ...]:
     """Gives the faults that play a word on the reference cluster, where nothing in them is a guess elsewhere."""
-    if not FAULTS[word].scenario:
+    if not scenario:
         raise NotPlayedError(f"the simulator has no scenario for the fault {word}")
-    listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in FAULTS[word].scenario)
+    listed = ", ".join(f"{{at: {BEFORE_S}s, {one}}}" for one in scenario)
     faults = parse_scenario(f"horizon: 1h\nfaults: [{listed}]\n", reference()).faults
     if any(one.latency or one.loss or one.back for one in faults):
         raise NotPlayedError(

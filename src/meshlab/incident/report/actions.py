@@ -4,27 +4,25 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Literal
+from typing import Literal
 
-from meshlab.incident.advise.actions import advice_for
+from meshlab.incident.advise.actions import advice_for, command_for
 from meshlab.incident.advise.condition import STATES, advised, to_wake, watched
 from meshlab.incident.catalogue.table import FAULTS
 from meshlab.incident.collect.observe.margin import margins
+from meshlab.incident.detect.bursts import grouped
 from meshlab.incident.rank.simulation.candidates import candidates
-from meshlab.incident.rank.simulation.explain import Cause, Explanation
+from meshlab.incident.rank.simulation.explain import Explanation
 from meshlab.incident.rank.simulation.replay import Outage
-from meshlab.incident.rank.simulation.together import machines_of
 from meshlab.incident.rank.simulation.window import BLIP_S
+from meshlab.incident.rank.watched import word_of
 from meshlab.incident.record import Incident
 from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
 from meshlab.incident.report.counterfactuals import BY_KMS, IN_THE_SPEC, Counterfactual, worthwhile
 from meshlab.model import State, Timeline, Topology
 from meshlab.model.units import duration
 
-if TYPE_CHECKING:
-    from meshlab.parameters import Parameters
-
-Kind = Literal["now", "never", "wake", "prevent", "detect", "tell apart", "model", "what if"]
+Kind = Literal["now", "never", "wake", "prevent", "detect", "tell apart", "model"]
 MOST_CITED = 2
 
 
@@ -54,7 +52,6 @@ def actions(
     incident: Incident,
     explanation: Explanation,
     table: Sequence[Outage],
-    parameters: Parameters | None = None,
     otherwise: Sequence[Counterfactual] = (),
 ) -> tuple[Action, ...]:
     """Gives the proposals, most urgent first; what several reasons ask for is one.
@@ -72,10 +69,8 @@ def actions(
         *_prevent(incident, worthwhile(otherwise)),
     ]
     if explanation.known:  # else what was simulated is not what happened
-        found += [*_model(table), *what_if(incident, explanation.best, parameters)]
-    alike: dict[tuple[Kind, str], list[Action]] = {}
-    for one in found:
-        alike.setdefault((one.kind, one.text), []).append(one)
+        found += _model(table)
+    alike = grouped(found, lambda one: (one.kind, one.text))
     return tuple(
         Action(
             *what,
@@ -160,39 +155,14 @@ def _now(incident: Incident, explanation: Explanation) -> list[Action]:
     return found
 
 
-LOOKS = {
-    "pause": "the machine's console",
-    "restart": "the machine's boot id and uptime once it is back",
-    "partition": "the byte counters of the KubeSpan peers, in each direction",
-    "lose-disk": "the disk's SMART data and the kernel log of its machine",
-    "fill": "etcd's alarms",
-    "stall-disk": "/proc/pressure/io and the kernel log of its machine",
-}
-"""Where a fault of a kind shows that looks like another from afar."""
-OF_A_PROCESS = "the machine's service states and the last log lines of the process that exited"
-OF_A_PLACE = "the provider's status page for the zone or site, and the instance status checks"
-
-
 def _tell_apart(topology: Topology, explanation: Explanation) -> list[Action]:
     names = explanation.cannot_tell
     if len(names) < 2 or not explanation.known or explanation.best.behind:
         return []
-    faults = [one.fault for one in candidates(topology) if one.name in names and one.fault]
-    kinds = {fault.kind for fault in faults if not fault.machine}
-    looks = [look for kind, look in LOOKS.items() if kind in kinds]
-    if any(fault.machine for fault in faults):
-        looks.append(OF_A_PROCESS)
-    places = {place.name for place in (*topology.zones, *topology.sites)}
-    if any(fault.kind == "fail" and places.intersection(fault.targets) for fault in faults):
-        looks.append(OF_A_PLACE)
-    return [
-        Action(
-            "tell apart",
-            "check " + (", and ".join(looks) if looks else "the logs of the affected components"),
-            "the recording cannot distinguish between: " + ", ".join(names),
-            (RANKING,),
-        )
-    ]
+    alike = (one for one in candidates(topology) if one.name in names and one.fault)
+    checks = (command_for(FAULTS[word_of(one, topology)], one.components[0], topology) for one in alike)
+    why = f"the recording cannot distinguish between: {', '.join(names)}"
+    return [Action("tell apart", f"run: {'; '.join(dict.fromkeys(checks))}", why, (RANKING,))]
 
 
 def changes(otherwise: Sequence[Counterfactual]) -> list[Action]:
@@ -261,43 +231,3 @@ def _model(table: Sequence[Outage]) -> list[Action]:
         )
         for o in wrong
     ]
-
-
-def what_if(
-    incident: Incident, best: Cause, parameters: Parameters | None = None, replicates: int = 60
-) -> list[Action]:
-    """What the same fault would have done with another leader: simulated, not guessed."""
-    from meshlab.simulate import simulate
-
-    stopped = [fault for fault in best.scenario.faults if fault.kind in ("fail", "restart", "pause")]
-    found: list[Action] = []
-    for group in incident.topology.raft_groups:
-        concerned = [fault for fault in stopped if not fault.machine or group.name in fault.targets]
-        hit = {name for fault in concerned for name in machines_of(fault, incident.topology)}
-        others = [voter for voter in group.voters if voter not in hit]
-        leader = best.scenario.initial.get(group.name)
-        if leader is None or not others or hit.isdisjoint(group.voters):
-            continue
-        struck = leader in hit
-        other = others[0] if struck else sorted(hit & set(group.voters))[0]
-        scenario = replace(best.scenario, initial={**best.scenario.initial, group.name: other})
-        table = [
-            simulate(incident.topology, s, replicates=replicates, parameters=parameters).services.get(
-                group.name
-            )
-            for s in (best.scenario, scenario)
-        ]
-        if table[0] is None or table[1] is None:
-            continue
-        was, would = table[0], table[1]
-        found.append(
-            Action(
-                "what if",
-                f"had {other} led {group.name} instead of {leader}, its outage would have been"
-                f" {duration(would.p50)} ({duration(would.p05)} to {duration(would.p95)})",
-                f"simulated {replicates} times; with the actual leader: {duration(was.p50)} ({duration(was.p05)} to"
-                f" {duration(was.p95)})",
-                (OTHERWISE,),
-            )
-        )
-    return found

@@ -7,12 +7,14 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from meshlab.incident.store.rows import Row
 from meshlab.reporting.blocks import Block, Code, Fact, Section, Sentence, Statement, Table, plain
 
 RANKING, REPLAY, OTHERWISE = SIMULATIONS = ("sim-ranking", "sim-replay", "sim-otherwise")
 """What is cited in the place of a line by that which was simulated."""
+MAX_ROWS = 200
 _AUDITS = ("cloudtrail", "kube-apiserver", "omni", "vault", "shell")
 _NOBODY = ("", "somebody", "root", "admin", "token", "Omni itself")
 """Who writes down who acted; and what they write where that names no one person."""
@@ -37,6 +39,21 @@ class Page:
                 elif isinstance(block, Table):
                     for row in (*block.evidence, block.source):
                         yield from row
+
+
+def listing(
+    caption: str, headings: tuple[str, ...], rows: Iterable[Sequence[Any]], rest: str = ""
+) -> tuple[Table, ...]:
+    """Return a table of the first `MAX_ROWS` rows, or no table without rows. `rest` is the file that has them all.
+
+    A row may end with one more item than there are headings: the places that it cites.
+    """
+    rows, width = list(rows), len(headings)
+    if len(rows) > MAX_ROWS:
+        caption += f" The first {MAX_ROWS} of {len(rows):,} rows{f'; the rest is in {rest}' * bool(rest)}."
+    cells = tuple(tuple(row[:width]) for row in rows[:MAX_ROWS])
+    evidence = tuple(tuple(row[width]) for row in rows[:MAX_ROWS] if row[width:])
+    return (Table(caption, headings, cells, evidence),) if rows else ()
 
 
 def blameless(sections: Iterable[Section], rows: Sequence[Row]) -> tuple[Section, ...]:

@@ -5,9 +5,11 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING
 
+from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.rank.scenario import voters_hit
 from meshlab.incident.report.blocks import OTHERWISE
 from meshlab.model import InputError, State, Topology
 from meshlab.model.units import duration
@@ -43,23 +45,20 @@ class Counterfactual:
     was: float
     would: float
     saved: tuple[float, float, float]
+    chance: bool = False
+    """Whether it is luck, such as which member led, rather than a change that can be made."""
 
 
 def by_kms(topology: Topology) -> Topology:
     """Gives the topology with Vault unsealed by a key of AWS KMS."""
-    changed = topology
-    for workload in topology.workloads:
-        if workload.role == "vault":
-            changed = changed.with_component(replace(workload, seal="awskms"))
-    return changed
+    vaults = (replace(one, seal="awskms") for one in topology.workloads if one.role == "vault")
+    return reduce(Topology.with_component, vaults, topology)
 
 
 def with_pre_vote(topology: Topology) -> Topology:
     """Gives the topology with members that ask whether they could win before they call an election."""
-    changed = topology
-    for group in topology.raft_groups:
-        changed = changed.with_component(replace(group, prevote=True))
-    return changed
+    groups = (replace(group, prevote=True) for group in topology.raft_groups)
+    return reduce(Topology.with_component, groups, topology)
 
 
 def _more(dimension: str, value: str) -> Callable[[Topology], Topology]:
@@ -123,9 +122,13 @@ def evaluate(
         return ()
     today = play(topology, was)
     hit = [name for name, outlook in today.services.items() if outlook.p95 >= WORTH_S]
+    found = [
+        replace(one, chance=True)
+        for words, scenario in _other_leaders(topology, was)
+        for one in _compared(words, list(today.services), today, play(topology, scenario))
+    ]
     if not hit:
-        return ()
-    found: list[Counterfactual] = []
+        return tuple(found)
     machines = {machine.name for machine in topology.machines}
     split = any(machines <= {name for side in fault.groups for name in side} for fault in was.faults)
     for words, design in _designs(topology):
@@ -140,6 +143,16 @@ def evaluate(
         longer = play(topology, replace(was, horizon=scenario.horizon))
         found += _compared(words, hit, longer, play(topology, scenario))
     return tuple(found)
+
+
+def _other_leaders(topology: Topology, was: Scenario) -> Iterator[tuple[str, Scenario]]:
+    """Yield the scenario with a fault that hit a leader hitting a follower instead, or the reverse."""
+    for group in topology.raft_groups:
+        leader, hit = was.initial.get(group.name), voters_hit(was, group, topology)
+        others = [voter for voter in group.voters if (voter in hit) != (leader in hit)]
+        if leader and others:
+            swapped = replace(was, initial={**was.initial, group.name: others[0]})
+            yield f"{others[0]} as {group.name} leader instead of {leader}", swapped
 
 
 def _alarms(was: Scenario, responded: float | None) -> Iterator[tuple[str, Scenario]]:
@@ -221,14 +234,12 @@ def worthwhile(found: Sequence[Counterfactual]) -> dict[str, str]:
 
     One whose every interval reaches down to nothing may be chance, and is left out.
     """
-    by_change: dict[str, list[Counterfactual]] = {}
-    for one in sorted(found, key=lambda one: -one.saved[1]):
-        by_change.setdefault(one.change, []).append(one)
+    ordered = sorted((one for one in found if not one.chance), key=lambda one: -one.saved[1])
     return {
         change: "; ".join(
             f"{'saves ' * (one.saved[1] > 0)}{_saves(one.saved)} of {one.service} downtime" for one in own
         )
-        for change, own in by_change.items()
+        for change, own in grouped(ordered, lambda one: one.change).items()
         if sum(one.saved[1] for one in own) > 0 and any(one.saved[0] > 0 for one in own)
     }
 

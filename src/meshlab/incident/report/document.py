@@ -16,7 +16,7 @@ from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, bla
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
 from meshlab.incident.store.store import FILE
-from meshlab.model import Estimate, Timeline, Topology
+from meshlab.model import Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.simulate import Prediction
 
@@ -44,18 +44,6 @@ class Report(Page):
             "sections": [section.title for section in self.sections],
         }
 
-    @property
-    def predicted_estimates(self) -> dict[str, Estimate]:
-        return {outage.service: outage.predicted for outage in self.outages}
-
-    @property
-    def observed_seconds(self) -> dict[str, float]:
-        return {outage.service: outage.observed for outage in self.outages if outage.observed is not None}
-
-    @property
-    def uncertainties(self) -> dict[str, float]:
-        return {outage.service: outage.uncertainty for outage in self.outages if outage.observed is not None}
-
 
 def build_report(
     incident: Incident,
@@ -77,19 +65,19 @@ def build_report(
     incident = replace(incident, timeline=incident.timeline.shifted(0.0))
     if isinstance(prediction, Replay):
         table, predicted = prediction.outages, prediction.predicted
-        how = f"{prediction.prediction.replicates} replicates, seed {prediction.prediction.seed}"
+        prediction = prediction.prediction
     else:
         table, predicted = outages(prediction, incident.timeline), prediction.typical()
-        how = f"{prediction.replicates} replicates, seed {prediction.seed}"
+    how = f"{prediction.replicates} replicates, seed {prediction.seed}"
     tried = _otherwise(incident, explanation, parameters)
-    found = actions(incident, explanation, table, parameters, tried or ())
+    found = actions(incident, explanation, table, tried or ())
     later = [action for action in found if action not in urgent(found)]
     parts = {
         "summary": sections.summary(incident, explanation, table, counterfactuals.worthwhile(tried or ())),
         "actions": sections.to_do("Immediate actions", urgent(found), "Nothing is urgent."),
         "sequence": sections.course(incident, explanation),
         "impact": sections.impact(table, how),
-        "states": sections.pictures(),
+        "states": sections.STATES,
         "timeline": sections.changes(incident),
         "causes": sections.causes(explanation),
         "ruled-out": sections.discarded(explanation),
@@ -99,7 +87,7 @@ def build_report(
         "counterfactuals": None if tried is None else counterfactuals.section(tried),
         "before": sections.before(incident),
         "events": sections.logs(incident),
-        "explorer": sections.closer() if incident.folder and (incident.folder / FILE).exists() else None,
+        "explorer": sections.EXPLORER if incident.folder and (incident.folder / FILE).exists() else None,
         "limits": sections.limits(incident, explanation),
     }
     report = Report(

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from meshlab.incident.detect.bursts import bursts as row_bursts
 from meshlab.incident.store.rows import Row
 from meshlab.model.units import duration
 
@@ -34,11 +35,7 @@ class Burst:
         if len(self.rows) == 1:
             return text
         length = self.rows[-1].time - self.first.time
-        return (
-            f"{text} ({len(self.rows)} similar lines in {duration(length)})"
-            if length
-            else (f"{text} ({len(self.rows)} similar lines)")
-        )
+        return f"{text} ({len(self.rows)} similar lines{f' in {duration(length)}' if length else ''})"
 
     @property
     def evidence(self) -> tuple[str, ...]:
@@ -48,13 +45,5 @@ class Burst:
 
 def bursts(rows: Iterable[Row]) -> list[Burst]:
     """Gives rows, in order of time, folded into bursts, by the time at which each began."""
-    open_ones: dict[tuple[str, str, str], list[Row]] = {}
-    found: list[list[Row]] = []
-    for row in rows:
-        key = (row.component, row.kind, _VARIES.sub("#", row.text))
-        held = open_ones.get(key)
-        if held is None or row.time - held[-1].time > GAP_S:
-            held = open_ones[key] = []
-            found.append(held)
-        held.append(row)
-    return [Burst(tuple(held)) for held in found]
+    similar = row_bursts(rows, lambda row: (row.component, row.kind, _VARIES.sub("#", row.text)), GAP_S)
+    return sorted((Burst(tuple(own)) for _, own in similar), key=lambda one: one.first.time)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
+from typing import Any
 
 from meshlab.incident.collect.observe.margin import margins
 from meshlab.incident.collect.observe.observed import SPARE, about_the_observer
@@ -14,7 +15,7 @@ from meshlab.incident.rank.simulation.replay import Outage
 from meshlab.incident.rank.simulation.window import BLIP_S
 from meshlab.incident.record import Incident
 from meshlab.incident.report.actions import Action, last_troubles
-from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY
+from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, listing
 from meshlab.incident.report.lines import EVERY_LINE
 from meshlab.incident.report.logs import bursts
 from meshlab.incident.report.words import (
@@ -40,8 +41,15 @@ from meshlab.reporting.blocks import Block, Figure, Section, Statement, Table
 
 AUTOMATIC = frozenset({"election", "restart", "eviction", "unseal", "leader-transfer", "membership"})
 """Kinds of events that the cluster does by itself."""
-MOST_ROWS = 200
 MOST_STEPS = 40
+_LANES = Figure(
+    "timeline",
+    "States over time, predicted above observed",
+    "Swim lanes per component: the upper row is the most typical replicate of the most likely cause, the"
+    " lower row what was observed. The next section lists every observed change.",
+)
+STATES = Section("Predicted and observed states", (_LANES,))
+EXPLORER = Section("Log explorer", (EVERY_LINE,))
 
 
 def summary(
@@ -166,13 +174,9 @@ def _cause_sentence(best: Cause, explanation: Explanation) -> str:
 
 def to_do(title: str, found: Sequence[Action], otherwise: str) -> Section:
     """Proposals, most urgent first."""
-    if not found:
-        return Section(title, (Statement(otherwise),))
-    rows = tuple((action.kind, action.text, action.why) for action in found)
-    lines = tuple(action.evidence for action in found)
-    return Section(
-        title, (Table("Review each action before taking it.", ("kind", "action", "reason"), rows, lines),)
-    )
+    rows = ((action.kind, action.text, action.why, action.evidence) for action in found)
+    table = listing("Review each action before taking it.", ("kind", "action", "reason"), rows)
+    return Section(title, table or (Statement(otherwise),))
 
 
 def impact(table: Sequence[Outage], how: str) -> Section:
@@ -334,87 +338,53 @@ def _first_lines(intervals: Iterable[Interval]) -> tuple[str, ...]:
     return tuple(line for one in intervals for line in one.evidence[:1])
 
 
-def pictures() -> Section:
-    """Predicted above observed."""
-    return Section(
-        "Predicted and observed states",
-        (
-            Figure(
-                "timeline",
-                "States over time, predicted above observed",
-                "Swim lanes per component: the upper row is the most typical replicate of the most likely cause, the"
-                " lower row what was observed. The next section lists every observed change.",
-            ),
-        ),
-    )
-
-
 def changes(incident: Incident) -> Section:
     """Every change of state and every election that the observer saw."""
-    observed = incident.timeline
-    entries: list[tuple[float, int, tuple[str, ...], tuple[str, ...]]] = []
-    for interval in observed.intervals:
-        if interval.start > 0:
-            cells = (
-                moment(observed, interval.start),
-                blur(interval.uncertainty) if interval.uncertainty else "",
-                interval.component,
-                str(interval.state),
-                interval.cause,
-            )
-            entries.append((interval.start, 0, cells, interval.evidence))
-    written = {row.evidence for row in incident.rows}
-    for event in observed.events:
-        if written.isdisjoint(event.evidence):
-            cells = (moment(observed, event.time), "", event.component, event.kind, event.text)
-            entries.append((event.time, 1, cells, event.evidence))
-    epoch = observed.epoch or 0.0
-    for done in incident.findings:
-        if done.component == LANE and 0 <= (time := sum(done.start) / 2 - epoch) <= observed.horizon:
-            half = (done.start[1] - done.start[0]) / 2
-            cells = (moment(observed, time), blur(half) if half else "", "", "change", done.text)
-            entries.append((time, 2, cells, done.proof[:2]))
-    entries.sort(key=lambda entry: (entry[0], entry[1], entry[2]))
-    shown = entries[:MOST_ROWS]
+    observed, written = incident.timeline, {row.evidence for row in incident.rows}
+    entries = [
+        (one.start, one.uncertainty, one.component, str(one.state), one.cause, one.evidence)
+        for one in observed.intervals
+        if one.start > 0
+    ]
+    seen = (one for one in observed.events if written.isdisjoint(one.evidence))
+    entries += [(one.time, 0.0, one.component, one.kind, one.text, one.evidence) for one in seen]
+    for one in (one for one in incident.findings if one.component == LANE):
+        if 0 <= (time := sum(one.start) / 2 - (observed.epoch or 0.0)) <= observed.horizon:
+            entries.append((time, (one.start[1] - one.start[0]) / 2, "", "change", one.text, one.proof[:2]))
     caption = "Observed state changes and elections, and the changes logged in the same period."
-    if len(entries) > len(shown):
-        caption += f" The first {len(shown)} of {len(entries)}; the rest is in timeline.json."
-    return Section(
-        "Timeline",
-        (
-            Table(
-                caption,
-                ("time", "uncertainty", "component", "state or event", "description"),
-                tuple(e[2] for e in shown),
-                tuple(e[3] for e in shown),
-            ),
-            Statement("The order of rows is unknown where their times overlap within the uncertainty."),
-        ),
-    )
+    table = _chronicle(observed, caption, "state or event", entries, "timeline.json")
+    note = Statement("The order of rows is unknown where their times overlap within the uncertainty.")
+    return Section("Timeline", (*table, note) if table else (Statement("No state changed."),))
+
+
+def _chronicle(
+    observed: Timeline, caption: str, what: str, entries: Iterable[tuple[Any, ...]], rest: str
+) -> tuple[Table, ...]:
+    """Tabulate entries of time, uncertainty, component, `what`, description and cited places, sorted by time."""
+    ordered = sorted(entries, key=lambda entry: entry[0])
+    rows = ((moment(observed, time), blur(error) if error else "", *cells) for time, error, *cells in ordered)
+    return listing(caption, ("time", "uncertainty", "component", what, "description"), rows, rest)
 
 
 def logs(incident: Incident) -> Section:
     """What logs and events say, a burst of like lines folded into one row."""
     start, end = incident.timeline.epoch or 0.0, incident.timeline.horizon
     told = _told(incident)
-    found = bursts(told)
-    shown = found[:MOST_ROWS]
-    caption = f"{len(told)} lines in {len(found)} bursts; similar lines within a few seconds share a row."
-    if len(found) > len(shown):
-        caption += f" The first {len(shown)}; the rest is in rows.jsonl."
-    rows = tuple(
+    entries = [
         (
-            moment(incident.timeline, min(max(one.first.time - start, 0.0), end)),
-            blur(one.first.uncertainty) if one.first.uncertainty else "",
-            one.first.component,
-            one.first.kind,
+            min(max(row.time - start, 0.0), end),
+            row.uncertainty,
+            row.component,
+            row.kind,
             one.text,
+            one.evidence,
         )
-        for one in shown
-    )
-    headings = ("time", "uncertainty", "component", "kind", "description")
-    table = Table(caption, headings, rows, tuple(one.evidence for one in shown))
-    return Section("Log events", (table,) if rows else (Statement("No log was collected."),), folded=True)
+        for one in bursts(told)
+        for row in (one.first,)
+    ]
+    caption = f"{len(told)} lines in {len(entries)} bursts; similar lines within a few seconds share a row."
+    table = _chronicle(incident.timeline, caption, "kind", entries, "rows.jsonl")
+    return Section("Log events", table or (Statement("No log was collected."),), folded=True)
 
 
 def before(incident: Incident) -> Section:
@@ -427,11 +397,6 @@ def before(incident: Incident) -> Section:
     table = Table(caption, ("time", "component", "description"), rows, tuple(one.proof for one in shown))
     nothing = Statement("No change or fault was found in the logs; this does not rule one out.")
     return Section("Before the recording", (table if rows else nothing,), folded=True)
-
-
-def closer() -> Section:
-    """Every line and every sample, to zoom into."""
-    return Section("Log explorer", (EVERY_LINE,))
 
 
 def _told(incident: Incident) -> list[Row]:
@@ -468,26 +433,18 @@ def causes(explanation: Explanation) -> Section:
             source=(RANKING,),
         )
     ]
+    lasting = [one for one in explanation.deviations if one.length > BLIP_S]
     for number, cause in enumerate(explanation.causes[:3], 1):
         why = cause.why
-        lasting = [one for one in explanation.deviations if one.length > BLIP_S]
-        for words, some, told in (
+        for label, items, explained in (
             ("explains", why.explains, True),
             ("does not explain", why.misses, False),
+            ("predicted but not observed", why.would_show, None),
         ):
-            lines = _first_lines(one for one in lasting if why.tells(one) is told)[:4]
-            blocks += (
-                [Statement(f"{number}. {cause.name} - {words}: {'; '.join(some)}.", (*lines, RANKING))]
-                if some
-                else []
-            )
-        if why.would_show:
-            blocks.append(
-                Statement(
-                    f"{number}. {cause.name} - predicted but not observed: {'; '.join(why.would_show)}.",
-                    (RANKING,),
-                )
-            )
+            lines = _first_lines(one for one in lasting if why.tells(one) is explained)[:4]
+            if items:
+                text = f"{number}. {cause.name} - {label}: {'; '.join(items)}."
+                blocks.append(Statement(text, (*lines, RANKING)))
     return Section("Causes, ranked by simulation", tuple(blocks))
 
 
@@ -507,16 +464,10 @@ def discarded(explanation: Explanation) -> Section:
 def automation(incident: Incident) -> Section:
     """Elections, restarts and steps of ours."""
     observed = incident.timeline
-    blocks = [
-        Statement(f"{moment(observed, event.time)}: {event.text}.", event.evidence)
-        for event in observed.events
-        if event.kind in AUTOMATIC
-    ]
-    steps = [row for row in _told(incident) if row.kind == "step"]
-    blocks += [
-        Statement(f"{moment(observed, row.time - (observed.epoch or 0.0))}: {row.text}.", (row.evidence,))
-        for row in steps
-    ]
+    done = [(event.time, event.text, event.evidence) for event in observed.events if event.kind in AUTOMATIC]
+    steps = (row for row in _told(incident) if row.kind == "step")
+    done += [(row.time - (observed.epoch or 0.0), row.text, (row.evidence,)) for row in steps]
+    blocks = [Statement(f"{moment(observed, time)}: {text}.", cited) for time, text, cited in done]
     if not blocks:
         blocks = [Statement("No election, restart or meshlab plan step was observed.")]
     shown = blocks[:MOST_STEPS]
@@ -527,7 +478,7 @@ def automation(incident: Incident) -> Section:
 
 def margin(incident: Incident) -> Section:
     """How long each raft group was how far from losing its quorum."""
-    observed, rows, lines = incident.timeline, [], []
+    observed, rows = incident.timeline, []
     for one in margins(incident.topology, observed):
         if one.spare > 0:
             meaning = f"tolerates {one.spare} more failure{'s' * (one.spare > 1)}"
@@ -535,26 +486,15 @@ def margin(incident: Incident) -> Section:
             meaning = "one failure from losing its quorum"
         else:
             meaning = f"{-one.spare} voter{'s' * (one.spare < -1)} short of quorum"
-        rows.append((one.group, meaning, duration(one.seconds)))
         counted = (own for own in observed.series if (own.component, own.quantity) == (one.group, SPARE))
-        said = [
-            at
-            for own in counted
-            for at, spare in zip(own.evidence, own.values, strict=False)
-            if spare == one.spare
-        ]
-        lines.append(tuple(filter(None, said))[:1] or last_troubles(observed, [one.group]))
-    return Section(
-        "Quorum margin",
-        (
-            Table(
-                "Time that each Raft group spent at each margin. Learners and sealed pods do not vote.",
-                ("Raft group", "margin", "duration"),
-                tuple(rows),
-                tuple(lines),
-            ),
-        ),
-    )
+        samples = (pair for own in counted for pair in zip(own.evidence, own.values, strict=False))
+        cited = [place for place, spare in samples if place and spare == one.spare][:1]
+        rows.append(
+            (one.group, meaning, duration(one.seconds), cited or last_troubles(observed, [one.group]))
+        )
+    caption = "Time that each Raft group spent at each margin. Learners and sealed pods do not vote."
+    table = listing(caption, ("Raft group", "margin", "duration"), rows)
+    return Section("Quorum margin", table or (Statement("No Raft group was observed."),))
 
 
 def limits(incident: Incident, explanation: Explanation) -> Section:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from found_in import faults, found, mentions
 
 from meshlab.incident.detect import outside
-from meshlab.incident.detect.chains import stores
 
 
 def kernel(second: int, text: str) -> str:
@@ -64,8 +63,8 @@ def test_a_damaged_database_is_told_from_a_program_that_just_ended() -> None:
 def test_a_validator_with_another_state_and_one_that_runs_twice() -> None:
     other = "Cluster duplicate confirmed slot 17 with hash 7q2Z, but our version has hash 6aw1"
     log = agave(1, "solana_core::cluster_slot_state_verifier", other)
-    (state,) = found(stores.other_state, {"agave.log": log})
-    assert mentions(state, "hash", "slot 17")
+    (state,) = found(faults("bad-block"), {"agave.log": log})
+    assert mentions(state, "slot 17", "hash")
     twice = agave(
         1, "solana_gossip::cluster_info", "duplicate running instances of the same validator node: 2g6S"
     )

@@ -129,9 +129,9 @@ def test_a_runtime_that_says_nothing_for_long_is_no_start_any_more() -> None:
     skips = 'E0502 03:{:02}:05.000000 7 kubelet.go:2406] "Skipping pod synchronization" err="{}"\n'
     why = "container runtime status check may not have completed yet"
     said = [skips.format(minute, why) for minute in range(10)]
-    (finding,) = found(nodes.runtime_untold, {"kubelet.log": "".join(said)})
-    assert mentions(finding, "9 min")
-    assert not found(nodes.runtime_untold, {"kubelet.log": said[0] + said[9]}), "it was started twice"
+    (finding,) = found(faults("runtime-hangs"), {"kubelet.log": "".join(said)})
+    assert round(finding.last[0] - finding.start[0]) == 540
+    assert not found(faults("runtime-hangs"), {"kubelet.log": said[0] + said[9]}), "it was started twice"
 
 
 def test_a_node_that_frees_what_it_can_runs_low() -> None:

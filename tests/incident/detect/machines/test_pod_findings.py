@@ -7,7 +7,6 @@ import json
 import pytest
 from found_in import faults, found, mentions
 
-from meshlab.incident.detect.kubernetes import nodes
 from meshlab.model import Topology
 
 
@@ -144,11 +143,13 @@ def renews(second: int, why: str) -> str:
 
 def test_a_kubelet_on_a_closed_connection_needs_no_forty_seconds_to_be_known() -> None:
     closed = "write tcp 192.0.2.7:39668->192.0.2.9:6443: use of closed network connection"
-    (finding,) = found(nodes.cut_off, {"kubelet.log": renews(1, closed) + renews(2, closed)})
+    (finding,) = found(
+        faults("stale-connection", "lease"), {"kubelet.log": renews(1, closed) + renews(2, closed)}
+    )
     assert finding.fault == "stale-connection"
     refused = "dial tcp 192.0.2.9:6443: connect: connection refused"
     log = {"kubelet.log": renews(1, refused) + renews(2, refused)}
-    assert not found(nodes.cut_off, log)
+    assert not found(faults("stale-connection", "lease"), log)
     (away,) = found(faults("api-away"), log)
     assert mentions(away, "192.0.2.9:6443", "refused")
 

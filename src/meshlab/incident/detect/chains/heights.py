@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
-from itertools import takewhile
-from typing import NamedTuple
+from dataclasses import replace
+from itertools import groupby, pairwise
 
+from meshlab.incident.detect.bursts import RowBurst, finding, overlapping
 from meshlab.incident.detect.chains.nodes import Node, called, component, machine, nodes
-from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places
+from meshlab.incident.detect.interface import Evidence, Finding
 from meshlab.incident.detect.values import whole
 from meshlab.incident.detect.words import at
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 from meshlab.model.units import duration
 
 STANDS_S = 300.0
@@ -27,48 +27,37 @@ METRICS = {
 """What clients call their height: go-ethereum, Besu, Nethermind, the beacon nodes' common metrics, java-tron."""
 
 
-class _Seen(NamedTuple):
-    """A height, in the unit that its program counts in, and the line that tells it."""
-
-    height: int
-    unit: str
-    row: Row
-
-
 def standing(evidence: Evidence) -> Iterator[Finding]:
     """A node whose height did not change for minutes, though it answered: its process lives, its chain does not go on.
 
     A node that refuses a block says why it stands; that is a fact of its own (`refusals`).
     """
     for node, series in _heights(evidence).items():
-        stands = [same for seen in series if (same := _same(seen))]
-        if not stands:
-            continue
-        same = max(stands, key=_length)
-        first, last = same[0], same[-1]
-        text = f"{called(first.row, node)} responds but is stuck at {first.unit} {first.height}"
-        text += f"{at(first.row, 'since')}, for at least {duration(round(_length(same)))}"
-        head = max((whole(one.row, "head") for one in same), default=0)
-        text += f"; the network is at {head}" if head > first.height else ""
-        proof = places([first.row, last.row, *(one.row for one in same)])
-        about = component(evidence, node)
-        yield Finding("chain-stands", about, text, moment(first.row), None, State.SYNCING, proof)
+        stalls = (stall for seen in series for stall in _stalls(seen))
+        for alike in overlapping(stalls, lambda one: (one[0].time, one[-1].time + one[-1].took)):
+            rows = max(alike, key=_length)
+            text = f"{called(rows[0], node)} responds but is stuck at {rows[0].text}"
+            text += f"{at(rows[0], 'since')}, for at least {duration(round(_length(rows)))}"
+            head = max(whole(row, "head") for row in rows)
+            text += f"; the network is at {head}" if head > int(rows[0].text.split()[1]) else ""
+            yield finding("chain-stands", component(evidence, node), text, rows, end=rows.open_end)
 
 
-def _same(seen: Sequence[_Seen]) -> list[_Seen]:
-    """Gives what was seen since a node has its last height; nothing where that is not long."""
-    latest = sorted(seen, key=lambda one: -one.row.time - one.row.took)
-    same = list(takewhile(lambda one: one.height == latest[0].height, latest))[::-1]
-    return same if _length(same) >= STANDS_S else []
+def _stalls(seen: Sequence[Row]) -> list[RowBurst]:
+    """Return the long periods at one height. The next height ends each."""
+    runs = [RowBurst(run) for _, run in groupby(seen, lambda row: row.text)]
+    for run, following in pairwise(runs):
+        run.recovery = following[0]
+    return [run for run in runs if _length(run) >= STANDS_S]
 
 
-def _length(same: Sequence[_Seen]) -> float:
-    return gap(same[0].row, same[-1].row)[0] + same[-1].row.took
+def _length(rows: RowBurst) -> float:
+    return rows.seconds + rows[-1].took
 
 
-def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[_Seen]]]:
-    """Gives what each program and each metric told of a node's height; of a node that refuses blocks nothing."""
-    told: dict[Node, dict[str, list[_Seen]]] = defaultdict(lambda: defaultdict(list))
+def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[Row]]]:
+    """Return each program's and metric's heights as rows like ``block 7``, except for nodes that reject blocks."""
+    told: dict[Node, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
     for node, rows in nodes(
         evidence, evidence.of("state", "chain-behind", "chain-stands", "bad-block")
     ).items():
@@ -78,11 +67,11 @@ def _heights(evidence: Evidence) -> Mapping[Node, Sequence[Sequence[_Seen]]]:
             unit = "block" if row.keys.get("block") else "slot"
             height = whole(row, unit)
             if height and row.dated:
-                told[node][f"{row.actor} {unit}"].append(_Seen(height, unit, row))
+                told[node][f"{row.actor} {unit}"].append(replace(row, text=f"{unit} {height}"))
     for row in evidence.of("sample"):
         name, value = str(row.keys.get("metric", "")), whole(row, "value")
         if name in METRICS and row.dated and value and row.keys.get("low") == row.keys.get("high"):
             node = Node(METRICS[name], machine(evidence, row))
             unit = "slot" if "slot" in name else "block"
-            told[node][f"{name} {row.keys.get('target')}"].append(_Seen(value, unit, row))
+            told[node][f"{name} {row.keys.get('target')}"].append(replace(row, text=f"{unit} {value}"))
     return {node: list(series.values()) for node, series in told.items()}

@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import NamedTuple
 
+from meshlab.incident.detect.bursts import RowBurst, grouped, split
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.store.rows import Row
 
+SLOT_S = 12.0
+"""Seconds between two blocks of Ethereum."""
 _CHAINS = {
     "solana": r"solana|sol(?![a-z])|agave|jito|firedancer|fdctl",
     "ethereum": r"ethereum|geth|erigon|reth|besu|nethermind|lighthouse|prysm|beacon-chain|teku|nimbus|lodestar",
@@ -74,21 +76,25 @@ def nodes(evidence: Evidence, rows: Iterable[Row]) -> Mapping[Node, list[Row]]:
     Where a chain has one node in the evidence, what names no machine is of that node too: a log seldom says where it
     was written.
     """
-    of: dict[str, dict[str, list[tuple[int, Row]]]] = defaultdict(lambda: defaultdict(list))
-    for place, row in enumerate(rows):
-        if found := chain(program(row)):
-            pod = row.component if chain(row.component) and row.component != found else ""
-            of[found][machine(evidence, row) or pod].append((place, row))
+
+    def place(row: Row) -> str:
+        return machine(evidence, row) or (
+            row.component if chain(row.component) not in ("", row.component) else ""
+        )
+
     told: dict[Node, list[Row]] = {}
-    for name, places in sorted(of.items()):
-        machines = [place for place in places if place and not chain(place)]
-        pods = [place for place in places if place and chain(place)]
-        if len(machines) <= 1 and len(pods) <= 1:
-            every = sorted((one for rows_ in places.values() for one in rows_), key=lambda one: one[0])
-            told[Node(name, machines[0] if machines else "")] = [row for _, row in every]
-        else:
-            told |= {Node(name, place): [row for _, row in found] for place, found in sorted(places.items())}
+    for name, own in grouped(filter(program, rows), lambda row: chain(program(row))).items():
+        located = grouped(own, place)
+        machines = [where for where in located if where and not chain(where)]
+        if len(machines) <= 1 and sum(bool(chain(where)) for where in located) <= 1:
+            located = {machines[0] if machines else "": own}
+        told |= {Node(name, where): found for where, found in located.items()}
     return told
+
+
+def node_bursts(evidence: Evidence, rows: Iterable[Row]) -> list[tuple[Node, RowBurst]]:
+    """Return the bursts of each chain node."""
+    return [(node, burst) for node, own in nodes(evidence, rows).items() for burst in split(own)]
 
 
 def component(evidence: Evidence, node: Node) -> str:

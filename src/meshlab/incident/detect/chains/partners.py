@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
-from meshlab.incident.detect.chains.nodes import called, component, nodes, program
-from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places, spells
-from meshlab.incident.detect.values import whole
+from meshlab.incident.detect.bursts import bursts, finding
+from meshlab.incident.detect.chains.nodes import SLOT_S, called, component, nodes, program
+from meshlab.incident.detect.interface import Evidence, Finding
+from meshlab.incident.detect.values import values, whole
 from meshlab.incident.detect.words import at, times
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 
-SLOT_S = 12.0
-"""Seconds between two blocks of Ethereum."""
 AGAIN_S = 700.0
 """geth says every five minutes that it still waits."""
 MANY = 3
@@ -35,19 +32,10 @@ def missing(evidence: Evidence) -> Iterator[Finding]:
     ).items():
         if any(row.keys.get("too_old") for row in rows):
             continue
-        alone = [row for row in rows if row.keys.get("lacks") == "peers"]
-        if len(alone) >= MANY and not any(row.dated for row in rows):
-            text = f"{called(alone[0], node)} is stalled: it has no peers ({times(len(alone))})"
-            name, proof = component(evidence, node), places(alone)
-            yield Finding("chain-stands", name, text, state=State.SYNCING, proof=proof)
-        of: dict[str, list[Row]] = defaultdict(list)
-        for row in rows:
-            if row.keys.get("lacks") and row.dated:
-                of[str(row.keys["lacks"])].append(row)
-        for whom, told in ((name, spell) for name in of for spell in spells(of[name], AGAIN_S)):
-            behind = max((whole(row, "behind") for row in rows), default=0) * SLOT_S
-            waited = any(row.keys.get("waited") for row in told)
-            if not waited and max(gap(told[0], told[-1])[0], behind) < LASTS_S:
+        behind = max(whole(row, "behind") for row in rows) * SLOT_S
+        for whom, told in bursts(rows, lambda row: str(row.keys.get("lacks") or ""), AGAIN_S):
+            lasting = values(told, "waited") or max(told.seconds, behind) >= LASTS_S
+            if not whom or not (lasting if told[0].dated else whom == "peers" and len(told) >= MANY):
                 continue
             text = f"{called(told[0], node)} has been stalled{at(told[0], 'since')}: "
             does = "answer" if whom == "execution client" else "call"
@@ -55,9 +43,8 @@ def missing(evidence: Evidence) -> Iterator[Finding]:
             text += f" ({times(len(told))}{at(told[-1], 'until')})"
             ended = _ended(rows, told[0]) if whom == "consensus client" else None
             text += f"; {program(ended)} had exited{at(ended)}" if ended else ""
-            proof = places([told[0], *([ended] if ended else []), *told])
-            yield Finding(
-                "chain-stands", component(evidence, node), text, moment(told[0]), None, State.SYNCING, proof
+            yield finding(
+                "chain-stands", component(evidence, node), text, told, told[0], ended, end=told.open_end
             )
 
 

@@ -6,17 +6,15 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
-from meshlab.incident.detect.chains.nodes import called, component, nodes, program
+from meshlab.incident.detect.bursts import RowBurst, finding, grouped, split
+from meshlab.incident.detect.chains.nodes import SLOT_S, called, component, nodes, program
 from meshlab.incident.detect.chains.rewinds import long
 from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places, span
-from meshlab.incident.detect.values import whole
+from meshlab.incident.detect.values import values, whole
 from meshlab.incident.detect.words import at, day, joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
-SLOT_S = 12.0
-"""Seconds between two blocks of Ethereum."""
-MANY = 3
 AGAIN_S = 60.0
 """A block that is refused again after so long is not just offered by two others at once."""
 _EXECUTES = ("geth", "erigon", "reth", "nethermind", "besu")
@@ -36,7 +34,7 @@ _KINDS = ("bad-block", "unhealthy", "crash", "state", "timeout", "started", *_BE
 
 
 class _Refused(NamedTuple):
-    """The block that a node refused last: the lines that say so, and the one that shows that it got past it.
+    """A block that a node refused: the lines that say so, and the one that shows that it got past it.
 
     `unit` is ``slot`` where it is told by its slot alone, as consensus clients do.
     """
@@ -65,7 +63,7 @@ def too_old(evidence: Evidence) -> Iterator[Finding]:
     for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
         unknown = [row for row in rows if row.keys.get("too_old")]
         behind = [row for row in rows if row.kind in _BEHIND]
-        refused = _refused(rows)
+        refused = max(_refused(rows), key=lambda one: one.rows[-1].t_lo, default=None)
         if not unknown or not (behind or (refused and refused.again)):
             continue
         fork = unknown[0].keys["too_old"] == "fork"
@@ -73,7 +71,9 @@ def too_old(evidence: Evidence) -> Iterator[Finding]:
         error = unknown[0].keys.get("error") or unknown[0].keys.get("cause")
         who = called(unknown[0], node)
         text = f"{who} {_stands(refused, rows) if refused else _follows_not(behind)}"
-        text += f"; {program(unknown[0])}{_version(rows, unknown[-1])} does not support {what}"
+        versions = values((row for row in rows if row.actor == unknown[-1].actor), "version")
+        version = f" {versions[0]}" if len(versions) == 1 else ""
+        text += f"; {program(unknown[0])}{version} does not support {what}"
         text += f" ({error})" if error else ""
         text += f": it needs an upgrade{_consequence(rows)}"
         silent = [row for row in rows if row.kind == "timeout"]
@@ -91,52 +91,38 @@ def same_block(evidence: Evidence) -> Iterator[Finding]:
     changed nothing, a new copy of the database did). Which of the two it is these lines do not tell.
     """
     for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
-        refused = _refused(rows)
-        if (
-            refused is None
-            or not (refused.again or _own_result(refused))
-            or any(row.keys.get("too_old") for row in rows)
-        ):
-            continue
-        text = f"{called(refused.rows[0], node)} {_stands(refused, rows)}"
-        reason = max((str(row.keys.get("error", "")) for row in refused.rows), key=len)
-        text += f"; reported reason: {reason}" if reason else ""
-        own = {row.actor for row in refused.rows}
-        versions = list(
-            dict.fromkeys(
-                str(row.keys["version"]) for row in rows if row.keys.get("version") and row.actor in own
-            )
-        )
-        text += (
-            f"; versions {joined(versions)} behave the same" if len(versions) > 1 and not refused.over else ""
-        )
-        start, over = moment(refused.rows[0]), moment(refused.over) if refused.over else None
-        proof = places([refused.rows[0], *refused.rows[::-1]])
-        fault = "too-slow" if "OUT_OF_TIME" in reason else ""
-        yield Finding("bad-block", component(evidence, node), text, start, over, State.SYNCING, proof, fault)
-
-
-def _own_result(refused: _Refused) -> bool:
-    """Tells whether a node came to another result than the block says: it does so each time, however often it tries."""
-    return refused.over is None and any(map(_computed, refused.rows))
+        for refused in () if values(rows, "too_old") else _refused(rows):
+            # A node that computed a different result does so on every attempt.
+            if not (refused.again or (refused.over is None and any(map(_computed, refused.rows)))):
+                continue
+            text = f"{called(refused.rows[0], node)} {_stands(refused, rows)}"
+            reason = max(values(refused.rows, "error"), key=len, default="")
+            text += f"; reported reason: {reason}" if reason else ""
+            own = {row.actor for row in refused.rows}
+            versions = values((row for row in rows if row.actor in own), "version")
+            if len(versions) > 1 and not refused.over:
+                text += f"; versions {joined(versions)} behave the same"
+            fault = "too-slow" if "OUT_OF_TIME" in reason else "bad-block"
+            yield finding(fault, component(evidence, node), text, refused.rows)
 
 
 def _computed(row: Row) -> bool:
     return _OTHER.search(str(row.keys.get("error", ""))) is not None
 
 
-def _refused(rows: Sequence[Row]) -> _Refused | None:
+def _refused(rows: Sequence[Row]) -> Iterator[_Refused]:
+    """Yield the block that each burst of rejections ends with. A node stays stuck at it however rarely it retries."""
     refused = [row for row in rows if row.kind == "bad-block"]
     unit, blocks = "block", [row for row in refused if whole(row, "block")]
     if not blocks:
         unit, blocks = "slot", [row for row in refused if whole(row, "slot") and _computed(row)]
     blocks = [row for row in blocks if row.dated] or blocks
-    if not blocks:
-        return None
-    block = whole(blocks[-1], unit)
-    past = (row for row in rows if row.kind != "bad-block" and whole(row, unit) >= block)
-    over = next((row for row in past if row.dated and blocks[-1].dated and gap(blocks[-1], row)[0] > 0), None)
-    return _Refused(unit, block, [row for row in blocks if whole(row, unit) == block], over)
+    by_block = grouped(blocks, lambda row: whole(row, unit))
+    for block in dict.fromkeys(whole(burst[-1], unit) for burst in split(blocks)):
+        own = RowBurst(by_block[block])
+        past = (row for row in rows if row.kind != "bad-block" and whole(row, unit) >= block)
+        own.recovery = next((row for row in past if gap(own[-1], row)[0] > 0), None)
+        yield _Refused(unit, block, own, own.recovery)
 
 
 def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
@@ -162,14 +148,6 @@ def _stands(refused: _Refused, rows: Sequence[Row]) -> str:
 def _follows_not(behind: Sequence[Row]) -> str:
     slots = max((whole(row, "behind") for row in behind), default=0)
     return "is out of sync" + (f", {slots:,} slots ({long(slots * SLOT_S)}) behind" if slots else "")
-
-
-def _version(rows: Sequence[Row], unknown: Row) -> str:
-    """Gives the version that a program had when it met what it does not know, where one line says it."""
-    told = {
-        str(row.keys["version"]) for row in rows if row.keys.get("version") and row.actor == unknown.actor
-    }
-    return f" {told.pop()}" if len(told) == 1 else ""
 
 
 def _consequence(rows: Sequence[Row]) -> str:

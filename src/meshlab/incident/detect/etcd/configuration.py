@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from itertools import groupby
 
 from meshlab.incident.detect.interface import Evidence
 from meshlab.incident.detect.words import counted
@@ -30,7 +29,9 @@ def configurations(evidence: Evidence) -> list[Members]:
     A list has no time of its own. People make one when something is wrong: it is later than what logs say, unless its
     file says that it was before.
     """
-    lists = list(_lists(evidence))
+    rows = [row for row in evidence.of("membership", by="etcd") if "status" in row.keys]
+    rows.sort(key=lambda row: (row.source, row.line))
+    lists = [_listed(one) for one in member_lists(rows, lambda row: row.keys["member"])]
     raft = [
         Members(frozenset(row.keys["voters"]), frozenset(row.keys.get("learners", ())), (row,))
         for row in evidence.of("membership")
@@ -54,18 +55,14 @@ def is_early(members: Members) -> bool:
     return bool(_BEFORE.search(members.rows[0].source.lower()))
 
 
-def _lists(evidence: Evidence) -> Iterator[Members]:
-    """Gives each list of members; where one member stands twice in a file, there are two lists in it."""
-    rows = [row for row in evidence.of("membership") if "status" in row.keys and row.actor == "etcd"]
-    rows.sort(key=lambda row: (row.source, row.line))
-    for _, of_file in groupby(rows, key=lambda row: row.source):
-        listed: dict[str, Row] = {}
-        for row in of_file:
-            if row.keys["member"] in listed:
-                yield _listed(listed)
-                listed = {}
-            listed[row.keys["member"]] = row
-        yield _listed(listed)
+def member_lists(rows: Iterable[Row], member: Callable[[Row], str]) -> list[dict[str, Row]]:
+    """Split table rows into member lists. A new file or a repeated member starts the next list."""
+    lists: list[dict[str, Row]] = []
+    for row in rows:
+        if not lists or member(row) in lists[-1] or row.source != next(iter(lists[-1].values())).source:
+            lists.append({})
+        lists[-1][member(row)] = row
+    return lists
 
 
 def _listed(rows: dict[str, Row]) -> Members:
@@ -77,12 +74,9 @@ def margin(count: int, away: int = 0) -> str:
     """Gives how many voters etcd has, and how many of them may still fail, as a part of a sentence."""
     left, needed = count - away, count // 2 + 1
     who = f"{left} of {counted(count, 'voter')}" if away else counted(count, "voter")
-    all_ = (
-        {1: "", 2: ", and both are needed"}.get(left, ", and all of them are needed")
-        if left == needed
-        else ""
-    )
-    return f"etcd has {who}{all_}: {spare(count, away)}"
+    if left == needed > 1:
+        who += f", and {'both' if left == 2 else 'all of them'} are needed"
+    return f"etcd has {who}: {spare(count, away)}"
 
 
 def spare(count: int, away: int = 0) -> str:

@@ -2,24 +2,12 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 
+from meshlab.incident.detect.bursts import bursts, finding, split, subject
 from meshlab.incident.detect.etcd.leaders import terms
-from meshlab.incident.detect.interface import (
-    BURST_GAP_S,
-    Evidence,
-    Finding,
-    bursts,
-    distinct,
-    each_burst,
-    lasted,
-    places,
-    span,
-)
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, distinct, lasted
 from meshlab.incident.detect.words import counted, times
-from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 from meshlab.model.units import duration
 
 FOLLOWS_S = 10.0
@@ -36,12 +24,8 @@ def slow_disk(evidence: Evidence) -> Iterator[Finding]:
     etcd says so of its own syncs (wal/wal.go, ``warnSyncDuration``). Nothing is acknowledged before the log is on the
     disk, and a leader that waits sends no heartbeats: the others elect another. The network has no part in it.
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.of("slow-disk"):
-        if row.actor == "etcd":
-            of[row.component].append(row)
-    led = terms(evidence) if of else []
-    for machine, rows in each_burst(of):
+    led = terms(evidence)
+    for machine, rows in bursts(evidence.of("slow-disk", by="etcd"), subject):
         syncs = distinct(row for row in rows if row.took)
         late = max((float(row.keys["late"]) for row in rows if row.keys.get("late")), default=0.0)
         if syncs:
@@ -56,54 +40,32 @@ def slow_disk(evidence: Evidence) -> Iterator[Finding]:
             continue
         if late:
             text += f"; as leader, it sent heartbeats up to {duration(late)} late"
-        rows = syncs or [row for row in rows if row.keys.get("late")]
-        dated = [row for row in rows if row.dated]
-        fault = "" if syncs else "late-heartbeats"
-        if not dated:
-            yield Finding("slow-disk", machine, text, proof=places(rows), fault=fault)
-            continue
-        start, end = lasted(dated)
+        slow = syncs or [row for row in rows if row.keys.get("late")]
+        start, end = lasted(row for row in slow if row.dated) if slow[0].dated else (UNKNOWN, None)
         followed = [
             term
             for term in led
-            if term.before == machine != term.leader and start[0] < term.since.time < end[1] + FOLLOWS_S
+            if end
+            and term.before == machine != term.leader
+            and start[0] < term.since.time < end[1] + FOLLOWS_S
         ]
         if followed:
             text += f"; {followed[0].leader} was elected in its place (term {followed[0].number})"
             if len(followed) > 1:
                 text += f", the first of {counted(len(followed), 'such election')}"
-        proof = places([*sorted(rows, key=lambda row: -row.took), *(term.since for term in followed)])
-        yield Finding("slow-disk", machine, text, start, end, State.DEGRADED, proof, fault, count=len(rows))
+        cited = [*sorted(slow, key=lambda row: -row.took), *(term.since for term in followed)]
+        fault = "slow-disk" if syncs else "late-heartbeats"
+        yield finding(fault, machine, text, cited, start=start, end=end, count=len(slow))
 
 
 def slow_answers(evidence: Evidence) -> Iterator[Finding]:
     """Requests that etcd took long for, where it says nothing of its disk: that, its processor, or large requests."""
-    disk = [row for row in evidence.of("slow-disk") if row.actor == "etcd"]
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("slow")):
-        if row.actor == "etcd":
-            of[row.component].append(row)
-    for machine, rows in each_burst(of):
+    for machine, rows in bursts(distinct(evidence.of("slow", by="etcd")), subject):
         # A busy member logs requests over 100 ms all day; only the slowest ones delimit a burst.
-        for slow in bursts(row for row in rows if row.took >= SLOW_S) if len(rows) > 1 else ():
-            start, end = span(slow)
-            if any(
-                row.t_hi >= start[0] - BURST_GAP_S and row.t_lo <= (end or start)[1] + BURST_GAP_S
-                for row in disk
-            ):
-                continue
-            slow.sort(key=lambda row: -row.took)
-            where = "" if machine in ("", "etcd") else f" on {machine}"
-            text = f"etcd requests{where} took up to {duration(slow[0].took)}"
-            text += f" (over {duration(SLOW_S)} {times(len(slow))})"
-            yield Finding(
-                "slow",
-                machine,
-                text,
-                start,
-                end,
-                State.DEGRADED,
-                places(slow),
-                "slow-answers",
-                count=len(slow),
-            )
+        for slow in split(row for row in rows if row.took >= SLOW_S):
+            if len(rows) > 1 and not evidence.around(slow, "slow-disk", by="etcd"):
+                slow.sort(key=lambda row: -row.took)
+                where = "" if machine == "etcd" else f" on {machine}"
+                text = f"etcd requests{where} took up to {duration(slow[0].took)}"
+                text += f" (over {duration(SLOW_S)} {times(len(slow))})"
+                yield finding("slow-answers", machine, text, slow, count=len(slow))

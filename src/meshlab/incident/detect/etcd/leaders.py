@@ -5,12 +5,17 @@ The messages are those of etcd-io/raft (raft.go, node.go). Terms only grow, so t
 
 from __future__ import annotations
 
+import math
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from itertools import pairwise
 
-from meshlab.incident.detect.interface import Evidence, Finding, bursts, gap, moment, places
-from meshlab.incident.detect.words import between, counted, first, joined
+from meshlab.incident.catalogue.interface import BURST_GAP_S
+from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, overlapping, subject
+from meshlab.incident.detect.interface import Evidence, Finding, gap
+from meshlab.incident.detect.values import values
+from meshlab.incident.detect.words import at, between, counted, first, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
@@ -72,11 +77,8 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
         for term in terms(evidence)
         if _itself(term.since) or (term.before and term.before != term.leader)
     ]
-    by_row = {id(term.since): term for term in changed}
-    for rows in bursts(term.since for term in changed):
-        yield from _elections(
-            evidence, sorted((by_row[id(row)] for row in rows), key=lambda term: term.number)
-        )
+    for burst in overlapping(changed, lambda term: (term.since.time, term.since.time + BURST_GAP_S)):
+        yield from _elections(evidence, sorted(burst, key=lambda term: term.number))
 
 
 def _elections(evidence: Evidence, changed: Sequence[Term]) -> Iterator[Finding]:
@@ -92,48 +94,38 @@ def _elections(evidence: Evidence, changed: Sequence[Term]) -> Iterator[Finding]
         elif not term.before and (peers := _peers_lost(evidence, since)):
             text += f", after losing contact with {joined(peers)}"
         if lost is None:
-            yield Finding(
-                "election", "etcd", text, moment(since), moment(since), None, places([since, *term.rows])
-            )
+            yield finding("election", "etcd", text, [since], since, *term.rows)
             continue
         text += f"; there was no leader for {between(*gap(lost, since))}"
         state = State.NO_LEADER
         if lost.kind == "no-quorum":
             text += f": {evidence.name(lost.keys.get('member', lost.component))} lost quorum and stepped down"
             state = State.NO_QUORUM
-        yield Finding(
-            "election", "etcd", text, moment(lost), moment(since), state, places([lost, since, *term.rows])
-        )
+        yield finding("election", "etcd", text, [lost, since], lost, since, *term.rows, state=state)
 
 
 def leaderless(evidence: Evidence) -> Iterator[Finding]:
-    """Members that lost their leader, and whose logs show no other until they end.
+    """Members that lost their leader for minutes, or until their logs end.
 
     One member alone may be cut off while the others go on: only where none of those whose logs are there knows a
     leader, etcd is said to have none.
     """
-    last: dict[str, Row] = {}
-    for row in evidence.of(*_WITHOUT, "election", "leader-known"):
-        before = last.get(row.component)
-        goes_on = before is not None and before.kind in _WITHOUT and row.kind in _WITHOUT
-        if row.actor == "etcd" and row.dated and not goes_on:
-            last[row.component] = row
-    without = {name: row for name, row in last.items() if row.kind in _WITHOUT}
-    if not without:
-        return
-    begun = min(without.values(), key=lambda row: row.time)
-    names = first(sorted(without))
-    together = len(without) == len(last) > 1
-    text = f"{names} still had no etcd leader at the end of the log"
-    quorum = any(row.kind == "no-quorum" for row in without.values())
-    if quorum:
-        text += ": too few members responded"
-    state = None if not together else State.NO_QUORUM if quorum else State.NO_LEADER
-    component = next(iter(without)) if len(without) == 1 else "etcd"
-    yield Finding("no-leader", component, text, moment(begun), None, state, places(without.values()))
+    logged = [row for row in evidence.of(*_WITHOUT, *_LED, by="etcd") if row.dated]
+    members = set(map(subject, logged))
+    lost = [rows for _, rows in bursts(logged, subject, math.inf, _LED) if not rows.transient]
+    for periods in concurrent(lost):
+        names, rows = sorted({subject(one[0]) for one in periods}), merged(periods)
+        how_long = at(rows.recovery, "until") if rows.recovery else " at the end of the log"
+        quorum = any(one[0].kind == "no-quorum" for one in periods)
+        text = f"{first(names)} had no etcd leader{how_long}{': too few members responded' * quorum}"
+        together = len(names) == len(members) > 1
+        state = None if not together else State.NO_QUORUM if quorum else State.NO_LEADER
+        component = names[0] if len(names) == 1 else "etcd"
+        yield finding("no-leader", component, text, rows, state=state, end=rows.open_end)
 
 
 _WITHOUT = ("leader-lost", "no-leader", "no-quorum")
+_LED = ("election", "leader-known")
 
 
 def _handed_over(evidence: Evidence, since: Row) -> bool:
@@ -144,13 +136,11 @@ def _handed_over(evidence: Evidence, since: Row) -> bool:
 
 def _lost(evidence: Evidence, term: Term) -> Row | None:
     """Gives the line by which the leader before was lost: best the new leader's own, else the first."""
+    since, kinds = term.since, ("leader-lost", "no-quorum")
     found = [
         row
-        for row in evidence.near(
-            term.since.time, NOTICED_S, 2 * term.since.uncertainty, "leader-lost", "no-quorum"
-        )
-        if row.actor == "etcd"
-        and (row.source != term.since.source or row.time <= term.since.time)
+        for row in evidence.near(since.time, NOTICED_S, 2 * since.uncertainty, *kinds, by="etcd")
+        if (row.source != term.since.source or row.time <= term.since.time)
         and row.keys.get("term", term.number) in (term.number, term.number - 1)
         and (row.kind == "no-quorum" or evidence.name(row.keys.get("old")) != term.leader)
     ]
@@ -159,12 +149,10 @@ def _lost(evidence: Evidence, term: Term) -> Row | None:
 
 def _peers_lost(evidence: Evidence, since: Row) -> list[str]:
     """Gives whom a new leader lost just before it was elected."""
-    lost = {
-        evidence.name(row.keys["peer"])
-        for row in evidence.near(since.time, NOTICED_S, 0.0, "peer-lost")
-        if row.source == since.source and row.keys.get("peer")
-    }
-    return sorted(lost)
+    lost = (
+        row for row in evidence.near(since.time, NOTICED_S, 0.0, "peer-lost") if row.source == since.source
+    )
+    return sorted(set(map(evidence.name, values(lost, "peer"))))
 
 
 def _itself(row: Row) -> bool:
@@ -173,16 +161,11 @@ def _itself(row: Row) -> bool:
 
 
 def _many(changed: Sequence[Term]) -> Finding:
-    leaders = {
-        name: sum(term.leader == name for term in changed) for name in sorted({t.leader for t in changed})
-    }
-    most = max(leaders, key=leaders.__getitem__)
+    ((most, won),) = Counter(sorted(term.leader for term in changed)).most_common(1)
     begin, end = changed[0], changed[-1]
     text = (
         f"etcd had {counted(len(changed), 'election')}, from term {begin.number} to {end.number}: "
-        f"{most} won {leaders[most]} of them, {end.leader} the last"
+        f"{most} won {won} of them, {end.leader} the last"
     )
     rows = [term.since for term in (begin, end, *changed)]
-    return Finding(
-        "election", "etcd", text, moment(begin.since), moment(end.since), State.DEGRADED, places(rows)
-    )
+    return finding("election", "etcd", text, rows, state=State.DEGRADED)

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from meshlab.incident.detect.bursts import RowBurst, bursts, finding, subject
 from meshlab.incident.detect.etcd.configuration import configurations, spare
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, places, span
+from meshlab.incident.detect.values import number
 from meshlab.incident.detect.words import counted, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -22,9 +25,14 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     etcd takes one learner at a time (``--max-learners`` 1), so the next member cannot join before this one is
     promoted or removed. Until then the voters are as few as they were.
     """
-    learners, waiting = _learners(evidence), _waiting(evidence)
+    learners, waiting = _learners(evidence), {}
+    for machine, burst in _waiting(evidence):
+        if learners and not burst.recovery:
+            waiting[machine] = burst
+        elif not burst.transient:
+            text = f"{machine} waits to join etcd: another member is a learner and was not promoted yet"
+            yield finding("learner-stuck", machine, f'{text} ("too many learner members")', burst)
     if not learners:
-        yield from _only_waiting(waiting)
         return
     refused = evidence.of("learner-stuck")
     rows = [row for found in learners.values() for row in found]
@@ -49,13 +57,6 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     kind = "learner-stuck" if refused or lasted >= SOON_S else "membership"
     proof = places([*rows[:1], *blocked[:2], *refused[:1], *rows[1:]])
     yield Finding(kind, names[0], text, start, None, State.DEGRADED, proof)
-
-
-def _only_waiting(waiting: dict[str, Row]) -> Iterator[Finding]:
-    for machine, row in sorted(waiting.items()):
-        text = f"{machine} waits to join etcd: another member is a learner and was not promoted yet"
-        text += ' ("too many learner members")'
-        yield Finding("learner-stuck", machine, text, span([row])[0], None, State.DEGRADED, places([row]))
 
 
 def _learners(evidence: Evidence) -> dict[str, list[Row]]:
@@ -83,20 +84,18 @@ def _lasted(evidence: Evidence, learners: set[str], rows: Sequence[Row], refused
     """Gives for how many seconds somebody is a learner at least: by stamps, or by what talosctl says."""
     start, (_, end) = span(rows)[0], span(refused)
     by_stamps = end[0] - start[1] if end and start != UNKNOWN else 0.0
-    ago = [
-        float(row.keys["ago"])
-        for row in evidence.of("unhealthy")
-        if row.keys.get("learner") and row.keys.get("ago") and row.component in learners
-    ]
-    return max([by_stamps, *ago])
+    checks = (
+        row for row in evidence.of("unhealthy") if row.keys.get("learner") and row.component in learners
+    )
+    return max([by_stamps, *(number(row, "ago") for row in checks)])
 
 
-def _waiting(evidence: Evidence) -> dict[str, Row]:
-    """Gives who is refused as a further learner, and whose etcd is not seen to be well after that."""
-    found: dict[str, Row] = {}
-    for row in as_said(evidence.of("learner-stuck", "healthy")):
-        if row.actor == "talos" and row.keys.get("blocked"):
-            found.setdefault(row.component, row)
-        elif row.kind == "healthy" and row.keys.get("service") == "etcd":
-            found.pop(row.component, None)
-    return found
+def _waiting(evidence: Evidence) -> list[tuple[str, RowBurst]]:
+    """Return the periods in which a node was refused as a further learner, until its etcd became healthy."""
+    rows = evidence.of("learner-stuck", "healthy", by="talos")
+    own = (
+        row
+        for row in rows
+        if row.keys.get("blocked") or (row.kind, row.keys.get("service")) == ("healthy", "etcd")
+    )
+    return bursts(as_said(own), subject, math.inf, ("healthy",))

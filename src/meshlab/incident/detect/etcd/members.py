@@ -6,8 +6,10 @@ import math
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 
+from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
 from meshlab.incident.detect.etcd.configuration import configurations, is_early, margin
 from meshlab.incident.detect.interface import Evidence, Finding, moment, places, span
+from meshlab.incident.detect.values import values
 from meshlab.incident.detect.words import first, joined, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -33,10 +35,11 @@ def removed_alive(evidence: Evidence) -> Iterator[Finding]:
             said[evidence.name(row.keys["member"])].append(row)
     if len(said) > 1:
         said.pop("etcd", None)  # a line that does not say whose it is adds nobody
-    for machine, rows in sorted(said.items()):
-        removals = [
-            row for row in _changes(evidence, "removed") if evidence.name(row.keys["member"]) == machine
-        ]
+    removed = grouped(_changes(evidence, "removed"), lambda row: evidence.name(row.keys["member"]))
+    known = configurations(evidence)
+    for machine, rows in ((name, burst) for name in said for burst in split(said[name])):
+        earlier = [one for one in split(removed[machine]) if one[0].t_lo <= rows[-1].t_hi + _REPLAYED_S]
+        removals = earlier[-1] if earlier else removed[machine]
         who = "a member" if machine == "etcd" else machine
         text = f"{who} was removed from etcd's members while it was running"
         text += f",{who_did}" if (who_did := _by(removals)) else ""
@@ -50,13 +53,12 @@ def removed_alive(evidence: Evidence) -> Iterator[Finding]:
         ]
         if len(starts) > 1:
             text += f"; its etcd was started {times(len(starts))} since and exits each time"
-        known = configurations(evidence)
         back = bool(known) and machine in {evidence.name(voter) for voter in known[-1].voters}
         if known:
             text += "; it is a member again" if back else f"; {margin(len(known[-1].voters))}"
-            rows = [*rows[:2], *removals[:1], *known[-1].rows[:1], *rows[2:]]
+        cited = [*rows[:2], *removals[:1], known[-1].rows[0]] if known else []
         state = None if back else State.DEGRADED
-        yield Finding("membership", machine, text, start, None, state, places(rows), "removed-alive")
+        yield finding("removed-alive", machine, text, rows, *cited, start=start, state=state)
 
 
 def returned(evidence: Evidence) -> Iterator[Finding]:
@@ -65,11 +67,8 @@ def returned(evidence: Evidence) -> Iterator[Finding]:
     etcd 3.6 reads its members from the v3 store, where versions before 3.5.26 left those that had been removed
     (etcd-io/etcd#20967). Nobody is down at their addresses: there is nobody. But they count for the quorum.
     """
-    found: dict[str, list[Row]] = defaultdict(list)
-    for row in _changes(evidence, "returned"):
-        found[row.component].append(row)
     known = configurations(evidence)
-    for machine, rows in sorted(found.items()):
+    for machine, rows in bursts(_changes(evidence, "returned"), subject):
         ids = {str(row.keys["member"]) for row in rows}
         after = next((one for one in reversed(known) if ids & one.voters), None)
         if known and after is None:
@@ -88,10 +87,9 @@ def returned(evidence: Evidence) -> Iterator[Finding]:
             text += f"; voters known before: {len(before.voters)}, after: {len(after.voters)}"
         if after:
             text += f"; {margin(len(after.voters), len(ids & after.voters))}"
-        start, _ = span(rows)
-        proof = places([*rows, *(one.rows[0] for one in (after, before) if one)])
+        lists = (one.rows[0] for one in (after, before) if one)
         dead = tuple(sorted(ids & known[-1].voters if known else ids))
-        yield Finding("membership", machine, text, start, None, State.DEGRADED, proof, "zombie-voters", dead)
+        yield finding("zombie-voters", machine, text, rows, *rows, *lists, dead_voters=dead)
 
 
 def compared(evidence: Evidence) -> Iterator[Finding]:
@@ -120,11 +118,7 @@ def compared(evidence: Evidence) -> Iterator[Finding]:
         names = joined(sorted(evidence.name(row.keys["member"]) for row in idle))
         text = f"{names} never started as a member of etcd but still counts as a voter"
         text += f"; {margin(len(last.voters), len(idle))}"
-        state, proof = State.DEGRADED, places(idle)
-        dead = tuple(sorted(str(row.keys["member"]) for row in idle))
-        yield Finding(
-            "membership", "etcd", text, state=state, proof=proof, fault="members-differ", dead_voters=dead
-        )
+        yield finding("members-differ", "etcd", text, idle, dead_voters=tuple(values(idle, "member")))
 
 
 def changed(evidence: Evidence) -> Iterator[Finding]:
@@ -134,33 +128,21 @@ def changed(evidence: Evidence) -> Iterator[Finding]:
     """
     alive = {one.component for one in removed_alive(evidence)}
     for change in ("added", "removed"):
-        of: dict[str, list[Row]] = defaultdict(list)
-        for row in _changes(evidence, change):
-            if not _replayed(evidence, row):
-                of[evidence.name(row.keys["member"])].append(row)
-        for machine, rows in sorted(of.items()):
+        fresh = (row for row in _changes(evidence, change) if not _replayed(evidence, row))
+        for machine, rows in bursts(fresh, lambda row: evidence.name(row.keys["member"])):
             if change == "removed" and machine in alive:
                 continue
             role = " as a learner" if change == "added" and rows[0].keys.get("learner") else ""
             text = f"{machine} was {change} {'to' if change == 'added' else 'from'} etcd's members{role}"
-            text += _by(rows)
-            start, _ = span(rows)
-            yield Finding("membership", machine, text, start, start, None, places(rows))
+            yield finding("membership", machine, text + _by(rows), rows, end=span(rows)[0])
 
 
 def other_cluster(evidence: Evidence) -> Iterator[Finding]:
     """Members of different clusters: somebody bootstrapped a second one, or restored the data of another."""
-    rows = [
-        row for row in evidence.of("membership") if row.actor == "etcd" and any(map(row.keys.get, _THEIRS))
-    ]
-    if rows:
-        ids = {str(row.keys[key]) for row in rows for key in (*_THEIRS, *_OURS) if row.keys.get(key)}
+    for rows in split(row for row in evidence.of("membership", by="etcd") if any(map(row.keys.get, _THEIRS))):
         machines = sorted({row.component for row in rows})
-        start, _ = span(rows)
         text = f"{first(machines)} and a peer reject each other: they belong to different etcd clusters"
-        text += f" ({joined(sorted(ids))})"
-        proof = places(rows)
-        yield Finding("membership", "etcd", text, start, None, State.DEGRADED, proof, "second-cluster")
+        yield finding("second-cluster", "etcd", f"{text} ({joined(values(rows, *_THEIRS, *_OURS))})", rows)
 
 
 _THEIRS, _OURS = ("remote-peer-cluster-id", "theirs"), ("local-member-cluster-id", "ours")
@@ -173,14 +155,13 @@ def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
     Only then Talos removes the member of its own name, and adds itself in the next call (Talos 1.12, services/etcd.go,
     ``addMember``). One that leaves in order, or is removed while it runs, was not away before it was removed.
     """
-    of: dict[str, list[tuple[Row, Row, Row]]] = defaultdict(list)
+    of: dict[str, tuple[Row, Row, Row]] = {}
     for removed in _changes(evidence, "removed"):
         if removed.dated and not _replayed(evidence, removed):
             added, away = _successor(evidence, removed), _away_since(evidence, removed)
             if added and away:
-                of[str(removed.keys["member"])].append((away, removed, added))
-    for member, told in of.items():
-        away, removed, added = told[0]
+                of.setdefault(str(removed.keys["member"]), (away, removed, added))
+    for member, (away, removed, added) in of.items():
         machine = evidence.name(member)
         text = f"{machine} restarted with an empty data directory without leaving etcd"
         text += f", and its old member {member} was replaced by a new one"
@@ -229,15 +210,12 @@ def _by(rows: Sequence[Row]) -> str:
     """Gives who changed the members, where another than etcd says that it did."""
     if any(row.actor == "omni" for row in rows):
         return " by Omni"
-    controllers = [str(row.keys["controller"]) for row in rows if row.keys.get("controller")]
-    return f" by the controller {controllers[0]}" if controllers else ""
+    return next((f" by the controller {name}" for name in values(rows, "controller")), "")
 
 
 def _replayed(evidence: Evidence, row: Row) -> bool:
-    if not row.dated:
-        return False
-    started = evidence.near(row.time, _REPLAYED_S, 0.0, "started")
-    return any(one.source == row.source and one.actor == "etcd" for one in started)
+    started = evidence.near(row.time, _REPLAYED_S, 0.0, "started", by="etcd")
+    return row.dated and any(one.source == row.source for one in started)
 
 
 def _with_address(evidence: Evidence, row: Row) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
 from collections.abc import Iterator
 
+from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, subject
 from meshlab.incident.detect.etcd.configuration import margin, voters
 from meshlab.incident.detect.etcd.leaders import terms
-from meshlab.incident.detect.interface import Evidence, Finding, as_said, places, span
-from meshlab.incident.detect.words import joined
+from meshlab.incident.detect.interface import Evidence, Finding, as_said, places
+from meshlab.incident.detect.words import at, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
@@ -18,23 +19,21 @@ _DISCONNECTED = "etcd_network_disconnected_peers_total"
 
 
 def unreached(evidence: Evidence) -> Iterator[Finding]:
-    """Members that every other member lost and that none found again, with what is left.
+    """Members that the others lost, for minutes or until the logs end, with what is left.
 
     That etcd goes on is said only where a leader was elected after the loss: that takes more than half of the votes.
     How many are left is not known from one member that may itself be cut off.
     Why they are away this does not tell: their machines may be down, stopped, or only not reached from there.
     """
-    last: dict[str, dict[str, Row]] = defaultdict(dict)
-    first: dict[str, Row] = {}
-    for row in evidence.of("peer-lost", "peer-back"):
-        if row.actor != "etcd" or not row.dated or not row.keys.get("peer"):
-            continue
-        peer = evidence.name(row.keys["peer"])
-        if row.kind == "peer-lost":
-            first.setdefault(peer, row)
-        else:  # whoever reaches it proves that it was there: not all say so, and they may have restarted
-            first.pop(peer, None)
-        last[peer][row.component] = row
+    logged = [
+        row for row in evidence.of("peer-lost", "peer-back", by="etcd") if row.dated and row.keys.get("peer")
+    ]
+
+    def peer(row: Row) -> str:
+        return evidence.name(row.keys["peer"])
+
+    latest = {(peer(row), row.component): row.kind for row in logged}
+    reached = {name for (name, _), kind in latest.items() if kind == "peer-back"}
     # The last change counts: who was removed may be back.
     changed = {
         evidence.name(row.keys["member"]): row.keys["change"]
@@ -42,30 +41,25 @@ def unreached(evidence: Evidence) -> Iterator[Finding]:
         if row.keys.get("change") and row.keys.get("member")
     }
     strangers = {name for name, change in changed.items() if change in ("returned", "removed", "refused")}
-    away = {
-        peer: list(said.values())
-        for peer, said in last.items()
-        if peer not in strangers and all(row.kind == "peer-lost" for row in said.values())
-    }
-    away = {peer: rows for peer, rows in away.items() if not _speaks(evidence, peer, first[peer])}
-    if not away:
-        return
-    names = sorted(away)
-    rows = [first[name] for name in names]
-    start, _ = span(rows)
-    reporters = sorted({row.component for said in away.values() for row in said})
-    text = f"{joined(reporters)} lost contact with etcd on {joined(names)}"
-    led = [term for term in terms(evidence) if term.since.time > max(row.time for row in rows)]
-    if led:
-        leader = f"{led[-1].leader} has been leader since (term {led[-1].number})"
-        text += f"; {leader}"
-    count = voters(evidence)
-    if count and (led or len(reporters) > count // 2):
-        text += f"; {margin(count, len(names))}"
-    proof = places([*rows, *(term.since for term in led[-1:])])
-    yield Finding(
-        "peer-lost", names[0] if len(names) == 1 else "etcd", text, start, None, State.DEGRADED, proof
+    lost = (
+        rows
+        for name, rows in bursts(logged, peer, math.inf, ("peer-back",))
+        if not rows.transient and name not in strangers
+        if rows.recovery or not (name in reached or _speaks(evidence, name, rows[0]))
     )
+    count, elections = voters(evidence), terms(evidence)
+    for periods in concurrent(lost):
+        rows, onsets = merged(periods), [one[0] for one in periods]
+        names, reporters = sorted(set(map(peer, onsets))), sorted(set(map(subject, rows)))
+        text = f"{joined(reporters)} lost contact with etcd on {joined(names)}"
+        led = [term for term in elections if onsets[-1].time < term.since.time and not rows.recovery]
+        text += f"; {led[-1].leader} has been leader since (term {led[-1].number})" if led else ""
+        if rows.recovery:
+            text += at(rows.recovery, "until")
+        elif count and (led or len(reporters) > count // 2):
+            text += f"; {margin(count, len(names))}"
+        proof = places([*onsets, *(term.since for term in led[-1:])])
+        yield finding("peer-lost", names[0] if len(names) == 1 else "etcd", text, rows, proof=proof)
 
 
 def by_metrics(evidence: Evidence) -> Iterator[Finding]:
@@ -73,16 +67,12 @@ def by_metrics(evidence: Evidence) -> Iterator[Finding]:
 
     That it reads none alone may be its own trouble. Where logs of etcd tell of lost peers, they say it better.
     """
-    if any(row.actor == "etcd" for row in evidence.of("peer-lost")):
-        return
     measured = [row for row in evidence.rows if row.actor == "prometheus" and row.dated]
     members = {row.keys["target"] for row in measured if str(row.keys.get("metric")).startswith("etcd_")}
     up = [row for row in measured if row.keys.get("metric") == "up" and row.keys["target"] in members]
     noticed = [row for row in measured if row.kind in ("peer-lost", "leader-known")]
-    born: dict[str, Row] = {}
-    for row in measured:
-        if row.keys.get("metric") == _DISCONNECTED:
-            born.setdefault(row.keys["series"], row)
+    counters = (row for row in reversed(measured) if row.keys.get("metric") == _DISCONNECTED)
+    born = {row.keys["series"]: row for row in counters}
     read = [row for row in up if row.keys.get("value")]
     # A counter with labels is not there until it counts one: it is never seen to rise from 0.
     noticed += [
@@ -95,7 +85,7 @@ def by_metrics(evidence: Evidence) -> Iterator[Finding]:
         others = [
             row for row in noticed if row.keys["target"] != target and abs(row.time - lost.time) <= SCRAPES_S
         ]
-        if not others:
+        if not others or evidence.around([lost], "peer-lost", by="etcd"):
             continue
         back = any(row.keys["target"] == target and row.time >= lost.time for row in read)
         text = f"scrapes of etcd on {lost.component} began to fail when"

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
 from collections.abc import Iterator, Mapping, Sequence
 
-from meshlab.incident.detect.interface import Evidence, Finding, Moment, distinct, places, span
+from meshlab.incident.catalogue.interface import BURST_GAP_S
+from meshlab.incident.detect.bursts import RowBurst, bursts, finding, split, subject
+from meshlab.incident.detect.interface import Evidence, Finding, distinct
+from meshlab.incident.detect.values import values
 from meshlab.incident.detect.words import joined
-from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
+from meshlab.incident.store.rows import Row, ordered
 from meshlab.model.units import UnitError, parse
 
 HOLES = 3.0
@@ -24,21 +26,14 @@ def nospace(evidence: Evidence) -> Iterator[Finding]:
     many times as large as what is in use, or as another member's of the same data, the space is holes: compacting frees
     none of it, defragmenting does.
     """
-    rows = [
-        row
-        for row in evidence.of("nospace")
-        if (row.actor == "etcd" and not row.keys.get("device")) or row.keys.get("database")
-    ]
-    if not rows:
-        return
-    members = sorted({evidence.name(row.keys["member"]) for row in rows if row.keys.get("member")})
-    who = f" on {joined(members)}" if members else ""
-    text = f"etcd rejects writes: alarm NOSPACE{who}; reads and elections still work"
-    if holes := _holes(evidence, [*evidence.of("state"), *rows]):
-        text += f"; {holes}; defragment one member at a time, then disarm the alarm"
-    start, _ = span(rows)
-    end, ended = _disarmed(evidence, "NOSPACE")
-    yield Finding("nospace", "etcd", text, start, end, State.DEGRADED, places([*rows, *ended]))
+    own = [row for row in evidence.of("nospace", by="etcd") if not row.keys.get("device")]
+    clients = [row for row in evidence.of("nospace") if row.actor != "etcd" and row.keys.get("database")]
+    for members, rows in _alarms(evidence, "NOSPACE", own + clients):
+        who = f" on {joined(members)}" if members else ""
+        text = f"etcd rejects writes: alarm NOSPACE{who}; reads and elections still work"
+        if holes := _holes(evidence, [*evidence.of("state"), *rows]):
+            text += f"; {holes}; defragment one member at a time, then disarm the alarm"
+        yield finding("nospace", "etcd", text, rows, *rows, rows.recovery)
 
 
 def corrupt(evidence: Evidence) -> Iterator[Finding]:
@@ -47,16 +42,14 @@ def corrupt(evidence: Evidence) -> Iterator[Finding]:
     All members refuse writes and reads then (``applierV3Corrupt``). Which copy is right no hash tells; with three
     members the two that agree are taken to be.
     """
-    rows = [row for row in evidence.of("corrupt") if row.actor == "etcd" and not _own(row)]
-    if not rows:
-        return
-    alarmed = sorted({evidence.name(row.keys["member"]) for row in rows if row.keys.get("member")} - {"0"})
-    text = "the members of etcd hold different data"
-    if alarmed:
-        text += f": alarm CORRUPT on {joined(alarmed)} blocks all requests until it is disarmed"
-    end, ended = _disarmed(evidence, "CORRUPT")
-    component = alarmed[0] if len(alarmed) == 1 else "etcd"
-    yield Finding("corrupt", component, text, span(rows)[0], end, State.DEGRADED, places([*rows, *ended]))
+    differing = [row for row in evidence.of("corrupt", by="etcd") if not _own(row)]
+    for members, rows in _alarms(evidence, "CORRUPT", differing):
+        text = "the members of etcd hold different data"
+        if members:
+            text += f": alarm CORRUPT on {joined(members)} blocks all requests until it is disarmed"
+        yield finding(
+            "corrupt", members[0] if len(members) == 1 else "etcd", text, rows, *rows, rows.recovery
+        )
 
 
 def damaged(evidence: Evidence) -> Iterator[Finding]:
@@ -66,13 +59,10 @@ def damaged(evidence: Evidence) -> Iterator[Finding]:
     read is taken for a torn write, and the log is cut there (etcd 3.5, server/wal/repair.go): where that took entries
     which were acknowledged, the log was damaged and not merely old.
     """
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("corrupt")):
-        if row.actor == "etcd" and _own(row):
-            of[row.component].append(row)
-    for machine, rows in sorted(of.items()):
+    for machine, rows in bursts(filter(_own, distinct(evidence.of("corrupt", by="etcd"))), subject):
         lost = [row for row in rows if row.keys.get("counted")]
-        cut = [row for row in evidence.of("state") if row.keys.get("cut") and _just_before(row, lost)]
+        before = evidence.near(lost[0].time, START_S, 0.0, "state") if lost and lost[0].dated else []
+        cut = [row for row in before if row.keys.get("cut") and row.component == machine]
         if lost:
             counted, last = lost[0].keys["counted"], lost[0].keys.get("last", 0)
             text = f"the etcd log on {machine} ends at entry {last}, but it had acknowledged entry {counted}"
@@ -84,22 +74,10 @@ def damaged(evidence: Evidence) -> Iterator[Finding]:
         else:
             text = f"the etcd data on {machine} is corrupt or incomplete ({rows[0].keys['damage']})"
             text += ", so the member cannot start"
-        fault = "lost-log" if lost and not cut else ""
-        exits = [
-            row
-            for row in evidence.about(machine)
-            if row.kind == "crash" and row.keys.get("service") == "etcd"
-        ]
-        proof = places([*rows[:3], *cut[-1:], *exits[-1:], *rows])
-        yield Finding("corrupt", machine, text, span(rows)[0], None, State.DEGRADED, proof, fault)
-
-
-def _just_before(row: Row, others: Sequence[Row]) -> bool:
-    """Tells whether a line is of the same start of a member as the first dated one of some others."""
-    first = next((one for one in others if one.dated), None)
-    if first is None or not row.dated or row.component != first.component:
-        return False
-    return 0 <= first.time - row.time <= START_S
+        fault = "lost-log" if lost and not cut else "corrupt"
+        crashes = evidence.around(rows, "crash")
+        exits = [row for row in crashes if row.component == machine and row.keys.get("service") == "etcd"]
+        yield finding(fault, machine, text, rows, *rows[:3], *cut[-1:], *exits[-1:])
 
 
 def _own(row: Row) -> bool:
@@ -107,14 +85,13 @@ def _own(row: Row) -> bool:
     return bool(row.keys.get("damage") or row.keys.get("counted"))
 
 
-def _disarmed(evidence: Evidence, alarm: str) -> tuple[Moment | None, list[Row]]:
-    """Gives when the last alarm of a kind was disarmed; None where none was, or where it is not known which."""
-    rows = [row for row in evidence.of("healthy") if row.actor == "etcd" and row.keys.get("alarm") == alarm]
-    raised = [
-        row.time for row in evidence.of("nospace", "corrupt") if row.dated and row.keys.get("alarm") == alarm
-    ]
-    rows = [row for row in rows if not row.dated or row.time > max(raised, default=row.time - 1)]
-    return span(rows)[1], rows[-1:]
+def _alarms(evidence: Evidence, alarm: str, rows: list[Row]) -> Iterator[tuple[list[str], RowBurst]]:
+    """Yield each period of an alarm with its members. If the logs show no disarming, silence ends a period."""
+    ends = [row for row in evidence.of("healthy", by="etcd") if row.dated and row.keys.get("alarm") == alarm]
+    for burst in split(ordered(rows + ends), math.inf if ends else BURST_GAP_S, ("healthy",)):
+        in_flight = any(0 <= burst[0].time + burst.seconds - end.time < START_S for end in ends)
+        if values(burst, "alarm") or not in_flight:
+            yield sorted(set(map(evidence.name, values(burst, "member"))) - {"0"}), burst
 
 
 def _holes(evidence: Evidence, rows: Sequence[Row]) -> str:

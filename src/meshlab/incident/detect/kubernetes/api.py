@@ -2,24 +2,16 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Iterator
 
+from meshlab.incident.catalogue.interface import BURST_GAP_S
+from meshlab.incident.detect.bursts import finding, split, subject
 from meshlab.incident.detect.etcd.configuration import margin, voters
 from meshlab.incident.detect.etcd.leaders import terms
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    bursts,
-    distinct,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, distinct, span
 from meshlab.incident.detect.words import joined
 from meshlab.incident.parse.names import is_address
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 
 
 def client_fault(evidence: Evidence) -> Iterator[Finding]:
@@ -29,40 +21,26 @@ def client_fault(evidence: Evidence) -> Iterator[Finding]:
     endpoint (kubernetes/kubernetes#72102): while that member is down, every other one is refused. Where etcd has no
     leader, API servers are away for that reason, and this says nothing.
     """
-    crashes = [row for row in evidence.of("crash") if row.actor == "kube-apiserver" and row.keys.get("cause")]
-    if not crashes:
-        return
-    start, end = span(crashes)
-    led = [term for term in terms(evidence) if end is None or term.since.t_lo < end[1]]
-    lost = [
-        row
-        for row in evidence.of("leader-lost", "no-leader", "no-quorum")
-        if row.actor == "etcd" and row.dated
-    ]
-    if not led or any(row.time > led[-1].since.time for row in lost):
-        return
-    machines = sorted({row.component for row in crashes})
-    text = f"kube-apiserver on {joined(machines)} cannot connect to etcd, although {led[-1].leader} is its leader"
-    text += f" (term {led[-1].number})"
-    heard = {
-        evidence.name(row.keys["peer"]): row.kind
-        for row in evidence.of("peer-lost", "peer-back")
-        if row.actor == "etcd" and row.keys.get("peer")
-    }
-    away = {peer for peer, last in heard.items() if last == "peer-lost"}
-    count = voters(evidence) or max(map(_endpoints, crashes), default=0)
-    if count:
-        text += f"; {margin(count, len(away))}"
-    refused = [
-        row for row in evidence.of("certificate") if row.keys.get("remote") and row.keys.get("server-name")
-    ]
-    misnamed = [row for row in refused if _is_other(evidence, row)]
-    if misnamed:
-        asked = evidence.name(misnamed[0].keys["server-name"])
-        text += f"; its client reaches {misnamed[0].component} but expects the certificate of {asked}: bad certificate"
-    proof = places([*crashes[:2], *misnamed[:1], led[-1].since, *crashes])
-    component = "kubernetes-api"
-    yield Finding("client-fault", component, text, start, None, State.DEGRADED, proof)
+    for crashes in split(row for row in evidence.of("crash", by="kube-apiserver") if row.keys.get("cause")):
+        end = (span(crashes)[1] or UNKNOWN)[1]
+        led = [term for term in terms(evidence) if term.since.t_lo < end]
+        lost = evidence.of("leader-lost", "no-leader", "no-quorum", by="etcd")
+        if not led or any(led[-1].since.time < row.time < end + BURST_GAP_S for row in lost):
+            continue
+        text = f"kube-apiserver on {joined(sorted(set(map(subject, crashes))))} cannot connect to etcd,"
+        text += f" although {led[-1].leader} is its leader (term {led[-1].number})"
+        links = (row for row in evidence.of("peer-lost", "peer-back", by="etcd") if row.t_lo < end)
+        heard = {evidence.name(row.keys["peer"]): row.kind for row in links if row.keys.get("peer")}
+        if count := voters(evidence) or max(map(_endpoints, crashes)):
+            text += f"; {margin(count, list(heard.values()).count('peer-lost'))}"
+        refused = (row for row in evidence.around(crashes, "certificate") if row.keys.get("remote"))
+        misnamed = next(
+            (row for row in refused if row.keys.get("server-name") and _is_other(evidence, row)), None
+        )
+        if misnamed:
+            asked = evidence.name(misnamed.keys["server-name"])
+            text += f"; its client reaches {misnamed.component} but expects the certificate of {asked}: bad certificate"
+        yield finding("client-fault", "kubernetes-api", text, crashes, *crashes[:2], misnamed, led[-1].since)
 
 
 def _endpoints(row: Row) -> int:
@@ -83,23 +61,13 @@ def one_api_server(evidence: Evidence) -> Iterator[Finding]:
 
     An API server of which the evidence has no line may have failed as well: of that one nothing is said.
     """
-    failed: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("unhealthy", "crash")):
-        if _of_api_server(row):
-            failed[row.component].append(row)
-    if len(failed) != 1:
-        return
-    ((machine, rows),) = failed.items()
-    rows = bursts(rows)[-1]
-    _, last = span(rows)
-    well = {one.component for one in evidence.rows if _of_api_server(one) and last and one.t_hi > last[0]} - {
-        machine
-    }
-    if well:
-        text = f"the API server on {machine} failed, but kept running on {joined(sorted(well))}"
-        yield Finding(
-            "unhealthy", "kubernetes-api", text, moment(rows[0]), None, State.DEGRADED, places(rows)
-        )
+    heard = {row.component: row.t_hi for row in evidence.rows if _of_api_server(row)}
+    for rows in split(distinct(filter(_of_api_server, evidence.of("unhealthy", "crash")))):
+        (machine, *others), (_, last) = {row.component for row in rows}, span(rows)
+        well = sorted(name for name, time in heard.items() if last and time > last[0] and name != machine)
+        if well and not others:
+            text = f"the API server on {machine} failed, but kept running on {joined(well)}"
+            yield finding("unhealthy", "kubernetes-api", text, rows, end=rows.open_end)
 
 
 def _of_api_server(row: Row) -> bool:

@@ -4,17 +4,10 @@ from __future__ import annotations
 
 import math
 import re
-from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    distinct,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.bursts import grouped
+from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
 from meshlab.incident.detect.words import first, short
 from meshlab.incident.store.rows import Row
 from meshlab.model import Topology
@@ -38,15 +31,10 @@ def transient(evidence: Evidence) -> Iterator[Finding]:
 
 def _placed_in_time(evidence: Evidence, pending: Sequence[Row]) -> list[Row]:
     """Gives the scheduler's complaints of pods that it placed at once after all, or as soon as a new node was ready."""
-    of: dict[tuple[object, ...], list[Row]] = defaultdict(list)
-    for row in pending:
-        if row.keys.get("reason") == "FailedScheduling" and row.keys.get("name") and row.dated:
-            of[_which(row)].append(row)
+    waits = (row for row in pending if row.keys.get("reason") == "FailedScheduling" and row.dated)
+    of = grouped((row for row in waits if row.keys.get("name")), _which)
     well = [row for row in evidence.of("healthy") if row.dated]
-    placed: dict[tuple[object, ...], list[float]] = defaultdict(list)
-    for row in well:
-        if row.keys.get("reason") == "Scheduled":
-            placed[_which(row)].append(row.time)
+    placed = grouped((row for row in well if row.keys.get("reason") == "Scheduled"), _which)
     were_away = {
         row.component for row in evidence.of("unhealthy") if row.keys.get("reason") == "NodeNotReady"
     }
@@ -56,7 +44,8 @@ def _placed_in_time(evidence: Evidence, pending: Sequence[Row]) -> list[Row]:
     found = []
     for pod, rows in of.items():
         since = rows[0].time
-        until = next((time for time in placed[pod] if time >= rows[-1].time - 1.0), math.inf)  # whole seconds
+        # Event times are whole seconds.
+        until = next((row.time for row in placed[pod] if row.time >= rows[-1].time - 1.0), math.inf)
         joins = any(since <= time <= until for time in joined)
         if until - since <= (JOINS_S if joins else AT_ONCE_S):
             found += rows

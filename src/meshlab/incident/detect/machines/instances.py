@@ -4,19 +4,12 @@ from __future__ import annotations
 
 import math
 import re
-from collections import defaultdict
 from collections.abc import Collection, Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    distinct,
-    gap,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
+from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, moment, places, span
+from meshlab.incident.detect.values import values
 from meshlab.incident.detect.words import at, first, times
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
@@ -90,13 +83,18 @@ def ended(evidence: Evidence) -> Iterator[Finding]:
         new = _successor(evidence, end, taken)
         taken.add(id(new))
         text += _in_its_place(evidence, new, member) if new else ""
-        decided = _decisions(evidence, end)
+        # A group records its decision together with its activity.
+        decided = [
+            row for row in evidence.of("change") if end.activity and row.evidence == end.activity.evidence
+        ]
         start, until = span([*decided, *end.rows])
         proof = places([row for row in (end.activity, end.call, end.gone, new) if row])
         yield Finding(kind, name, text, start, until, None, tuple(dict.fromkeys((*proof, *places(end.rows)))))
         if end.gone.actor == "termination-handler":  # it speaks before the end
             continue
-        back = _back(evidence, end)
+        back = next(
+            (row for row in launches(evidence) if row.component == name and gap(end.gone, row)[0] > 0), None
+        )
         word = "stopped" if end.gone.keys["became"] == "stopped" else "terminated"
         until = moment(back) if back else None
         off = f"{name} is off: its instance was {word}"
@@ -105,15 +103,13 @@ def ended(evidence: Evidence) -> Iterator[Finding]:
 
 def ends(evidence: Evidence) -> list[End]:
     """Gives the ends of instances; what is told of one machine much later is of another end."""
-    found: dict[str, list[list[Row]]] = defaultdict(list)
-    for row in evidence.of("instance"):
-        if row.keys.get("became") in ("ended", "stopped"):
-            ends = found[row.component]
-            if ends and gap(ends[-1][-1], row)[0] <= TOGETHER_S:
-                ends[-1].append(row)
-            else:
-                ends.append([row])
-    return [End(name, rows) for name, ends in sorted(found.items()) for rows in ends]
+    ended = (row for row in evidence.of("instance") if row.keys.get("became") in ("ended", "stopped"))
+    return [End(name, rows) for name, rows in bursts(ended, subject, TOGETHER_S)]
+
+
+def launches(evidence: Evidence) -> list[Row]:
+    """Return the rows that report the launch of an instance."""
+    return [row for row in evidence.of("instance") if row.keys.get("became") == "launched"]
 
 
 def who(evidence: Evidence, end: End) -> tuple[str, str]:
@@ -122,20 +118,16 @@ def who(evidence: Evidence, end: End) -> tuple[str, str]:
     why = str(activity.keys.get("why", "")) if activity else ""
     word = "stopped" if end.gone.keys["became"] == "stopped" else "terminated"
     if call and not call.keys.get("service") and why in ("", "request"):
-        return (
-            "terminated-by-person",
-            f"{call.keys['actor']} {word} {end.name} ({call.keys['event']}){at(call)}",
-        )
+        text = f"{call.keys['actor']} {word} {end.name} ({call.keys['event']}){at(call)}"
+        return "terminated-by-person", text
     failed = [row for row in evidence.of("unhealthy") if row.component == end.name and "instance" in row.keys]
     if activity:
         reason = _WHY.get(why, "").format(group=activity.keys["group"])
         text = f"{GROUPS} {word} {end.name}{at(activity)}" + (f" {reason}" if reason else "")
         if why in _HEALTHY and not failed:
             text += ": it was healthy, so this is not a hardware fault"
-        checks = sorted({str(row.keys["check"]) for row in failed if row.keys.get("check")})
-        return "terminated-by-asg", text + (
-            f" ({', '.join(checks)})" if checks and why == "unhealthy" else ""
-        )
+        checks = values(failed, "check") if why == "unhealthy" else []
+        return "terminated-by-asg", text + f" ({', '.join(checks)})" * bool(checks)
     if call:
         kind = "terminated-by-asg" if call.keys["actor"] == GROUPS else "terminated-by-aws"
         return kind, f"{call.keys['actor']} {word} {end.name}{at(call)} for an unknown reason"
@@ -161,40 +153,35 @@ def impaired(evidence: Evidence) -> Iterator[Finding]:
     instance's own system (EC2 user guide, "Status checks").
     """
     over = {end.name for end in ends(evidence)}
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in evidence.of("unhealthy", "instance"):
-        failed = row.kind == "unhealthy" and row.keys.get("check") and row.actor == "ec2"
-        if row.component not in over and (failed or _is(row, _PLANS)):
-            of[row.component].append(row)
-    for name, rows in sorted(of.items()):
-        checks = sorted({str(row.keys["check"]) for row in rows if row.keys.get("check")})
-        plans = sorted({str(row.keys["event"]) for row in rows if _is(row, _PLANS)})
-        text = (
-            f"{name} fails its EC2 status checks ({first(checks)})"
-            if checks
-            else f"{name} has a scheduled EC2 event"
-        )
+    failed = [row for row in evidence.of("unhealthy", by="ec2") if row.keys.get("check")]
+    planned = [row for row in evidence.of("instance") if _is(row, _PLANS)]
+    for name, rows in grouped(
+        (row for row in failed + planned if row.component not in over), subject
+    ).items():
+        checks, plans = values(rows, "check"), values((row for row in rows if _is(row, _PLANS)), "event")
+        text = f"fails its EC2 status checks ({first(checks)})" if checks else "has a scheduled EC2 event"
         text += f"; announced: {first(plans)}" if plans else ""
-        start, _ = span([row for row in rows if row.kind == "unhealthy"] or rows)
         state = State.DEGRADED if checks else None
-        yield Finding("instance", name, text, start, None, state, places(rows), "instance-impaired")
+        yield finding("instance-impaired", name, f"{name} {text}", rows[:1], *rows, state=state)
 
 
 def refused(evidence: Evidence) -> Iterator[Finding]:
-    """Instances that AWS does not start, and none after them: nobody ended them.
+    """Instances that AWS does not start for minutes, or at all: nobody ended them.
 
     Who tries other sizes or zones meets such a refusal often, and gets an instance a moment later.
     """
-    rows = [row for row in distinct(evidence.rows) if row.keys.get("launch")]
-    got = [row for row in evidence.of("instance") if row.keys.get("became") == "launched" and row.dated]
-    if rows and not any(rows[-1].dated and gap(rows[-1], row)[0] > 0 for row in got):
-        why = sorted({str(row.keys["launch"]) for row in rows})
-        groups = sorted({str(row.keys["group"]) for row in rows if row.keys.get("group")})
-        text = f"AWS cannot launch an instance{f' for {first(groups)}' * bool(groups)}"
-        text += f" ({times(len(rows))}): {first(why)}"
-        start, end = span(rows)
-        name = groups[0] if len(groups) == 1 else "the cluster"
-        yield Finding("pending", name, text, start, end, State.DEGRADED, places(rows), "no-instance")
+    attempts = (
+        row
+        for row in evidence.rows
+        if row.keys.get("launch") or (row.dated and row.keys.get("became") == "launched")
+    )
+    marked = (replace(row, kind="failed" if row.keys.get("launch") else "launched") for row in attempts)
+    for rows in split(distinct(marked), until=("launched",)):
+        if not rows.transient:
+            groups = values(rows, "group")
+            text = f"AWS cannot launch an instance{f' for {first(groups)}' * bool(groups)}"
+            text += f" ({times(len(rows))}): {first(values(rows, 'launch'))}"
+            yield finding("no-instance", groups[0] if len(groups) == 1 else "the cluster", text, rows)
 
 
 _SPOT = re.compile(r"Spot Instance Interruption|BidEvicted")
@@ -213,23 +200,12 @@ def _announced(evidence: Evidence, name: str, what: re.Pattern[str]) -> Row | No
     return next((row for row in evidence.of("instance") if row.component == name and _is(row, what)), None)
 
 
-def _decisions(evidence: Evidence, end: End) -> list[Row]:
-    """Gives what a group decided before: it stands in the same record as what it did."""
-    if end.activity is None:
-        return []
-    return [row for row in evidence.of("change") if row.evidence == end.activity.evidence]
-
-
 def _successor(evidence: Evidence, end: End, taken: Collection[int]) -> Row | None:
     """Gives the launch of the instance that took the place of another in its group, and of no one else's."""
     group = next((row.keys["group"] for row in end.rows if row.keys.get("group")), None)
-    for row in evidence.of("instance"):
-        new = row.keys.get("became") == "launched" and row.component != end.name and id(row) not in taken
-        if new and group and row.keys.get("group") == group:
-            near = max(gap(end.gone, row)[0], gap(row, end.gone)[0]) <= TOGETHER_S
-            if near:
-                return row
-    return None
+    new = (row for row in launches(evidence) if row.component != end.name and id(row) not in taken)
+    near = (row for row in new if max(gap(end.gone, row)[0], gap(row, end.gone)[0]) <= TOGETHER_S)
+    return next((row for row in near if group and row.keys.get("group") == group), None)
 
 
 def _in_its_place(evidence: Evidence, new: Row, member: bool) -> str:
@@ -237,8 +213,7 @@ def _in_its_place(evidence: Evidence, new: Row, member: bool) -> str:
     instance, name = str(new.keys.get("instance", "")), new.component
     text = f"; it was replaced by {name if name == instance else f'{name} ({instance})'}"
     told = [row for row in evidence.rows if row.actor == "etcd" and row.dated and gap(new, row)[0] > 0]
-    keys = ("whom", "member", "name", "urls")
-    named = (row.keys[key] for row in evidence.of("membership") for key in keys if row.keys.get(key))
+    named = values(evidence.of("membership"), "whom", "member", "name", "urls")
     if not member or not told or any(evidence.name(one) == name for one in named):
         return text
     return f"{text}, which the logs do not show joining etcd"
@@ -251,11 +226,3 @@ def _was_member(evidence: Evidence, end: End) -> bool:
         return any(end.name in group.voters for group in drawn)
     lost = [gap(end.gone, row) for row in evidence.of("peer-lost") if row.actor == "etcd" and row.dated]
     return any(least >= -NOTICED_S and most <= NOTICED_S for least, most in lost)
-
-
-def _back(evidence: Evidence, end: End) -> Row | None:
-    """Gives when a stopped instance was started again."""
-    for row in evidence.of("instance"):
-        if row.component == end.name and row.keys.get("became") == "launched" and gap(end.gone, row)[0] > 0:
-            return row
-    return None

@@ -7,18 +7,9 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
+from meshlab.incident.detect.bursts import bursts, finding, grouped, split
 from meshlab.incident.detect.chains.nodes import Node, chain, chain_of, component, machine
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    bursts,
-    distinct,
-    each_burst,
-    gap,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, moment, places, span
 from meshlab.incident.detect.values import number
 from meshlab.incident.detect.words import joined, times
 from meshlab.incident.store.rows import Row
@@ -34,6 +25,8 @@ APART_S = 10.0
 """By how much two clocks of one boot may drift apart in an incident."""
 SOON_S = 600.0
 """A boot this soon after a kill has to do with it."""
+REFILL_S = 6 * 3600.0
+"""A chain node can take hours to fill its memory again, so kills this far apart are one crash loop."""
 MOST_LIVES = 4
 SIGKILL = 9
 
@@ -74,18 +67,13 @@ def by_kernel(evidence: Evidence) -> Iterator[Finding]:
 
 def without_memory(evidence: Evidence) -> Iterator[Finding]:
     """A machine or container that had no memory left for a program, where no line says whom the kernel killed."""
-    if evidence.of("oom-kill"):
-        return
-    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("overload")):
-        if _INVOKED in row.text:
-            of[machine(evidence, row), str(row.keys.get("process", ""))].append(row)
-    for (where, process), rows in each_burst(of):
-        text = f"there was no memory left for {process or 'a program'}"
-        text += f"{f' on {where}' * bool(where)} ({times(len(rows))})"
-        text += ": the OOM killer ran, but the logs do not name its victim"
-        start, end = span(rows)
-        yield Finding("oom-kill", where or process, text, start, end, State.DEGRADED, places(rows))
+    invoked = distinct(row for row in evidence.of("overload") if _INVOKED in row.text)
+    for (where, process), rows in bursts(invoked, lambda row: (machine(evidence, row), _process(row))):
+        if not evidence.around(rows, "oom-kill"):
+            text = f"there was no memory left for {process or 'a program'}"
+            text += f"{f' on {where}' * bool(where)} ({times(len(rows))})"
+            text += ": the OOM killer ran, but the logs do not name its victim"
+            yield finding("oom-kill", where or process, text, rows)
 
 
 def by_others(evidence: Evidence) -> Iterator[Finding]:
@@ -97,23 +85,29 @@ def by_others(evidence: Evidence) -> Iterator[Finding]:
     others = evidence.of("oom-kill", "booted") + [
         row for row in evidence.of("killed") if row.actor == "talos" or "resource" in row.keys
     ]
-    of: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in distinct(evidence.of("killed")):
-        by_signal = row.keys.get("signal") in (SIGKILL, "KILL") or row.keys.get("code") == 128 + SIGKILL
-        if not by_signal or (row.actor == "kubelet" and not row.dated):
-            continue
-        where = str(row.keys.get("node") or machine(evidence, row))
+
+    def node(row: Row) -> str:
+        return str(row.keys.get("node") or machine(evidence, row))
+
+    killed = (
+        row
+        for row in distinct(evidence.of("killed"))
+        if row.keys.get("signal") in (SIGKILL, "KILL") or row.keys.get("code") == 128 + SIGKILL
+        if row.dated or row.actor != "kubelet"
         if not any(
-            _explains(one, row) and (not where or one.component in (where, one.actor)) for one in others
-        ):
-            process = next((str(row.keys[key]) for key in ("process", "unit") if row.keys.get(key)), "")
-            of[where, process.removesuffix(".service") or row.component].append(row)
-    for (where, process), rows in each_burst(of):
+            _explains(one, row) for one in others if not node(row) or one.component in (node(row), one.actor)
+        )
+    )
+    for (where, process), rows in bursts(killed, lambda row: (node(row), _process(row) or row.component)):
         text = f"{process}{f' on {where}' * (where not in ('', process))} was killed with SIGKILL {times(len(rows))}"
         text += "; the logs show no OOM kill"
         name = chain_of(evidence, process, where)
         about = component(evidence, Node(name, where)) if name else where or process
         yield Finding("killed", about, text, *span(rows), None, places(rows), "killed")
+
+
+def _process(row: Row) -> str:
+    return str(row.keys.get("process") or row.keys.get("unit") or "").removesuffix(".service")
 
 
 def _explains(one: Row, killed: Row) -> bool:
@@ -124,22 +118,19 @@ def _explains(one: Row, killed: Row) -> bool:
 
 
 def _series(evidence: Evidence) -> Iterator[tuple[tuple[str, str], list[Kill]]]:
-    """Yield kills by machine, process and burst. A chain node takes hours to fill its memory, so its kills are one."""
+    """Yield kills by machine, process and burst."""
     for (where, process), kills in sorted(_kills(evidence).items()):
         by_row, rows = {id(kill[0]): kill for kill in kills}, [kill[0] for kill in kills]
-        for run in [rows] if chain_of(evidence, process, where) else bursts(rows):
+        for run in split(rows, REFILL_S) if chain_of(evidence, process, where) else split(rows):
             yield (where, process), [by_row[id(row)] for row in run]
 
 
 def _kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:
     """Gives kills by machine and process, in the order of time."""
-    of: dict[tuple[str, object], list[Row]] = defaultdict(list)
-    others: list[Row] = []
-    for row in evidence.of("oom-kill"):
-        if row.keys.get("process") and row.keys.get("pid"):
-            of[str(row.keys["process"]), row.keys["pid"]].append(row)
-        else:
-            others.append(row)
+    known_pid = grouped(
+        evidence.of("oom-kill"), lambda row: bool(row.keys.get("process") and row.keys.get("pid"))
+    )
+    of = grouped(known_pid[True], lambda row: (str(row.keys["process"]), row.keys["pid"]))
     found: dict[tuple[str, str], list[Kill]] = defaultdict(list)
     for (process, _), rows in of.items():
         machines = sorted({machine(evidence, row) for row in rows} - {""})
@@ -147,17 +138,11 @@ def _kills(evidence: Evidence) -> dict[tuple[str, str], list[Kill]]:
             kill = [row for row in rows if machine(evidence, row) in (where, "")]
             found[where, process].append(sorted(kill, key=lambda row: (not row.dated, -row.t_lo + row.t_hi)))
     known = [kill[0] for kills in found.values() for kill in kills]
-    for row in others:
+    for row in known_pid[False]:
         where = machine(evidence, row)
         if not any(_near(row, one) and machine(evidence, one) in (where, "") for one in known):
-            name = next(
-                (
-                    row.keys[key]
-                    for key in ("unit", "container", "name")
-                    if row.keys.get(key) not in (None, "", where)
-                ),
-                "a process",
-            )
+            names = map(row.keys.get, ("unit", "container", "name"))
+            name = next((one for one in names if one not in (None, "", where)), "a process")
             found[machine(evidence, row), str(name).removesuffix(".service")].append([row])
             known.append(row)
     for kills in found.values():
@@ -229,12 +214,9 @@ def _ran_on(evidence: Evidence, where: str, first: Row, last: Row) -> str:
     """Says whether a machine booted from the first kill until soon after the last, by the uptime in its lines."""
     told = [
         row
-        for row in evidence.rows
-        if row.component == where
-        and row.dated
-        and gap(first, row)[0] >= -SAME_S
-        and gap(last, row)[1] <= SOON_S
-        and ("uptime" in row.keys or row.kind == "booted")
+        for row in evidence.about(where)
+        if "uptime" in row.keys or row.kind == "booted"
+        if row.dated and gap(first, row)[0] >= -SAME_S and gap(last, row)[1] <= SOON_S
     ]
     up = [row for row in told if "uptime" in row.keys]
     fell = any(

@@ -4,16 +4,30 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
+from functools import partial
 
-from meshlab.incident.detect.interface import Evidence, Finding, bursts, distinct, places, span
+from meshlab.incident.catalogue.interface import BURST_GAP_S
+from meshlab.incident.detect.bursts import (
+    RowBurst,
+    bursts,
+    concurrent,
+    finding,
+    grouped,
+    merged,
+    overlapping,
+    split,
+    subject,
+)
+from meshlab.incident.detect.interface import Evidence, Finding, distinct
 from meshlab.incident.detect.vault.pods import called, peer, said
-from meshlab.incident.detect.words import first, times
+from meshlab.incident.detect.words import at, first, times
 from meshlab.incident.parse.parsers.interface import objects
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 
 _LOOPBACK = re.compile(r"127\.|localhost|\[::1\]")
+_BACK = ("peer-back",)
 AWAY_S = 300.0
 """A server that was last heard so long ago does not only restart."""
 REFUSED_S = 10.0
@@ -23,66 +37,54 @@ MANY = 2
 
 
 def unreached(evidence: Evidence) -> Iterator[Finding]:
-    """A server that gets no answer from several others in time, and does not find them again.
+    """A server that gets no answer from several others in time, for minutes or until the logs end.
 
     A connection that is refused, or a name that is gone, tells of the other end; a time-out tells of the way there.
     """
-    lost: dict[str, dict[str, list[Row]]] = defaultdict(lambda: defaultdict(list))
-    for row in distinct(said(evidence, "peer-lost", "peer-back")):
-        if row.kind == "peer-back":
-            lost[row.component].pop(peer(evidence, row), None)
-        elif peer(evidence, row) and (row.keys.get("failure") == "timeout" or row.took >= AWAY_S):
-            lost[row.component][peer(evidence, row)].append(row)
-    for server, peers in sorted(lost.items()):
-        if len(peers) == 1:
-            ((other, rows),) = peers.items()
-            rows = bursts(rows)[-1]
-            if len(rows) >= MANY or rows[0].took >= AWAY_S:
-                text = (
-                    f"{called(evidence, server)} cannot reach {called(evidence, other)} ({times(len(rows))})"
-                )
-                text += ", and the logs show no recovery"
-                start, _ = span(rows)
-                yield Finding(
-                    "peer-lost", other, text, start, None, State.DEGRADED, places(rows), "vault-peer"
-                )
-        elif len(peers) >= MANY:
-            rows = bursts(row for some in peers.values() for row in some)[-1]
-            text = f"requests from {called(evidence, server)} to {first(sorted(peers))} time out ({times(len(rows))})"
-            start, end = span(rows)
-            state, proof = State.DEGRADED, places(rows)
-            yield Finding("timeout", server, text, start, end, state, proof, "peers-unreached")
+    events = _links(evidence, lambda row: row.keys.get("failure") == "timeout" or row.took >= AWAY_S)
+    for server, own in grouped(events, subject).items():
+        lost = (one for _, one in bursts(own, partial(peer, evidence), until=_BACK) if not one.transient)
+        for rows in map(merged, overlapping(lost, lambda one: (one[0].time, one[-1].time + BURST_GAP_S))):
+            peers, count = sorted({peer(evidence, row) for row in rows}), times(len(rows))
+            if len(peers) >= MANY:
+                text = f"requests from {called(evidence, server)} to {first(peers)} time out ({count})"
+                yield finding("peers-unreached", server, text, rows)
+            elif len(rows) >= MANY or rows[0].took >= AWAY_S:
+                text = f"{called(evidence, server)} cannot reach {called(evidence, peers[0])} ({count})"
+                yield finding("vault-peer", peers[0], text + _outcome(rows), rows, end=rows.open_end)
 
 
 def ended(evidence: Evidence) -> Iterator[Finding]:
-    """Servers at whose address nobody listens, to the end of the logs: the machine answers, and refuses.
+    """Servers at whose address nobody listens, for minutes or until the logs end: the machine answers, and refuses.
 
     A sealed server closes that port too; one that says so itself, or anything later, is told by its own log.
     """
-    refused: dict[str, list[Row]] = defaultdict(list)
-    for row in distinct(said(evidence, "peer-lost", "peer-back")):
-        if row.kind == "peer-back":
-            refused.pop(peer(evidence, row), None)
-        elif row.keys.get("failure") == "refused" and peer(evidence, row):
-            refused[peer(evidence, row)].append(row)
-    names = _other_names(evidence)
-    sealed = {row.component for row in evidence.of("sealed")}
-    gone: dict[str, list[Row]] = {}
-    for server, rows in sorted(refused.items()):
-        if server in names or server in sealed or rows[-1].time - rows[0].time < REFUSED_S:
-            continue
-        if not any(
-            row.component == server and row.dated and row.time > rows[0].time for row in evidence.rows
-        ):
-            gone[server] = rows
-    if not gone:
-        return
-    rows = [row for some in gone.values() for row in some]
-    text = f"nothing listens on the Raft port of {first([called(evidence, name) for name in gone])}"
-    text += f" (connection refused, {times(len(rows))}), and the logs show no recovery"
-    start, _ = span(rows)
-    component, fault = (next(iter(gone)), "vault-ended") if len(gone) == 1 else ("vault", "vaults-ended")
-    yield Finding("peer-lost", component, text, start, None, State.DEGRADED, places(rows), fault)
+    events, aliases = (
+        _links(evidence, lambda row: row.keys.get("failure") == "refused"),
+        _other_names(evidence),
+    )
+    gone = (
+        rows
+        for server, rows in bursts(events, partial(peer, evidence), until=_BACK)
+        if server not in aliases and rows.seconds >= REFUSED_S and not rows.transient
+        if not any(row.component == server for row in evidence.around(rows, "sealed"))
+        if rows.open_end or not any(row.time > rows[0].time for row in evidence.about(server))
+    )
+    for rows in map(merged, concurrent(gone)):
+        servers = sorted({peer(evidence, row) for row in rows})
+        text = f"nothing listens on the Raft port of {first([called(evidence, name) for name in servers])}"
+        text += f" (connection refused, {times(len(rows))}){_outcome(rows)}"
+        fault, component = ("vault-ended", servers[0]) if len(servers) == 1 else ("vaults-ended", "vault")
+        yield finding(fault, component, text, rows)
+
+
+def _links(evidence: Evidence, failed: Callable[[Row], bool]) -> list[Row]:
+    rows = distinct(said(evidence, "peer-lost", *_BACK))
+    return [row for row in rows if peer(evidence, row) and (row.kind in _BACK or failed(row))]
+
+
+def _outcome(rows: RowBurst) -> str:
+    return at(rows.recovery, "until") if rows.recovery else ", and the logs show no recovery"
 
 
 def _other_names(evidence: Evidence) -> set[str]:
@@ -110,21 +112,14 @@ def misaddressed(evidence: Evidence) -> Iterator[Finding]:
                 well = well or (bool(address) and not _LOOPBACK.match(address) and address[:1] != "[")
     for server, rows in sorted(listed.items()) if well else ():
         text = f"{server} advertises a loopback address, so its Vault peers connect to themselves instead"
-        start, _ = span(rows)
-        yield Finding("peer-lost", server, text, start, None, State.DEGRADED, places(rows), "vault-loopback")
+        yield from (finding("vault-loopback", server, text, burst) for burst in split(rows))
 
 
 def in_vain(evidence: Evidence) -> Iterator[Finding]:
     """Servers that call elections again and again without a winner: Vault answers nobody meanwhile."""
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in said(evidence, "campaign", "election", "leader-known", "healthy", "follower"):
-        if row.kind == "campaign":
-            of[row.component].append(row)
-        elif row.kind != "follower":
-            of.clear()
-    rows = [row for some in of.values() for row in distinct(some)]
-    if len(rows) > MANY:
-        text = f"{first([called(evidence, name) for name in sorted(of)])} started elections without a winner"
-        text += f" ({times(len(rows))}): the logs show no Vault leader"
-        start, _ = span(rows)
-        yield Finding("no-leader", "vault", text, start, None, State.NO_LEADER, places(rows))
+    won = ("election", "leader-known", "healthy")
+    for rows in split(distinct(said(evidence, "campaign", *won)), until=won):
+        if len(rows) > MANY and not rows.transient:
+            servers = [called(evidence, name) for name in sorted(set(map(subject, rows)))]
+            text = f"{first(servers)} started elections without a winner ({times(len(rows))}){_outcome(rows)}"
+            yield finding("no-leader", "vault", text, rows, end=rows.open_end, state=State.NO_LEADER)

@@ -28,7 +28,7 @@ def is_pod(name: str) -> bool:
 
 def said(evidence: Evidence, *kinds: str) -> list[Row]:
     """Gives what Vault itself said of some kinds and when."""
-    return [row for row in evidence.of(*kinds) if row.actor == "vault" and row.dated]
+    return [row for row in evidence.of(*kinds, by="vault") if row.dated]
 
 
 def peer(evidence: Evidence, row: Row) -> str:

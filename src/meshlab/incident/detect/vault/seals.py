@@ -2,22 +2,15 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    as_said,
-    distinct,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.bursts import bursts, finding, subject
+from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, places
 from meshlab.incident.detect.vault.pods import called
-from meshlab.incident.detect.words import first
-from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
+from meshlab.incident.detect.words import at, first
 
 _JOINS = re.compile(r"\bjoin\b")
 """What a server says of its way into the cluster, whether it gets there or not."""
@@ -41,28 +34,29 @@ def empty(evidence: Evidence) -> Iterator[Finding]:
     text += (
         f" {'holds' if len(names) == 1 else 'hold'} no Vault data: it was never initialized or has been lost"
     )
-    start, _ = span(rows)
-    component = names[0] if len(names) == 1 else "vault"
-    yield Finding("sealed", component, text, start, None, State.SEALED, places(rows), "uninitialized")
+    yield finding("uninitialized", names[0] if len(names) == 1 else "vault", text, rows)
 
 
 def sealed(evidence: Evidence) -> Iterator[Finding]:
-    """Servers that are sealed when they are last heard of: they run, and answer nothing until people unseal them.
+    """Servers that are sealed for minutes, or until the logs end: they run, and answer nothing until they are unsealed.
 
     A server also seals itself when it is stopped, and one that is new has nothing to unseal: those are no findings.
     """
-    last: dict[str, Row] = {}
-    for row in as_said(evidence.of("sealed", "unsealed", "healthy", "started", "stopped", "state")):
-        if (
-            row.actor != "vault"
-            or row.keys.get("empty")
-            or (row.kind == "state" and "sealed" not in row.keys)
-        ):
-            continue
-        before = last.get(row.component)
-        if row.kind != "sealed" or before is None or before.kind not in ("sealed", "stopped"):
-            last[row.component] = row
-    rows = {name: row for name, row in sorted(last.items()) if row.kind == "sealed"}
-    for name, row in rows.items():
-        text = f"{called(evidence, name)} is sealed, and the logs show no later unseal"
-        yield Finding("sealed", name, text, moment(row), None, State.SEALED, places([row]))
+    ends = ("unsealed", "healthy", "started", "stopped", "state")
+    events = []
+    before: dict[str, str] = {}
+    for row in as_said(evidence.of("sealed", *ends, by="vault")):
+        ignored = row.keys.get("empty") or (row.kind == "state" and "sealed" not in row.keys)
+        if not ignored and (before.get(row.component), row.kind) != ("stopped", "sealed"):
+            before[row.component] = row.kind
+            events.append(row)
+    for name, rows in bursts(events, subject, math.inf, ends):
+        if not rows.transient:
+            how = (
+                f"was sealed{at(rows.recovery, 'until')}"
+                if rows.recovery
+                else "is sealed, and the logs show no later unseal"
+            )
+            one = finding("sealed", name, f"{called(evidence, name)} {how}", rows, proof=places(rows[:1]))
+            restarted = rows.recovery and rows.recovery.kind in ("started", "stopped")
+            yield replace(one, recovery="") if restarted else one

@@ -2,22 +2,17 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
+import math
 from collections.abc import Iterator
-from itertools import groupby
+from dataclasses import replace
+from functools import partial
 
-from meshlab.incident.detect.interface import (
-    Evidence,
-    Finding,
-    distinct,
-    moment,
-    places,
-    span,
-)
+from meshlab.incident.detect.bursts import bursts, finding
+from meshlab.incident.detect.interface import Evidence, Finding, distinct, moment, places, span
+from meshlab.incident.detect.values import values
 from meshlab.incident.detect.vault.pods import called, peer, said
 from meshlab.incident.detect.words import times
 from meshlab.incident.store.rows import Row
-from meshlab.model.states import State
 from meshlab.model.units import duration, size
 
 JOINS_S = 3600.0
@@ -34,10 +29,18 @@ def removed(evidence: Evidence) -> Iterator[Finding]:
     of for longer than ``dead_server_last_contact_threshold``. Its ``removed server`` does not say who wanted it:
     ``raft remove-peer`` goes through autopilot too (physical/raft/raft.go), and shows in the audit log.
     """
-    for rows, added, back in _removals(evidence):
+    named = (row for row in said(evidence, "membership") if row.keys.get("server"))
+    events = [
+        replace(row, kind=row.keys["change"])
+        for row in named
+        if row.keys.get("change") in ("added", "removed")
+    ]
+    for server, rows in bursts(events, partial(peer, evidence), math.inf, ("added",)):
+        earlier = (row for row in reversed(events) if row.kind == "added" and row.time <= rows[0].time)
+        added, back = next((row for row in earlier if peer(evidence, row) == server), None), rows.recovery
         dead = [row for row in rows if row.keys.get("dead")]
         gone = (dead or rows)[0]
-        machine = _who(evidence, peer(evidence, gone), gone)
+        machine = _who(evidence, server, gone)
         text = f"{called(evidence, machine)} was removed from the Vault cluster"
         if dead:
             joining, more = _joining(evidence, machine, added, gone)
@@ -53,23 +56,9 @@ def removed(evidence: Evidence) -> Iterator[Finding]:
         text += "; it reports that it is not a member and will not rejoin by itself" * bool(out)
         text += "; it was added again" * bool(back)
         start = moment(added if dead and added and gone.time - added.time < JOINS_S else gone)
-        end = moment(back) if back else None
         proof = places([gone, *more, *out, *filter(None, (back,))])
         fault = "removed-by-autopilot" if dead else "vault-removed"
-        yield Finding("membership", machine, text, start, end, State.DEGRADED, proof, fault)
-
-
-def _removals(evidence: Evidence) -> Iterator[tuple[list[Row], Row | None, Row | None]]:
-    """Gives the lines of each server's last removal, with those that added it before and again after."""
-    of: dict[str, list[Row]] = defaultdict(list)
-    for row in said(evidence, "membership"):
-        if row.keys.get("server") and row.keys.get("change") in ("added", "removed"):
-            of[peer(evidence, row)].append(row)
-    for rows in of.values():
-        runs = [list(run) for _, run in groupby(rows, key=lambda row: row.keys["change"])]
-        back = runs.pop()[0] if runs[-1][0].keys["change"] == "added" else None
-        if runs:
-            yield runs[-1], runs[-2][-1] if len(runs) > 1 else None, back
+        yield finding(fault, machine, text, rows, start=start, proof=proof)
 
 
 def _joining(evidence: Evidence, machine: str, added: Row | None, gone: Row) -> tuple[str, list[Row]]:
@@ -121,45 +110,34 @@ def one_way(evidence: Evidence) -> Iterator[Finding]:
     address that it advertises is not reached from there, or its port (8201) is closed. A refused connection is no such
     thing: there the way is open, and nobody listens.
     """
-    lost: dict[tuple[str, str], list[Row]] = defaultdict(list)
-    for row in said(evidence, "peer-lost"):
-        if row.keys.get("failure") == "timeout" and peer(evidence, row):
-            lost[row.component, peer(evidence, row)].append(row)
-    for (leader, server), all_ in lost.items():
-        rows = distinct(all_)
+    lost = distinct(row for row in said(evidence, "peer-lost") if row.keys.get("failure") == "timeout")
+    for (leader, server), rows in bursts(lost, lambda row: (row.component, peer(evidence, row))):
         heard = [
             row
-            for row in said(evidence, "membership", "campaign")
-            if row.component == leader
-            and peer(evidence, row) == server
+            for row in evidence.around(rows, "membership", "campaign", by="vault")
+            if row.dated
+            and (row.component, peer(evidence, row)) == (leader, server)
             and (row.keys.get("answered") or row.keys.get("reason"))
             and rows[0].t_lo < row.t_hi
             and row.t_lo < rows[-1].t_hi  # who was only away is reached again when it asks
         ]
-        if not heard:
+        if not (server and heard):
             continue
         dialled = next((str(row.keys["dialled"]) for row in rows if row.keys.get("dialled")), server)
-        sealed = [row for row in said(evidence, "sealed") if row.component == server]
+        sealed = [row for row in evidence.around(rows, "sealed", by="vault") if row.component == server]
         from_ = called(evidence, _leader(evidence, leader, server))
         text = f"{from_} cannot reach {called(evidence, server)}"
         text += f" (dial tcp {dialled}: i/o timeout, {times(len(rows))})"
         text += f", while {server} reaches it: the way back works"
         if sealed and not any(row.component == server for row in said(evidence, "unsealed")):
             text += f"; {server} stays sealed"
-            rows = [rows[0], heard[0], sealed[0], *rows[1:]]
         start, _ = span([*rows, *sealed[:1]])
-        yield Finding(
-            "one-way-path", server, text, start, None, State.DEGRADED, places([rows[0], heard[0], *rows])
-        )
+        yield finding("one-way-path", server, text, rows, rows[0], heard[0], *sealed[:1], start=start)
 
 
 def _leader(evidence: Evidence, component: str, server: str) -> str:
     """Gives the leader's name; where its own log does not say it, who asked it to be let in knows its address."""
     if component != "vault":
         return component
-    asked = {
-        row.keys["leader_addr"]
-        for row in said(evidence, "membership")
-        if row.component == server and row.keys.get("leader_addr")
-    }
+    asked = values((row for row in said(evidence, "membership") if row.component == server), "leader_addr")
     return evidence.name(asked.pop()) if len(asked) == 1 else "the leader"

@@ -10,6 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import replace
 
+from meshlab.incident.catalogue.interface import BURST_GAP_S
+from meshlab.incident.detect.bursts import overlapping
 from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places
 from meshlab.incident.detect.vault.pods import called, peer, said
 from meshlab.incident.detect.words import between
@@ -35,20 +37,14 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
     active = [row for row in said(evidence, "healthy") if row.keys.get("active")]
     found, leader, since = [], "", -math.inf
     for row in active:
-        losses = evidence.near(row.time, min(SAME_S, row.time - since), 0.0, *_LOST[:2])
-        lost = _first(one for one in losses if one.actor == "vault")
+        lost = _first(evidence.near(row.time, min(SAME_S, row.time - since), 0.0, *_LOST[:2], by="vault"))
         before = lost.component if lost else leader
         if lost is None and (missed := _missed(evidence, row, since)):
             lost, before = missed, _missing(evidence, missed)
         leader, since = row.component, row.time
         if lost or (before and before != leader):
             found.append(_changed(evidence, before, lost, row))
-    if len(found) > MOST_TOLD:
-        text = f"Vault's leader changed {len(found)} times; the last is {called(evidence, leader)}"
-        start, end = found[0].start, found[-1].end
-        yield Finding("election", "vault", text, start, end, State.DEGRADED, found[0].proof + found[-1].proof)
-    else:
-        yield from found
+    yield from _folded(found, "Vault's leader changed {count} times; last, {last}", State.DEGRADED)
     last = _first(one for one in said(evidence, *_LOST[:2]) if one.time > since)
     if last is not None:
         why = " after losing quorum" if last.kind == "no-quorum" else ""
@@ -58,16 +54,13 @@ def changes(evidence: Evidence) -> Iterator[Finding]:
 
 def _missed(evidence: Evidence, active: Row, since: float) -> Row | None:
     """Gives the first line in which a follower missed the leader before this one: who is killed says nothing itself."""
-    near = evidence.near(active.time, min(SAME_S, active.time - since), 0.0, "leader-lost", "election")
-    won = _last(one for one in near if one.actor == "vault" and one.kind == "election")
-    rows = [one for one in near if one.actor == "vault" and _missing(evidence, one)]
-    last = _last(one for one in rows if won and one.time <= won.time)
-    if last is None:
-        return None
-    gone = _missing(evidence, last)
-    return _first(
-        one for one in rows if _missing(evidence, one) == gone and last.time - one.time <= IN_VAIN_S
+    near = evidence.near(
+        active.time, min(SAME_S, active.time - since), 0.0, "leader-lost", "election", by="vault"
     )
+    won = max((one.time for one in near if one.kind == "election"), default=-math.inf)
+    rows = [one for one in near if _missing(evidence, one) and one.time <= won]
+    recent = (one for one in rows if rows[-1].time - one.time <= IN_VAIN_S)
+    return _first(one for one in recent if _missing(evidence, one) == _missing(evidence, rows[-1]))
 
 
 def _missing(evidence: Evidence, row: Row) -> str:
@@ -108,25 +101,33 @@ def disruptive_rejoin(evidence: Evidence) -> Iterator[Finding]:
             found[one.component].append(one)
             told[pair] = deposed.time
     for findings in found.values():
-        if len(findings) > MOST_TOLD:
-            text = f"{findings[0].text}; this happened {len(findings)} times"
-            yield replace(findings[0], text=text, end=findings[-1].end or findings[-1].start)
+        yield from _folded(findings, "{last}; this happened {count} times", None)
+
+
+def _folded(found: Iterable[Finding], summary: str, state: State | None) -> Iterator[Finding]:
+    """Yield findings, replacing each burst of more than `MOST_TOLD` by one summary."""
+    for burst in overlapping(found, lambda one: (one.start[0], one.start[1] + BURST_GAP_S)):
+        if len(burst) <= MOST_TOLD:
+            yield from burst
         else:
-            yield from findings
+            first, last = burst[0], burst[-1]
+            text = summary.format(count=len(burst), last=last.text)
+            yield replace(
+                first, text=text, end=last.end or last.start, state=state, proof=first.proof + last.proof
+            )
 
 
 def _rejoined(evidence: Evidence, deposed: Row, leader: str, follower: str) -> Finding | None:
     """Gives how a follower's return deposed a leader; nothing where the leader or the follower had other reasons."""
-    around = evidence.near(deposed.time, SAME_S, SAME_S, *_LOST)
-    around = [one for one in around if one.component == leader and one.actor == "vault"]
-    if follower in ("", leader) or any(one.kind != "deposed" for one in around):
+    other_reasons = evidence.near(deposed.time, SAME_S, SAME_S, *_LOST[1:], by="vault")
+    if follower in ("", leader) or any(one.component == leader for one in other_reasons):
         return None
     later = deposed.uncertainty  # two clocks: what seems to be later may have been before
     before = evidence.near(deposed.time, SAME_S, later, "peer-lost", "leader-lost", *_BACK, "campaign")
     before = [one for one in before if one.actor == "vault"]
     away = [one for one in before if one.kind == "peer-lost" and peer(evidence, one) == follower]
     its = [one for one in before if one.component == follower]
-    back = _last(one for one in its if one.kind in _BACK)
+    back = next((one for one in reversed(its) if one.kind in _BACK), None)
     asks = [one for one in its if one.kind in ("campaign", "leader-lost")]
     if back is None and not away and not any(deposed.time - one.time > IN_VAIN_S for one in asks):
         return None
@@ -148,7 +149,3 @@ def _rejoined(evidence: Evidence, deposed: Row, leader: str, follower: str) -> F
 
 def _first(rows: Iterable[Row]) -> Row | None:
     return min(rows, key=lambda row: row.time, default=None)
-
-
-def _last(rows: Iterable[Row]) -> Row | None:
-    return max(rows, key=lambda row: row.time, default=None)

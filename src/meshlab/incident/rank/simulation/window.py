@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 
 from meshlab.incident.collect.observe.observed import UNHEARD_S
+from meshlab.incident.detect.bursts import overlapping
 from meshlab.incident.rank.simulation.observation_model import SERVICES
 from meshlab.model import InputError, Interval, Machine, State, Timeline, Topology
 from meshlab.simulate.run.parts import Part, Sort
@@ -188,13 +189,9 @@ def unasked(observed: Timeline, deviations: Sequence[Interval], topology: Topolo
 
 def incident_in(deviations: Sequence[Interval], horizon: float) -> Window:
     """Gives the weightiest incident of a watch: of the trouble that hangs together, that which took longest in all."""
-    lasting = [i for i in deviations if i.length > BLIP_S]
-    groups: list[list[Interval]] = []
-    for one in lasting or [max(deviations, key=lambda i: (i.length, -i.start))]:
-        if groups and one.start <= max(i.end for i in groups[-1]) + APART_S:
-            groups[-1].append(one)
-        else:
-            groups.append([one])
+    groups = overlapping(
+        Window(0.0, horizon, tuple(deviations)).lasting, lambda i: (i.start, i.end + APART_S)
+    )
     chosen = max(groups, key=lambda group: sum(i.length for i in group))
     start = max(0.0, chosen[0].start - BEFORE_S)
     end = min(horizon, max(i.end for i in chosen) + AFTER_S)

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from meshlab.incident.detect.words import counted, first
+from meshlab.incident.detect.words import counted, first, short
 from meshlab.incident.report.files.summary import (
     MIN_PROBABILITY,
     STATUS,
@@ -220,5 +220,4 @@ def citation(line: Summary) -> str:
 
 def excerpt(text: str, width: int = MAX_QUOTE) -> str:
     """Return text on one line. A long text loses its middle, since wrapped errors end with their reason."""
-    line = " ".join(text.split())
-    return line if len(line) <= width else f"{line[: width // 2]} … {line[-width // 2 :]}"
+    return short(text, width)

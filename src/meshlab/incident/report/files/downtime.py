@@ -9,13 +9,13 @@ from meshlab.incident.detect.words import joined
 from meshlab.incident.record import Incident
 from meshlab.incident.report import counterfactuals
 from meshlab.incident.report.actions import changes
-from meshlab.incident.report.blocks import OTHERWISE, REPLAY
+from meshlab.incident.report.blocks import OTHERWISE, REPLAY, listing
 from meshlab.incident.report.files.impact import Impact, impacts
 from meshlab.incident.report.files.simulated import NotSimulated, Simulated
 from meshlab.incident.report.sections import helped_most, to_do
 from meshlab.incident.report.words import BUDGET, spread
 from meshlab.model.units import duration
-from meshlab.reporting.blocks import Block, Section, Statement, Table
+from meshlab.reporting.blocks import Block, Section, Statement
 
 SLACK_S = 1.0
 """A proven outage that is longer than the predicted ones by no more does not speak against the scenario."""
@@ -55,12 +55,9 @@ def _not_known(hit: Sequence[Impact]) -> list[Statement]:
 def impact(incident: Incident, hit: Sequence[Impact], played: Simulated | NotSimulated) -> Section:
     """Each service's outage as lines prove it; and, from the cause on, beside what its simulation predicts."""
     caption = f"Lower bounds from the logs of this episode. {BUDGET}"
-    told = [one for one in hit if one.spells or one.troubles]
-    rows = tuple((one.service, one.text, one.share) for one in told)
-    table = Table(
-        caption, ("service", "proven outage", "error budget"), rows, tuple(one.proof for one in told)
-    )
-    blocks: list[Block] = [table if rows else Statement("No finding concerns a service as a whole.")]
+    rows = ((one.service, one.text, one.share, one.proof) for one in hit if one.spells or one.troubles)
+    table = listing(caption, ("service", "proven outage", "error budget"), rows)
+    blocks: list[Block] = [*table] or [Statement("No finding concerns a service as a whole.")]
     blocks += _not_known(hit)
     if isinstance(played, Simulated):
         blocks += _predicted(incident, played)
@@ -72,18 +69,14 @@ def _predicted(incident: Incident, played: Simulated) -> Iterator[Block]:
     hit = impacts(incident, made.zero, made.zero + made.scenario.horizon)
     hit = tuple(one for one in hit if one.service in outlooks)
     beyond = [one for one in hit if (one.least or 0.0) > outlooks[one.service].p95 + SLACK_S]
-    rows = tuple(
-        (one.service, spread(own.p05, own.p95), duration(own.p50), one.text)
+    rows = (
+        (one.service, spread(own.p05, own.p95), duration(own.p50), one.text, one.proof)
         for one in hit
         for own in [outlooks[one.service]]
     )
-    yield Table(
-        f"The first cause alone, simulated for {duration(made.scenario.horizon)}.",
-        ("service", "predicted outage (90 %)", "median", "logged in that period"),
-        rows,
-        tuple(one.proof for one in hit),
-        (REPLAY,),
-    )
+    caption = f"The first cause alone, simulated for {duration(made.scenario.horizon)}."
+    headings = ("service", "predicted outage (90 %)", "median", "logged in that period")
+    yield from (replace(table, source=(REPLAY,)) for table in listing(caption, headings, rows))
     yield Statement(
         f"Scenario: {played.faults}. It models one uninterrupted fault, without other faults or operator actions."
         " Its times come from the logs, so agreement with them does not confirm the cause.",
@@ -105,7 +98,7 @@ def shorter(played: Simulated | NotSimulated) -> tuple[Section, ...]:
         return ()
     section = counterfactuals.section(played.tried, "for the same period", played.prediction.seed)
     drawn = Statement(
-        "Raft leaders are random; savings in fewer than half of the replicates are not shown.", (OTHERWISE,)
+        f"{played.leaders} Savings in fewer than half of the replicates are not shown.", (OTHERWISE,)
     )
     section = replace(section, blocks=(*section.blocks, drawn))
     return section, to_do(

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from itertools import combinations
 from typing import Any
 
+from meshlab.incident.detect.bursts import overlapping
 from meshlab.incident.detect.interface import UNKNOWN, Finding, Moment, gap
 from meshlab.incident.rank.scenario import modelled, services
 from meshlab.incident.record import Incident
@@ -54,7 +55,9 @@ class Impact:
     @property
     def least(self) -> float | None:
         """Seconds for which it was away at least; None where lines prove no length, which is not 0 s."""
-        total = sum(max(one.least for one in some) for some in _overlapping(self.spells))
+        dated = (one for one in self.spells if one.start != UNKNOWN)
+        runs = overlapping(dated, lambda one: (one.start[0], one.last[1]))
+        total = sum(max(one.least for one in run) for run in runs)
         return total if total >= SAME_S else None
 
     @property
@@ -198,15 +201,3 @@ def _by_their_machines(found: Sequence[Finding], topology: Topology) -> Iterator
             if len({one.component for one in some}) == len(some) and (not ends or end[0] > start[1]):
                 proof = tuple(line for one in some for line in one.proof[:1])
                 yield name, OutagePeriod(start, end, max(end[0] - start[1], 0.0), bool(ends), proof)
-
-
-def _overlapping(spells: Iterable[OutagePeriod]) -> list[list[OutagePeriod]]:
-    """Gives spells in runs, of which no two can have been at one time; those without a time prove no length."""
-    runs: list[list[OutagePeriod]] = []
-    until = -math.inf
-    for one in sorted((one for one in spells if one.start != UNKNOWN), key=lambda one: one.start):
-        if one.start[0] > until:
-            runs.append([])
-        runs[-1].append(one)
-        until = max(until, one.last[1])
-    return runs

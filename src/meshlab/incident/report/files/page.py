@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
 
 from meshlab.incident.collect.files.store import SOURCES
@@ -10,7 +10,7 @@ from meshlab.incident.detect.changes import LANE
 from meshlab.incident.detect.words import counted, first, joined
 from meshlab.incident.rank.scenario import designed, modelled
 from meshlab.incident.record import Incident
-from meshlab.incident.report.blocks import Page, blameless
+from meshlab.incident.report.blocks import MAX_ROWS, Page, blameless, listing
 from meshlab.incident.report.files import content, downtime
 from meshlab.incident.report.files.content import Entry, limited
 from meshlab.incident.report.files.impact import impacts
@@ -36,7 +36,7 @@ from meshlab.incident.store.rows import Row
 from meshlab.incident.store.topology import assumptions
 from meshlab.reporting.blocks import Block, Code, Fact, Figure, Section, Sentence, Statement, Table
 
-MAX_ROWS, MAX_ENTRIES = 200, 15
+MAX_ENTRIES = 15
 _TIMELINE = Figure(
     "lanes",
     "Findings over time (UTC)",
@@ -129,21 +129,6 @@ def _blocks(entries: Iterable[Entry]) -> tuple[Block, ...]:
     return tuple(blocks)
 
 
-def _table(
-    caption: str,
-    headings: tuple[str, ...],
-    rows: Sequence[tuple[str, ...]],
-    evidence: Iterable[Iterable[str]] = (),
-) -> tuple[Table, ...]:
-    """Return a table of the first rows, or no table without rows."""
-    caption += f" The first {MAX_ROWS} of {len(rows):,} rows." if len(rows) > MAX_ROWS else ""
-    return (
-        (Table(caption, headings, tuple(rows[:MAX_ROWS]), tuple(map(tuple, evidence))[:MAX_ROWS]),)
-        if rows
-        else ()
-    )
-
-
 def _facts(findings: Mapping[int, Summary], times: Times, *, changes: bool) -> tuple[Fact, ...]:
     facts = []
     for number, one in findings.items():
@@ -161,18 +146,17 @@ def _facts(findings: Mapping[int, Summary], times: Times, *, changes: bool) -> t
 def _other_findings(summary: Summary, times: Times) -> tuple[Table, ...]:
     shown = numbered(summary)
     others = {n: summary["findings"][index] for index, n in numbers(summary).items() if n not in shown}
-    return _table(
+    return listing(
         "Findings of other episodes, of successful boots and of the background.",
         ("finding", "time", "description"),
-        [(str(number), times.since(one), one["text"]) for number, one in others.items()],
-        (one["proof"][:1] for one in others.values()),
+        [(str(number), times.since(one), one["text"], one["proof"][:1]) for number, one in others.items()],
     )
 
 
 def _commands(rows: Iterable[Row], times: Times) -> tuple[Table, ...]:
     typed = [row for row in rows if row.kind == "command" and not row.keys.get("changes")]
-    cells = [(times.of(row), str(row.keys.get("command") or row.text)) for row in typed]
-    return _table("Read-only commands.", ("time", "command"), cells, ([row.evidence] for row in typed))
+    cells = [(times.of(row), str(row.keys.get("command") or row.text), [row.evidence]) for row in typed]
+    return listing("Read-only commands.", ("time", "command"), cells)
 
 
 def _cluster(incident: Incident) -> Iterator[Section]:
@@ -182,7 +166,7 @@ def _cluster(incident: Incident) -> Iterator[Section]:
     caption = "Shaded components had findings in this episode; the state of the others is not shown."
     yield Section("Cluster", (Figure("topology", f"The cluster, {origin}", caption),))
     rows = [(first(names), gap) for gap, names in assumptions(incident.topology).items()]
-    table = _table("The diagram and the simulations use these values.", ("components", "assumption"), rows)
+    table = listing("The diagram and the simulations use these values.", ("components", "assumption"), rows)
     yield Section("Assumptions about the cluster", table, folded=True)
 
 
@@ -190,7 +174,7 @@ def _clocks(summary: Summary) -> tuple[Block, ...]:
     clocks = sorted(summary["clocks"], key=lambda one: (not list(clock_lines([one])), one["clock"]))
     rows = [(one["clock"], offset(one), f"{one['how']}: {one['why']}") for one in clocks]
     return (
-        *_table("Times in this report are corrected for these offsets.", ("clock", "offset", "basis"), rows),
+        *listing("Times in this report are corrected for these offsets.", ("clock", "offset", "basis"), rows),
         *(Statement(f"{one}.") for one in summary.get("contradictions", ())[:MAX_ROWS]),
     )
 
@@ -202,11 +186,10 @@ def _events(rows: Iterable[Row], summary: Summary, times: Times) -> tuple[Table,
         for row in rows
         if row.dated and start <= row.time <= end and row.kind not in ("command", "sample")
     )
-    return _table(
+    return listing(
         "Similar lines within a few seconds share a row; `meshlab incident events` lists every line.",
         ("time", "component", "kind", "message"),
-        [(times.of(one.first), one.first.component, one.first.kind, one.text) for one in found],
-        (one.evidence for one in found),
+        [(times.of(one.first), one.first.component, one.first.kind, one.text, one.evidence) for one in found],
     )
 
 
@@ -228,4 +211,4 @@ def _files(summary: Summary) -> Iterator[Block]:
         )
         for one in summary["files"]
     ]
-    yield from _table("Blank lines are not counted.", ("file", "format", "lines", "unparsed"), rows)
+    yield from listing("Blank lines are not counted.", ("file", "format", "lines", "unparsed"), rows)

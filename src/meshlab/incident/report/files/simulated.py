@@ -50,10 +50,24 @@ class Simulated:
         return "; ".join(map(str, self.staged.scenario.faults))
 
     @property
+    def leaders(self) -> str:
+        """Who led each Raft group before the fault, and how that is known."""
+        named = [
+            f"{name} leads {group} ({'logged' if group in self.staged.logged else 'assumed: the worst case'})"
+            for group, name in sorted(self.staged.scenario.initial.items())
+        ]
+        return (
+            f"{'; '.join(named)}; any other Raft leader is random." if named else "Raft leaders are random."
+        )
+
+    @property
     def notes(self) -> list[str]:
         """What was simulated, and on which topology."""
         derived = f"The topology is derived from the evidence, with {len(self.assumed)} assumptions."
-        return [f"Simulated as one uninterrupted fault: {self.faults}.", *([derived] if self.assumed else [])]
+        return [
+            f"Simulated as one uninterrupted fault: {self.faults}. {self.leaders}",
+            *([derived] if self.assumed else []),
+        ]
 
     @property
     def described(self) -> dict[str, str]:
@@ -61,7 +75,7 @@ class Simulated:
         how = f"{self.prediction.replicates} replicates, seed {self.prediction.seed}"
         over = duration(self.staged.scenario.horizon)
         return {
-            REPLAY: f"The first cause, simulated for {over} with random Raft leaders: {self.faults}. {how}.",
+            REPLAY: f"The first cause, simulated for {over}: {self.faults}. {self.leaders} {how}.",
             OTHERWISE: f"The same faults ({self.faults}), simulated with and without each change. {how}.",
         }
 
@@ -71,6 +85,8 @@ class Simulated:
             "why_not": None,
             "assumed": list(self.assumed),
             "faults": list(map(str, scenario.faults)),
+            "leaders": dict(scenario.initial),
+            "leaders_assumed": sorted(scenario.initial.keys() - self.staged.logged),
             "horizon_s": scenario.horizon,
             "end_seen": not self.staged.endless,
             "predicted_s": {

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import Any
 
 from meshlab.incident.detect.changes import LANE
-from meshlab.incident.detect.words import between, counted, joined
+from meshlab.incident.detect.words import between, counted, first_clause, joined
 from meshlab.incident.store.events import rfc3339
 from meshlab.incident.store.rows import ALWAYS, Row
 from meshlab.model.units import duration
@@ -168,7 +168,7 @@ def offset(clock: Summary) -> str:
 
 def brief(text: str) -> str:
     """Return the first clause of a finding's text, without parentheses."""
-    return re.split("[;:] ", re.sub(r" \([^()]*\)", "", text), maxsplit=1)[0]
+    return first_clause(re.sub(r" \([^()]*\)", "", text))
 
 
 def cause_line(cause: Summary, *, first: bool = False) -> str:

@@ -1,0 +1,138 @@
+"""Split rows into bursts by silence and recovery, and turn each burst into a finding."""
+
+from __future__ import annotations
+
+import math
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
+from typing import Any, TypeVar
+
+from meshlab.incident.catalogue.interface import BURST_GAP_S, Fault
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.interface import UNKNOWN, Finding, Moment, gap, moment, places, span
+from meshlab.incident.store.rows import Row, ordered
+from meshlab.model.states import State
+
+RESTART_S = 120.0
+"""A state that recovers within this time is part of an ordinary restart."""
+
+Item = TypeVar("Item")
+Key = TypeVar("Key")
+
+
+class RowBurst(list[Row]):
+    """The rows of one occurrence, the row that shows its `recovery`, and whether a later burst has `superseded` it."""
+
+    recovery: Row | None = None
+    superseded = False
+
+    @property
+    def seconds(self) -> float:
+        """The shortest possible time from its first dated row to its last."""
+        dated = [row for row in self if row.dated]
+        return gap(dated[0], dated[-1])[0] if dated else 0.0
+
+    @property
+    def transient(self) -> bool:
+        """Whether it recovered, and is not known to have lasted `RESTART_S`."""
+        first = next((row for row in self if row.dated), self[0])
+        return self.recovery is not None and not gap(first, self.recovery)[0] >= RESTART_S
+
+    @property
+    def open_end(self) -> Moment | None:
+        """The end of a lasting state: its recovery, its last row if it is superseded, and otherwise None."""
+        return moment(self.recovery) if self.recovery else span(self)[1] if self.superseded else None
+
+
+def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
+    """Group items by key, keeping their order."""
+    groups: dict[Key, list[Item]] = defaultdict(list)
+    for item in items:
+        groups[key(item)].append(item)
+    return groups
+
+
+def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str] = ()) -> list[RowBurst]:
+    """Split chronological rows after `silence` seconds without one, and at each row whose kind is in `until`.
+
+    An undated row joins the latest burst, unless it follows that burst's recovery in the same file.
+    """
+    found: list[RowBurst] = []
+    for row in rows:
+        ended = found[-1].recovery if found else None
+        if row.kind in until:
+            if found:
+                found[-1].recovery = ended or row
+        elif (
+            not found
+            or gap(found[-1][-1], row)[0] > silence
+            or (ended and (row.dated or row.source == ended.source))
+        ):
+            found.append(RowBurst([row]))
+        else:
+            found[-1].append(row)
+    for burst in found[:-1]:
+        burst.superseded = True
+    return found
+
+
+def bursts(
+    rows: Iterable[Row], key: Callable[[Row], Key], silence: float = BURST_GAP_S, until: Sequence[str] = ()
+) -> list[tuple[Key, RowBurst]]:
+    """Group rows by key and `split` each group."""
+    return [(name, burst) for name, own in grouped(rows, key).items() for burst in split(own, silence, until)]
+
+
+def subject(row: Row) -> str:
+    """Return the component that a row is about, or else the program that logged it."""
+    return row.component or row.actor
+
+
+def overlapping(items: Iterable[Item], period: Callable[[Item], Moment]) -> list[list[Item]]:
+    """Group items whose periods overlap, directly or through others, in chronological order."""
+    groups: list[list[Item]] = []
+    until = -math.inf
+    for item in sorted(items, key=period):
+        start, end = period(item)
+        if not groups or start > until:
+            groups.append([])
+        groups[-1].append(item)
+        until = max(until, end)
+    return groups
+
+
+def concurrent(states: Iterable[RowBurst]) -> list[list[RowBurst]]:
+    """Group lasting states that overlap in time. Those that never ended are kept apart from the others."""
+    by_outcome = grouped(states, lambda rows: rows.open_end is None).values()
+    return [
+        group
+        for own in by_outcome
+        for group in overlapping(own, lambda rows: (rows[0].t_lo, (rows.open_end or UNKNOWN)[1]))
+    ]
+
+
+def merged(states: Sequence[RowBurst]) -> RowBurst:
+    """Return concurrent states as one that ends with the last of them."""
+    burst = RowBurst(ordered(row for rows in states for row in rows))
+    last = max(states, key=lambda rows: (rows.open_end or UNKNOWN)[1])
+    burst.recovery, burst.superseded = last.recovery, last.superseded
+    return burst
+
+
+def finding(
+    entry: str | Fault, component: str, text: str, rows: Sequence[Row], *cited: Row | None, **fields: Any
+) -> Finding:
+    """Return the finding that spans some rows, with the kind and state of a catalogue entry.
+
+    It ends at its recovery or its last row; the latest burst of a persistent fault stays open. An `entry` outside the
+    catalogue is the kind of a stateless event. `cited` rows lead the proof, and `fields` override the result's.
+    """
+    fault = FAULTS.get(entry) or Fault(entry, "", entry, state="none") if isinstance(entry, str) else entry
+    burst = rows if isinstance(rows, RowBurst) else RowBurst(rows)
+    start, last = span(rows)
+    end = burst.open_end if fault.persistent or burst.recovery else last
+    state = None if fault.state == "none" else State(fault.state)
+    proof = places([*filter(None, cited), *rows])
+    made = Finding(fault.kind, component, text, start, end, state, proof, fault.id * (fault.id != fault.kind))
+    return replace(made, recovery=burst.recovery.evidence if burst.recovery else "", **fields)
