@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from meshlab.emulate.faults.recipes import recipe
 from meshlab.incident.catalogue.interface import Fault
 from meshlab.incident.catalogue.table import BUILT_IN, FAULTS
 from meshlab.incident.rank.simulation.candidates import candidates
@@ -62,7 +63,7 @@ db-pool-exhausted:
 | `persistent` | `true` if the fault lasts after its logging stops. |
 | `during-boot` | `true` if the lines are normal during a boot. |
 | `leads-to` | Faults or finding kinds that it explains. |
-| `recovery` | Signatures that close the finding. |
+| `recovery` | Signatures that close the finding. Their named groups must equal the finding's. |
 | `confirmation` | Signatures of independent evidence from the same component within an hour. |
 | `check` | Read-only commands. The first whose variables are known is shown. |
 | `advice` | `do`, `why`, `never`, `commands`. `destructive` and `destructive-commands` need a confirmation. |
@@ -77,6 +78,7 @@ metacharacters counts as unknown.
 | `program` | The program, or part of its log's path. Waived for an unidentified log if both patterns are given. |
 | `not-program`, `event`, `level` | Excluded programs; the kind that a parser assigned; the minimum log level. |
 | `min-count`, `min-seconds` | The smallest burst to report. Ten minutes of silence end a burst. |
+| `max-gap` | Seconds of silence after which those two start counting again. |
 | `component` | A fixed component, instead of the line's node or pod. |
 | `fallback` | `true` to apply only if no other signature matches. |
 | `matches` (required), `ignores` | Example lines, checked against the patterns on every load. |
@@ -85,8 +87,21 @@ Patterns match the original line, including JSON escapes, in linear time. Each l
 rules take precedence. Errors name the file and line. The limits are 500 signatures and 1,000 RE2 instructions per
 pattern; very slow patterns are refused. A saved incident opens without its rule files.
 
+## Injecting faults
+
 Below, NAME is the affected component. *Scenario* is an example [simulator fault](reference/scenario.md) on the
-reference cluster; faults without one have no predicted outage. *Inject* gives arguments of `meshlab emulate`.
+reference cluster; faults without one have no predicted outage.
+
+`meshlab emulate inject FAULT [MACHINE]` runs the commands under *Inject*. They name the reference cluster's sites and
+workloads; on another cluster, adapt them and run them with `meshlab emulate`.
+
+| Label | What happens |
+|---|---|
+| effect | The emulator breaks something, and the running programs log what they notice. |
+| imitated effect and messages | **The fault itself does not occur.** A generic failure follows prepared log lines. |
+| messages only | Prepared lines or status values appear. Nothing fails. |
+
+Detecting prepared lines tests the pipeline, not its accuracy on real faults.
 """
 EXAMS = """## Comparison with SREGym and ITBench
 
@@ -149,8 +164,8 @@ def _beside_theirs() -> Iterator[str]:
 
 
 def _entry(fault: Fault) -> Iterator[str]:
-    advice, injection = fault.advice, fault.injection
-    injected = " or ".join(f"`{one}`" for one in (injection.effect, injection.symptoms) if one)
+    advice, (steps, fidelity) = fault.advice, recipe(fault.id)
+    injected = ", then ".join(f"`{' '.join(step)}`" for step in steps)
     items = {
         "Action": advice.do,
         "Destructive, only if confirmed": advice.destructive,
@@ -158,7 +173,7 @@ def _entry(fault: Fault) -> Iterator[str]:
         "Check": f"`{fault.check[0]}`",
         "Can cause": ", ".join(fault.leads_to),
         "Scenario": " and ".join(f"`{one}`" for one in fault.scenario),
-        "Inject": injected + f" ({injection.limitation})" * bool(injection.limitation),
+        "Inject": f"{injected} ({fidelity})",
     }
     yield f"**{fault.id}** ({fault.role}, {fault.severity}): {fault.describe('NAME')}.\n"
     yield from (f"- {label}: {text.replace('{component}', 'NAME')}." for label, text in items.items() if text)

@@ -25,7 +25,7 @@ from meshlab.commands.bringup import status as standing
 from meshlab.commands.capacity import availability, cost, explore, forecast, planning, report, site
 from meshlab.commands.failures import meant_for_a_person
 from meshlab.commands.helptext import Command, Group
-from meshlab.commands.incidents import advising, watching
+from meshlab.commands.incidents import advising, injecting, watching
 from meshlab.commands.incidents import evidence as saved
 from meshlab.commands.incidents import group as incidents
 from meshlab.commands.output import complain, say
@@ -89,6 +89,7 @@ for job, commands in COMMANDS.items():
     for name, command in commands.items():
         settings = PASSED_ON if name == "lab" else None
         app.command(name, rich_help_panel=job, context_settings=settings)(command)
+emulation.app.command()(injecting.inject)
 app.command("hold", hidden=True)(holding.hold)
 for group in (app, incidents.app, emulation.app):
     for registered in group.registered_commands:

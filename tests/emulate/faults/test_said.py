@@ -13,9 +13,13 @@ from typing import Any
 
 import pytest
 import typer.main
+from typer.testing import CliRunner
 
+from meshlab import cli
 from meshlab.commands.emulate import Harm, app
+from meshlab.emulate.control import Control
 from meshlab.emulate.faults.in_force import OTHERS, Faults
+from meshlab.emulate.faults.recipes import recipe
 from meshlab.emulate.faults.said import render, sayings
 from meshlab.emulate.faults.told import words
 from meshlab.emulate.network.fabric import LinkPolicy
@@ -32,7 +36,7 @@ CONTAINERS = {
         "kube-scheduler": "kube-scheduler-master-1",
     },
     "master-2": {"vault": "vault-1", "kube-apiserver": "kube-apiserver-master-2"},
-    "worker-1": {"solana": "solana-0", "coredns": "coredns-1"},
+    "worker-1": {"solana": "solana-0", "coredns": "coredns-1", "kube-proxy": "kube-proxy-x7k2p"},
     "worker-2": {"ethereum": "ethereum-0"},
     "worker-3": {"tron": "tron-0"},
 }
@@ -151,12 +155,13 @@ def test_what_is_said_is_read_as_that_fault_and_no_other(tmp_path: Path, word: s
 
 
 @pytest.mark.parametrize("word", [word for word, saying in sayings().items() if saying.every])
-def test_what_is_said_again_and_again_is_read_as_that_fault_after_seventy_seconds(
+def test_what_is_said_again_and_again_is_read_as_that_fault_once_it_has_lasted(
     tmp_path: Path, word: str
 ) -> None:
     world, saying, now = World(tmp_path), sayings()[word], datetime.now(UTC)
     say(world, word, "worker-1")
-    machine, then = world.site.machines["worker-1"], now - timedelta(seconds=70)
+    lasted = max([60, *(one.min_seconds for one in FAULTS[word].signatures)]) + 10
+    machine, then = world.site.machines["worker-1"], now - timedelta(seconds=lasted)
     (earlier,) = render(saying, then, machine="worker-1")
     if saying.by == "kernel":
         machine.kernel.lines.insert(0, f"user:     err: [{then:%Y-%m-%dT%H:%M:%S.%f}Z]: {earlier}\n")
@@ -196,3 +201,20 @@ def test_each_command_of_the_table_can_be_typed(command: str) -> None:
 
 def test_each_harm_to_a_member_is_a_fault() -> None:
     assert {harm.value for harm in Harm} <= OTHERS.keys()
+
+
+def test_inject_logs_the_lines_and_then_causes_the_effect(monkeypatch: pytest.MonkeyPatch) -> None:
+    control = SimpleNamespace(call=lambda path, body: {"text": "", "sent": body})
+    monkeypatch.setattr("meshlab.emulate.running.select", lambda name: name)
+    monkeypatch.setattr(Control, "of", {"lab": control}.__getitem__)
+    result = CliRunner().invoke(cli.app, "emulate --name lab inject kubelet-config w-7 --json")
+    assert [step["sent"] for step in json.loads(result.stdout)["steps"]] == [
+        {"fault": "say", "component": "w-7", "word": "kubelet-config"},
+        {"fault": "fail", "component": "kubelet", "machine": "w-7"},
+    ]
+
+
+@pytest.mark.parametrize(("fault", "hint"), [("nic-hung", "'nic-hang'"), ("nospace", "fill etcd")])
+def test_an_impossible_injection_is_refused_with_a_hint(fault: str, hint: str) -> None:
+    with pytest.raises(MeshlabError, match=hint):
+        recipe(fault, "worker-1")

@@ -93,6 +93,7 @@ TAKING = {
         "emulate remove-peer": ["master-1"],
         "emulate halt": ["solana"],
         "emulate inject-log": ["oom-kill", "master-1"],
+        "emulate inject": ["oom-kill"],
         "emulate say": ["oom-kill", "master-1"],
         "emulate seal": [],
         "emulate stop": ["master-1"],

@@ -1,0 +1,35 @@
+"""`meshlab emulate inject`: reproduce a catalogue fault by running the commands that its entry names."""
+
+from __future__ import annotations
+
+import io
+import json
+from contextlib import redirect_stdout
+from typing import Annotated, Any
+
+import typer
+
+from meshlab.commands.output import Json, answer
+
+
+def inject(
+    context: typer.Context,
+    fault: Annotated[str, typer.Argument(metavar="FAULT", help="a fault id from docs/faults.md")],
+    machine: Annotated[
+        str | None, typer.Argument(help="a machine (default: the catalogue's example)")
+    ] = None,
+    as_json: Json = False,
+) -> None:
+    """Reproduce a catalogue fault's effect and log lines. Example: `meshlab emulate inject nic-hang worker-2`"""
+    from meshlab.emulate.faults.recipes import recipe
+
+    steps, fidelity = recipe(fault, machine)
+    group: Any = context.parent
+    results = []
+    for name, *arguments in steps:
+        command = group.command.commands[name]
+        with redirect_stdout(io.StringIO()) as output:
+            command.invoke(command.make_context(name, [*arguments, "--json"], parent=group))
+        results.append({"command": " ".join((name, *arguments)), **json.loads(output.getvalue())})
+    lines = [f"injected {fault} ({fidelity})", *(f"  {one.get('text', one['command'])}" for one in results)]
+    answer({"fault": fault, "fidelity": fidelity, "steps": results}, as_json, "\n".join(lines))

@@ -1,0 +1,49 @@
+"""How the emulator reproduces each fault of the catalogue."""
+
+from __future__ import annotations
+
+from meshlab.incident.catalogue.table import FAULTS
+from meshlab.model import InputError
+from meshlab.model.near import near_names
+from meshlab.model.spec import reference
+
+
+def recipe(fault: str, machine: str | None = None) -> tuple[list[list[str]], str]:
+    """Return the ``meshlab emulate`` commands that inject a fault, and how faithful they are.
+
+    Log lines come first, because the effect may stop the program that logs them.
+
+    Parameters
+    ----------
+    fault
+        A catalogue id.
+    machine
+        Replaces the first machine of the catalogue's example, which is written for the reference cluster.
+
+    Raises
+    ------
+    InputError
+        The fault is unknown, or a machine is given for a fault that has none.
+
+    Examples
+    --------
+    >>> recipe("overheating", "worker-1")[0]
+    [['inject-log', 'overheating', 'worker-1'], ['kill', 'worker-1']]
+    """
+    if fault not in FAULTS:
+        hint = next((f"did you mean {name!r}?" for name in near_names(fault, FAULTS)), "see docs/faults.md")
+        raise InputError.single("emulate inject", f"unknown fault {fault[:60]!r}", hint)
+    injection = FAULTS[fault].injection
+    steps = [command.split() for command in (injection.symptoms, injection.effect) if command]
+    if machine is not None:
+        examples = {one.name for one in reference().machines}
+        example = next((word for step in steps for word in step if word in examples), None)
+        if example is None:
+            hint = f"omit it, or adapt `meshlab emulate {injection.effect}`"
+            raise InputError.single("emulate inject", f"{fault} does not take a machine", hint)
+        steps = [[machine if word == example else word for word in step] for step in steps]
+    if not injection.symptoms:
+        fidelity = "effect"
+    else:
+        fidelity = "imitated effect and messages" if injection.effect else "messages only"
+    return steps, "; ".join(filter(None, (fidelity, injection.limitation)))
