@@ -9,7 +9,7 @@ READY := $(VENV)/.ready
 # What Python compiles is kept, also where the environment says otherwise: each command here starts many processes.
 export PYTHONDONTWRITEBYTECODE :=
 
-.PHONY: demo docs compiled test test-busy test-long test-vendor crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
+.PHONY: demo docs compiled test test-busy test-long test-vendor test-talos crash-matrix lab bench field incidents fuzz lint lock wheel-check clean
 
 # What is imported is compiled then; all the rest never.
 PIP = $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile
@@ -69,6 +69,10 @@ test-long: $(READY)
 # they are found): make test-vendor MESHLAB_TALOSCTL=/path/to/talosctl.
 test-vendor: $(READY)
 	@$(PYTEST) -m vendor
+
+# WIPES the machines in SPEC, after listing their disks and asking for consent (docs/bring-up.md).
+test-talos: $(READY)
+	@$(BIN)/python tests/talos/rehearse.py "$(SPEC)" "$(TARGET)" --consent "$(CONSENT)" $(if $(filter 1,$(FULL)),--full)
 
 # Strict and offline (mkdocs.yml); writes build/docs/index.html.
 docs: $(READY)

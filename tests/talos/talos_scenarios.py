@@ -1,0 +1,153 @@
+"""Destructive scenarios for Talos machines, run by `make test-talos`. Each builds on the previous one."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+from talos_lab import Lab
+
+from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.layout import size_of
+from meshlab.provision.systems.talos.upkeep.recovering import copies
+
+BEFORE, AFTER = "/meshlab-test/before-snapshot", "/meshlab-test/after-snapshot"
+EXPECTED_CAUSES = {
+    "volume-too-large": {"talos-volume"},
+    "encrypted-wrong-key": {"talos-volume"},
+    "node-wiped": {"machine-lost", "diskless"},
+    "quorum-lost": {"diskless", "etcd-not-joined"},
+}
+
+
+def test_doctor_finds_no_problem(lab: Lab) -> None:
+    checks = lab.live.doctor().to_frame()
+    print(checks.to_string())
+    consented = {f"disk.contents/{disk.partition(':')[0]}" for disk in lab.occupied}
+    assert set(checks.index[checks["status"] == "fail"]) == consented
+    assert all(checks["status"][f"disk.install/{machine.name}"] == "pass" for machine in lab.machines)
+
+
+def test_bring_up_forms_one_etcd_cluster(lab: Lab) -> None:
+    lab.apply(lab.live.plan())
+    lab.voters()
+    lab.put_key(lab.control_plane[0], BEFORE)
+    assert all(lab.has_key(machine, BEFORE) for machine in lab.control_plane)
+
+
+def test_user_volumes_are_mounted(lab: Lab) -> None:
+    for machine in lab.machines:
+        for volume in lab.needs[machine.name]["user_volumes"]:
+            assert int(lab.volume(machine, volume["name"])["size"]) >= size_of(volume["min_size"])
+            path = f"/var/mnt/{volume['name']}"
+            lab.ask(machine, lambda client, path=path: path in [m.mounted_on for m in client.mounts()], path)
+
+
+def test_snapshot_is_saved(lab: Lab) -> None:
+    lab.apply(lab.live.plan(snapshot="etcd"))
+    with opened(lab.target, lab.live.topology.name) as context:
+        lab.snapshot = max(name for name in copies(context).names() if name.startswith("etcd-"))
+        saved = any(BEFORE.encode() in bytes(part) for part in copies(context).read(lab.snapshot))
+    assert saved
+    lab.put_key(lab.control_plane[0], AFTER)
+
+
+def test_healthy_cluster_needs_no_change_and_refuses_recovery(lab: Lab) -> None:
+    actions = lab.live.plan().to_frame()["action"]
+    assert set(actions[[f"talos/{machine.name}-config" for machine in lab.machines]]) == {"unchanged"}
+    with pytest.raises(CannotPlan):
+        lab.live.plan(recover="etcd", snapshot=lab.snapshot)
+
+
+def test_oversized_volume_fails_and_shows_as_drift(lab: Lab) -> None:
+    machine = lab.control_plane[2]
+    collect = lab.begin_fault("volume-too-large", machine.name)
+    with lab.extra_volume(machine, "test-oversized", "system_disk", "900TiB"):
+        lab.volume(machine, "test-oversized", "failed")
+        assert lab.live.plan().to_frame()["action"][f"talos/{machine.name}-config"] == "change"
+        collect()
+
+
+def test_encrypted_volume_opens_only_with_its_key(lab: Lab) -> None:
+    machine, match = lab.spare_volume()
+    name = "test-encrypted"
+
+    def with_key(passphrase: str):
+        encryption = {"provider": "luks2", "keys": [{"slot": 0, "static": {"passphrase": passphrase}}]}
+        return lab.extra_volume(machine, name, match, "512MiB", encryption=encryption)
+
+    # The key is fixed so that later runs can reuse the partition, which holds no data.
+    right, wrong = "meshlab-test-right-key", "meshlab-test-wrong-key"
+    with with_key(right):
+        created = lab.volume(machine, name)
+        assert created["encryptionProvider"] == "luks2"
+    collect = lab.begin_fault("encrypted-wrong-key", machine.name)
+    with with_key(wrong):
+        lab.volume(machine, name, "failed")
+        collect()
+    with with_key(right):
+        assert lab.volume(machine, name)["partitionUUID"] == created["partitionUUID"]
+    files = [path for path in (lab.output / "encrypted-wrong-key").rglob("*") if path.is_file()]
+    assert files
+    assert not [path for path in files for key in (right, wrong) if key.encode() in path.read_bytes()]
+
+
+def test_wiped_bootstrap_node_is_replaced(lab: Lab) -> None:
+    """This is the node on which a repeated bootstrap would create a second cluster."""
+    machine, members, volumes = lab.control_plane[0], lab.voters(), lab.volume_ids()
+    collect = lab.begin_fault("node-wiped", machine.name)
+    with lab.talos(machine) as client:
+        client.reset(graceful=False, wipe=("STATE", "EPHEMERAL"))
+    lab.wait(partial(lab.maintenance_disks, machine), f"maintenance mode on {machine.name}")
+    collect()
+
+    lab.apply(lab.live.plan())
+    assert {name for name, member in lab.voters().items() if member != members[name]} == {machine.name}
+    assert lab.has_key(machine, AFTER)
+    assert lab.volume_ids() == volumes
+
+
+def test_etcd_is_recovered_from_the_snapshot(lab: Lab) -> None:
+    lost, volumes = lab.control_plane[1:], lab.volume_ids()
+    collect = lab.begin_fault("quorum-lost", *(machine.name for machine in lost))
+    for machine in lost:
+        with lab.talos(machine) as client:
+            client.reset(graceful=False, wipe=("EPHEMERAL",))
+    for machine in lost:
+        lab.ask(
+            machine,
+            lambda client: (etcd := client.service_list().get("etcd")) and etcd.state == "Preparing",
+            "etcd to wait without data",
+        )
+    collect()
+
+    lab.apply(lab.live.plan(recover="etcd", snapshot=lab.snapshot))
+    lab.voters()
+    for machine in lab.control_plane:
+        assert lab.has_key(machine, BEFORE)
+        assert not lab.has_key(machine, AFTER)
+    assert lab.volume_ids() == volumes
+
+
+def test_destroy_returns_to_maintenance_mode_and_keeps_user_volumes(lab: Lab) -> None:
+    lab.apply(lab.live.plan(destroy=True))
+    lab.configured = False
+    for machine in lab.machines:
+        labels = {label for disk in lab.maintenance_disks(machine) for label in disk.contents}
+        assert labels >= {f"u-{volume['name']}" for volume in lab.needs[machine.name]["user_volumes"]}
+
+
+def test_triage_ranks_each_fault_first(lab: Lab) -> None:
+    wrong = []
+    for name, (_, machines) in lab.faults.items():
+        causes = lab.triage(name)
+        print(
+            f"\n{name}:", *(f"{cause['probability']:.0%} {cause['name']}" for cause in causes[:3]), sep="\n  "
+        )
+        if not any(
+            c["fault"] in EXPECTED_CAUSES[name] and machines & set(c["components"]) for c in causes[:1]
+        ):
+            wrong.append(name)
+    assert lab.faults
+    assert not wrong
