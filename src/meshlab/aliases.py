@@ -25,6 +25,8 @@ MOVED = {
     "meshlab.incident.collect.collectors.written": "meshlab.incident.collect.collectors.formats",
     "meshlab.incident.collect.files.archives.packings": "meshlab.incident.collect.files.archives.compression",
     "meshlab.incident.collect.files.known": "meshlab.incident.collect.files.content_types",
+    "meshlab.incident.collect.files.masking.forms": "meshlab.live.masking.forms",
+    "meshlab.incident.collect.files.masking.kubernetes": "meshlab.live.masking.kubernetes",
     "meshlab.incident.collect.files.named": "meshlab.incident.collect.files.walk",
     "meshlab.incident.collect.observe.api_door": "meshlab.incident.collect.observe.api_client",
     "meshlab.incident.parse.parsers.alone": "meshlab.incident.parse.parsers.bare_errors",

@@ -1,0 +1,1 @@
+"""Recognise secrets in logs, configurations and manifests."""
