@@ -117,9 +117,11 @@ def test_busybox_serves_and_downloads_as_a_probe_pod(http: requests.Session, tmp
         for word in probe.pod("p", [])["spec"]["containers"][0]["command"]
     ]
     download = [busybox, *(word.replace("8080", str(port)) for word in probe.download("127.0.0.1"))]
+    (tmp_path / "wget").symlink_to(busybox)
+    env = {"PATH": str(tmp_path)}
     with server([busybox, *serve], tmp_path / "log", http, download[-1]):
-        assert subprocess.run(download, env={}, check=False).returncode == 0
-    assert subprocess.run(download, env={}, check=False).returncode == 1
+        assert subprocess.run(download, env=env, check=False).returncode == 0
+    assert subprocess.run(download, env=env, check=False).returncode == 1
 
 
 def test_the_client_reads_a_real_registry(http: requests.Session, tmp_path: Path) -> None:
@@ -185,4 +187,4 @@ def test_openbao_2_7_has_no_built_in_kms_seal(tmp_path: Path) -> None:
         {"AWS_EC2_METADATA_DISABLED": "true", "HOME": str(tmp_path)},
     )
     done = subprocess.run(argv, env=env, capture_output=True, text=True, timeout=PATIENCE_S, check=False)
-    assert done.returncode == 1 and "unknown wrapper: awskms" in done.stderr, done.stderr
+    assert done.returncode == 1 and "unknown wrapper: awskms" in done.stdout, done.stdout

@@ -139,7 +139,7 @@ def test_broken_dns_or_network_fails_and_leaves_no_pod(
 ) -> None:
     def run(pod: str, container: str, command: Sequence[str]) -> Ran:
         assert f"//{lab.runtime.address(pod)}:" not in command[-1], "a pod must call the other one"
-        return Ran(codes.get(command[0], 0))
+        return Ran(max(codes.get(word, 0) for word in command))
 
     monkeypatch.setattr(lab.runtime, "run", run)
     result = probed(step, using(replace(target, patience=replace(target.patience, retries=1e-9)), api))
@@ -160,7 +160,7 @@ class Killed(BaseException):
     """The runner is dead: none of its later writes reaches the cluster."""
 
 
-@pytest.mark.parametrize("writes", [1, 2, 3])
+@pytest.mark.parametrize("writes", [2, *(pytest.param(n, marks=pytest.mark.nightly) for n in (1, 3))])
 def test_a_resumed_run_removes_the_pods_of_a_crashed_one(
     api: KubernetesApi, step: Step, target: Target, monkeypatch: pytest.MonkeyPatch, writes: int
 ) -> None:

@@ -19,7 +19,8 @@ _LIFETIME_S = 1800
 def download(address: str) -> tuple[str, ...]:
     """Return the command that fetches a file from another probe pod. It is large enough to expose a wrong MTU."""
     host = f"[{address}]" if ":" in address else address
-    return ("wget", "-q", "-T", "10", "-O", "/dev/null", f"http://{host}:{_PORT}/sh")
+    # `wget -T` crashes in BusyBox builds without that feature.
+    return ("timeout", "20", "wget", "-q", "-O", "/dev/null", f"http://{host}:{_PORT}/sh")
 
 
 def pod(name: str, nodes: Sequence[str]) -> Manifest:

@@ -8,6 +8,9 @@ from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Claim, Subject, versions_claim
 from meshlab.provision.systems.talos.calls import LOOK_S, answers, etcd_members, peers_up, talos_errors
 
+_STAGE_RUNNING = 4
+"""``MachineStageRunning`` in Talos' runtime resources."""
+
 
 def etcd_quorum(context: Context, subject: Subject) -> Iterator[Claim]:
     """etcd has a leader and the voters in the spec."""
@@ -73,7 +76,7 @@ def _not_ready(context: Context, address: str) -> str:
     with talos_errors("machine status"), context.connections.talos(address, timeout_s=LOOK_S) as client:
         spec = client.get(MACHINE_STATUS, "machine").spec
     unmet = ", ".join(f"{one.name} ({one.reason})" for one in spec.status.unmet_conditions)
-    if spec.stage != spec.RUNNING:
+    if spec.stage != _STAGE_RUNNING:
         return unmet or "not in the running stage"
     return "" if spec.status.ready else unmet or "not ready"
 
