@@ -2,10 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
+
+# One slash too: `Path` collapses the two of a URL.
+_URL = re.compile(r"(\b(?:https?|s?ftp|ssh|s3):/{1,2})(?:[^/]*@)?([^?]*).*", re.IGNORECASE)
 
 
 class MeshlabError(Exception):
@@ -28,6 +32,11 @@ class Problem:
     column: int
     message: str
     hint: str = ""
+
+    def __post_init__(self) -> None:
+        """Remove the credentials and query of a URL that was given as a file name."""
+        if ":/" in str(self.file):
+            object.__setattr__(self, "file", _URL.sub(r"\1\2", str(self.file)))
 
     def __str__(self) -> str:
         place = self.file if not self.line else f"{self.file}:{self.line}"

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import codecs
 import os
+import re
 import select
 import stat
 import time
@@ -96,6 +97,8 @@ def file_lines(path: str | Path, limits: Limits = TEXT, hint: str = "") -> Itera
 
 def near_file(path: Path) -> str:
     """Gives a file of nearly that name, or says that even the folder is not there."""
+    if re.match(r"[A-Za-z][\w+.-]+:/", str(path)):
+        return "expected a local path, not a URL; download the file first"
     try:
         if not path.parent.is_dir():
             return f"the folder {path.parent} does not exist"
