@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable, Mapping
 from html import escape
-from typing import TYPE_CHECKING, cast
+from typing import TYPE_CHECKING
 
 import pandas as pd
 
@@ -224,9 +224,12 @@ def plan_in_short(made: Plan) -> Sheet:
 
 def claims(result: Mapping[str, object], *, measured: bool = False) -> Sheet:
     """Gives the claims of a verification and whether each holds; with what was measured if asked for."""
+    from meshlab.provision.systems.verify import checks
+
     rows = []
-    for one in cast("list[dict[str, object]]", result["claims"]):
-        row = {"claim": one["claim"], "holds": "● yes" if one["holds"] else "✖ no"}
+    for one in checks(result):
+        holds = {"passed": "● yes", "failed": "✖ no", "not run": "○ not run"}[one["status"]]
+        row = {"claim": one["claim"], "holds": holds}
         rows.append(row | {"measured": one["measured"]} if measured else row)
     return _frame(rows, "claim")
 
