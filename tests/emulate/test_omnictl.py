@@ -13,6 +13,7 @@ import needs
 from meshlab.emulate.omni.kinds import KINDS
 from meshlab.live.omni import clusters, labelled, template
 from meshlab.live.omni.client import OmniClient, OmniError
+from meshlab.live.omni.resources import INSTALL_DISK
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
 from meshlab.model.spec import data_file, load
@@ -68,7 +69,7 @@ def test_omnictl_makes_a_cluster_lists_everything_and_gives_it_up(tmp_path: Path
             assert [one.id for one in template.read(exported)] == [
                 one.id for one in template.read(here.template)
             ]
-            for kind in KINDS:
+            for kind in sorted(set(KINDS) - {INSTALL_DISK.name}):  # which 1.10 does not have
                 await omnictl.run("get", kind.lower())
             assert "initial token" in await omnictl.run("jointoken", "list")
             await omnictl.run("talosconfig", str(tmp_path / "talosconfig"), "-c", "reference")

@@ -9,6 +9,7 @@ from contextlib import AsyncExitStack, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from fake_world import quick_target
 from meshlab.emulate.omni.joining import join
@@ -19,6 +20,7 @@ from meshlab.live import private_file
 from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
+from meshlab.live.talos.secrets_bundle import SecretsBundle
 from meshlab.model.components import MachineGroup
 from meshlab.model.spec import load
 from meshlab.provision.bringup import plan_bringup
@@ -65,6 +67,9 @@ class Racks:
         self._loop = loop
         self.site: Cluster = self.wait(stack.enter_async_context(cluster(folder, shared_bundle(), SUBNET)))
         self.site.site.join = join
+        stack.enter_context(
+            patch.object(SecretsBundle, "generate", return_value=shared_bundle())
+        )  # RSA is slow
         self.account = ServiceAccount.generate("meshlab")
         self.omni = Omni(self.site.site, [self.account])
         self.omni.nodes = lambda *_: FakeNodes(self.site)

@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 import meshlab
+from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.emulate.talos.machine import Machine
 from meshlab.live.omni import clusters, labelled
 from meshlab.live.omni import resources as types
@@ -60,6 +61,16 @@ def checks(site: Racks) -> dict[str, str]:
     draft = Draft(site.topology, site.target, list(site.plan()), mode="omni")
     with opened(site.target, "lab") as context:
         return {result.id: result.status for result in omni_checks(context, draft)}
+
+
+def swap(site: Racks, old: Machine, system: DiskSpec) -> Machine:
+    """Delete a machine from Omni, and boot another at its address."""
+    site.wait(old.power_off())
+    until(lambda: site.client.remove(types.LINK, old.hardware.uuid), "Omni to delete the machine")
+    hardware = replace(old.hardware, name="new", uuid="1" + old.hardware.uuid[1:], disks=(DATA, system))
+    new = Machine(hardware, old.site, old.directory.with_name("new"))
+    site.wait(new.power_on())
+    return new
 
 
 def sync_unguarded(site: Racks) -> None:
@@ -173,19 +184,22 @@ def test_a_replacement_worker_is_inspected_before_it_is_added(site: Racks) -> No
     _, old = (site.boot(name) for name in HOSTS)
     plan = site.plan("omni/running")
     assert site.run(plan) is Outcome.DONE, site.text
-    site.wait(old.power_off())
-    until(lambda: site.client.remove(types.LINK, old.hardware.uuid), "Omni to delete the lost worker")
-    disks = (DATA, replace(SYSTEM, holds=("backup",), serial="S2"))
-    new = Machine(
-        replace(old.hardware, name="new", uuid="1" + old.hardware.uuid[1:], disks=disks),
-        old.site,
-        old.directory.with_name("new"),
-    )
-    site.wait(new.power_on())
+    new = swap(site, old, replace(SYSTEM, holds=("backup",), serial="S2"))
     again = replace(plan, serial=1)
     assert site.run(again) is Outcome.NEEDS_YOU and not new.disk.installed
     assert site.run(again, wipe="worker-1:sda:S2") is Outcome.DONE, site.text
     assert new.disk.device == "sda"
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_a_machine_that_fails_inspection_can_be_swapped_within_the_run(site: Racks) -> None:
+    site.boot("master-1")
+    old, plan = site.boot("worker-1", DATA, replace(SYSTEM, holds=("backup",))), site.plan(*WHOLE)
+    assert site.run(plan) is Outcome.NEEDS_YOU
+    new = swap(site, old, SYSTEM)
+    assert site.run(plan) is Outcome.DONE, site.text
+    assert new.disk.installed and not old.disk.installed
 
 
 def test_an_operator_is_refused_by_the_account_check(site: Racks) -> None:

@@ -180,7 +180,7 @@ def _waits_for_the_cluster(document: Mapping[str, Any]) -> bool:
         return "system_disk" in str(_at(document, "provisioning.diskSelector.match"))
     if document["kind"] == "VolumeConfig":  # of the system, made after the installation
         return True
-    return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig")
+    return document["kind"] in ("HostnameConfig", "KubeSpanEndpointsConfig", "RegistryAuthConfig")
 
 
 def _install_disk(store: ResourceStore, metadata: Any, spec: Any) -> Iterator[str]:

@@ -78,6 +78,18 @@ def known_as(machines: list[Resource], settings: Mapping[str, Any], instance: st
     return found[0] if found else None
 
 
+def uuid_of(context: Context, joined: str) -> str:
+    """Return the UUID that a join step found, or that of the machine which replaced it after a failed inspection.
+
+    Raises
+    ------
+    NothingToAsk
+        The machine has not joined.
+    """
+    inspected = context.known(joined.removesuffix("-joined") + "-inspected", "uuid")
+    return str(inspected or context.result(joined)["uuid"])
+
+
 def _is(machine: Resource, settings: Mapping[str, Any], instance: str) -> bool:
     if instance:
         return bool(machine.spec.platform_metadata.instance_id == instance)

@@ -11,7 +11,7 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.omni import registries
-from meshlab.provision.systems.omni.calls import asking_omni, away, is_at
+from meshlab.provision.systems.omni.calls import asking_omni, away, is_at, uuid_of
 from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.inspection import guard_installation
 from meshlab.provision.systems.omni.rendering import beside, set_of, template
@@ -52,9 +52,7 @@ class Cluster(Operation):
     def _changes(self, context: Context, omni: OmniClient) -> list[Change]:
         from meshlab.live.omni import clusters
 
-        machines = {
-            name: str(context.result(step)["uuid"]) for name, step in self.settings["joined_by"].items()
-        }
+        machines = {name: uuid_of(context, step) for name, step in self.settings["joined_by"].items()}
         others = [*beside(self.settings, machines), *registries.patches(context, machines.values())]
         return clusters.changes(omni, template(self.settings, machines), others)
 
@@ -79,7 +77,7 @@ class Cluster(Operation):
 
         context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title, changing=True) as omni:
-            ours = {str(context.result(step)["uuid"]) for step in self.settings["joined_by"].values()}
+            ours = {uuid_of(context, step) for step in self.settings["joined_by"].values()}
             self._forget_replaced(context, omni, ours)
             changes = self._changes(context, omni)
             guard_installation(context, omni, self.settings, changes)
@@ -146,10 +144,12 @@ class Cluster(Operation):
 
     def _dropped(self, context: Context, nodes: list[Resource], machines: list[Resource]) -> list[str]:
         """Return the members that a sync would wipe without a drain or a quorum check, except replaced instances."""
-        wanted = {context.known(step, "uuid") for step in self.settings["joined_by"].values()}
-        if None in wanted:  # not every machine has joined, so nothing can be synced yet
+        joins = self.settings["joined_by"].values()
+        if not all(
+            step in context.results for step in joins
+        ):  # not every machine has joined, so nothing can be synced yet
             return []
-        surplus = {node.id for node in nodes} - wanted
+        surplus = {node.id for node in nodes} - {uuid_of(context, step) for step in joins}
         dropped = [one for one in machines if one.id in surplus]
         instances = [one for one in dropped if any(is_at(one, address) for address in self.settings["cloud"])]
         replaced = {one.id for one in away(context, instances)}
@@ -252,7 +252,10 @@ class Running(Waiting):
         from meshlab.live.omni import resources as types
 
         context.insist("omni/cluster")
-        names = {str(context.known(step, "uuid")): name for name, step in self.settings["joined_by"].items()}
+        names = {
+            uuid_of(context, step) if step in context.results else step: name
+            for name, step in self.settings["joined_by"].items()
+        }
         with asking_omni(context, self.step.title) as omni:
             found = omni.find(types.CLUSTER_STATUS, context.cluster)
             machines = omni.resources(types.CLUSTER_MACHINE_STATUS, {types.LABEL_CLUSTER: context.cluster})

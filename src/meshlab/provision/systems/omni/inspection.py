@@ -14,7 +14,7 @@ from meshlab.live.omni import resources as types
 from meshlab.model.review.versions.known import numbers
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had
+from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had, uuid_of
 from meshlab.provision.systems.omni.joining import boots_with, installed, is_valid
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import talos_errors
@@ -39,13 +39,6 @@ def disks_of(context: Context, omni: OmniClient, uuid: str) -> tuple[BlockDevice
         through_omni(omni.endpoint, omni.account, "", uuid, timeout_s=context.target.patience.call) as client,
     ):
         return read_disks(client)
-
-
-def disks_at(context: Context, address: str) -> tuple[BlockDevice, ...] | None:
-    """Return the disks of the machine at an address, or None if it has not joined or is already in the cluster."""
-    with asking_omni(context, f"reading the disks of {address}") as omni:
-        machine = known_as(to_be_had(context, omni), {"address": address}, "")
-        return None if machine is None or machine.spec.cluster else disks_of(context, omni, machine.id)
 
 
 def check_image(
@@ -137,7 +130,7 @@ def guard_installation(
     StepFailed
         The sync could wipe a disk without approval.
     """
-    names = {str(context.result(step)["uuid"]): name for name, step in settings["joined_by"].items()}
+    names = {uuid_of(context, step): name for name, step in settings["joined_by"].items()}
     classes = {f"{context.cluster}-{group}" for group in settings.get("classes", {}).values()}
     machines, on_disk = {one.id: one for one in omni.machines()}, installed(omni)
     for uuid, machine in machines.items():
@@ -161,7 +154,8 @@ def guard_installation(
                     "needs-you",
                 )
         elif uuid in machines:
-            context.say(inspect(context, omni, machines[uuid], {"hostname": name, "install_disk": disk}))
+            found = inspect(context, omni, machines[uuid], {"hostname": name, "install_disk": disk})
+            context.say(f"{name}: {found}")
         else:
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {USE_MEDIA}", "needs-you")
 
@@ -174,25 +168,28 @@ def _changes_disk(change: Change, uuid: str) -> bool:
 
 
 class Inspected(Waiting):
-    """A machine is in the cluster, or passes `inspect`. Settings: `joined_by`, a step, and `disks`, its needs."""
+    """The machine at `address` is in the cluster, or passes `inspect` with the needs in `disks`.
+
+    It is looked up again, because one way to pass a failed inspection is to replace the machine.
+    """
 
     name = "omni.inspected"
 
-    def _machine(self, context: Context, omni: OmniClient) -> Resource:
-        return omni.get(types.MACHINE_STATUS, str(context.result(self.settings["joined_by"])["uuid"]))
-
     def look(self, context: Context) -> Probe:
-        context.result(self.settings["joined_by"])
+        context.insist(*self.step.reads)
         with asking_omni(context, self.step.title) as omni:
-            allocated = self._machine(context, omni).spec.cluster == context.cluster
-        return Found() if allocated else Absent("the machine is not in the cluster yet")
+            machine = known_as(to_be_had(context, omni), self.settings, "")
+        if machine is None or not machine.spec.cluster:
+            return Absent("the machine is not in the cluster yet")
+        return Found({"uuid": machine.id})
 
     def perform(self, context: Context) -> Result:
         with asking_omni(context, self.step.title) as omni:
-            machine = self._machine(context, omni)
-            if machine.spec.cluster == context.cluster:
-                return {}
-            return {"said": inspect(context, omni, machine, self.settings["disks"])}
+            machine = known_as(to_be_had(context, omni), self.settings, "")
+            if machine is None:
+                raise StepFailed(f"Omni has no machine at {self.settings['address']}: {USE_MEDIA}", "retry")
+            found = "" if machine.spec.cluster else inspect(context, omni, machine, self.settings["disks"])
+        return {"uuid": machine.id, "said": found}
 
 
 OPERATIONS = (Inspected,)

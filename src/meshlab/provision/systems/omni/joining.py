@@ -13,7 +13,7 @@ from meshlab.provision.plan.edit import Edit
 from meshlab.provision.systems.aws.instances import living
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Operation, Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had
+from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had, uuid_of
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
 if TYPE_CHECKING:
@@ -133,7 +133,7 @@ class TokenRevoked(Operation):
         Talos 1.13.9 loses its unique token when Omni installs it, and joins again with the join token. Omni reports
         the unique token as persistent once it sees a system disk, which can be before that reboot.
         """
-        machines = {uuid for step in self.step.needs if (uuid := context.known(step, "uuid"))}
+        machines = {uuid_of(context, step) for step in self.step.needs if context.known(step, "uuid")}
         with asking_omni(context, self.step.title) as omni:
             configured = {one.id for one in omni.machines() if not one.spec.maintenance}
             pending = sorted(machines - (installed(omni) & configured))

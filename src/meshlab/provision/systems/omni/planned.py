@@ -138,7 +138,7 @@ def _inspected(draft: Draft, machine: Machine, joined: str) -> str:
         CALL,
         joined,
         reads=(joined,),
-        settings={"joined_by": joined, "disks": disk_needs(draft, machine)},
+        settings={"address": machine.address, "disks": disk_needs(draft, machine)},
     )
 
 
