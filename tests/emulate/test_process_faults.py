@@ -9,10 +9,13 @@ from types import SimpleNamespace
 import psutil
 import pytest
 
+from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.faults.in_force import Faults
 from meshlab.emulate.network.fabric import LinkPolicy
 from meshlab.emulate.processes.processes import ProcessTable
+from meshlab.emulate.talos.facts import publish_disks
 from meshlab.emulate.talos.hardware import DiskSpec, Hardware
+from meshlab.live.talos.resources import DISK, TALOS_TYPES
 from meshlab.model import MeshlabError
 from meshlab.model.spec import reference
 from talos_site import until
@@ -160,7 +163,7 @@ def test_what_is_no_process_is_refused_with_the_reason(
 
 def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_path: Path) -> None:
     async def story() -> None:
-        here, listed = world(tmp_path), {"sda", "nvme0n1"}
+        here, store = world(tmp_path), ResourceStore(TALOS_TYPES)
         data = tmp_path / "u-chain" / "head.json"
         data.parent.mkdir()
         data.touch()
@@ -169,15 +172,15 @@ def test_a_pulled_disk_is_listed_no_more_and_an_empty_one_comes_when_healed(tmp_
             powered=True,
             directory=tmp_path,
             hardware=Hardware("worker-1", "10.0.0.9", "uuid", "mac", disks=disks),
-            disk=SimpleNamespace(installed=False),
-            store=SimpleNamespace(
-                remove=lambda _, name: listed.remove(name), put=lambda _, name, spec: listed.add(name)
-            ),
+            disk=SimpleNamespace(device=""),
+            config=None,
+            store=store,
         )
+        publish_disks(here.site.machines["worker-1"])
         faults = Faults(here)
         await faults.inject({"fault": "pull-disk", "component": "worker-1"})
-        assert listed == {"sda"}
+        assert set(store.specs(DISK)) == {"loop0", "sda"}
         await faults.inject({"fault": "heal"})
-        assert listed == {"sda", "nvme0n1"} and not data.exists()
+        assert set(store.specs(DISK)) == {"loop0", "sda", "nvme0n1"} and not data.exists()
 
     asyncio.run(story())

@@ -29,18 +29,22 @@ from meshlab.live.omni import resources as omni_types
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.secret import Secret
+from meshlab.live.talos.disks import read_disks
+from meshlab.live.talos.settings import UserVolume
 from meshlab.live.target import Patience, Target
 from meshlab.model import InputError, MeshlabError
 from meshlab.provision.bringup import destroy, plan_bringup
-from meshlab.provision.cluster.approval import NotApproved, approve, phrase
+from meshlab.provision.cluster.approval import NotApproved, phrase
 from meshlab.provision.cluster.connections import KUBECONFIG
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.doctor import machines
 from meshlab.provision.doctor.preflight import PreflightFailed, approve_more_wipes, preflight
-from meshlab.provision.run.attach import open_runs, start_or_attach
+from meshlab.provision.plan.plan import Plan
+from meshlab.provision.run.attach import open_runs
 from meshlab.provision.systems.session import opened
+from meshlab.views.panels.bringup import BringUpPanel
 from own_time import PATIENCE_S, until
-from whole_road import carried_through_kills
+from whole_road import carried_through_kills, start
 
 SYSTEM = DiskSpec("sda", 480 * 10**9, "sata", "Boot <b>SSD</b>", serial="S4X9")
 DATA = DiskSpec("nvme0n1", 4 * 10**12, serial="N77")
@@ -283,6 +287,19 @@ def test_no_interface_starts_without_the_name_of_the_occupied_disk(lab: Lab) -> 
     lab.assert_untouched()
 
 
+def test_a_machine_that_was_reset_reuses_its_system_and_its_volume(lab: Lab) -> None:
+    live = lab.start()
+    lab.site.insecure(21).apply_configuration(
+        lab.site.config("old", user_volumes=(UserVolume("ethereum", min_size="2TiB"),))
+    )
+    until(lambda: lab.rack.services.get("etcd"), "the installation")
+    lab.site.client(21).reset(graceful=False, wipe=("STATE", "EPHEMERAL"))
+    lab.loop.run(lab.rack.wait_for("maintenance", PATIENCE_S))
+    assert ("u-ethereum",) in [disk.contents for disk in read_disks(lab.site.insecure(21))]
+    report = live.doctor()
+    assert report.ok and report.to_frame()["status"]["disk.data/rack-1"] == "pass"
+
+
 def test_failures_do_not_block_resuming_repairs_or_destroy(lab: Lab) -> None:
     live = lab.start(disks=(SYSTEM,))
     plan = plan_bringup(live, lab.target, looked=False)
@@ -296,7 +313,8 @@ def test_failures_do_not_block_resuming_repairs_or_destroy(lab: Lab) -> None:
         assert not preflight(plan, live, lab.target).checklist.results
         context.strongbox.put(KUBECONFIG, Secret("stored", name=KUBECONFIG))
     repair = preflight(replace(plan, serial=1), live, lab.target)
-    assert repair.checklist.having("fail") and not repair.blocking
+    assert [result.id for result in repair.checklist.having("fail")] == ["disk.data/rack-1"]
+    assert not repair.blocking
 
 
 @pytest.mark.long
@@ -311,20 +329,39 @@ def test_an_approval_that_names_the_disk_installs_on_it(lab: Lab) -> None:
     assert lab.rack.disk.device == "sda" and "ApplyConfiguration" in lab.calls
 
 
+def stopped_at_the_occupied_disk(lab: Lab) -> tuple[Any, Plan]:
+    """Start the machine's steps without the checklist, as when a disk first appears during a run."""
+    live = lab.start(**OCCUPIED)
+    whole, last = plan_bringup(live, lab.target, looked=False), "talos/rack-1-volumes"
+    # Without the bootstrap step, the quorum guard would take etcd for running.
+    steps = (replace(step, effects=()) for step in whole if step.id in {last, *whole.ancestors(last)})
+    plan = replace(whole, steps=tuple(steps))
+    assert start(plan, live, lab.target).wait() is Outcome.NEEDS_YOU
+    assert set(lab.calls) <= READS
+    return live, plan
+
+
+@pytest.mark.long
+@pytest.mark.nightly
+def test_the_panel_of_a_stopped_run_accepts_a_wipe(lab: Lab) -> None:
+    live, plan = stopped_at_the_occupied_disk(lab)
+    panel = BringUpPanel(plan, live, lab.target)
+    panel.widget()
+    assert not panel._typed.disabled
+    panel._typed.value = f"{phrase(plan)} wipe {WIPE}"
+    panel._run_all.click()
+    assert panel.run.wait() is Outcome.DONE and lab.rack.disk.installed
+    panel.settle()
+
+
 @pytest.mark.long
 @pytest.mark.nightly
 def test_a_wipe_approved_mid_run_survives_crashes_and_ends_with_the_run(
     lab: Lab, fake_runner: tuple[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    live = lab.start(**OCCUPIED)
-    whole, last = plan_bringup(live, lab.target, looked=False), "talos/rack-1-volumes"
-    plan = replace(whole, steps=tuple(step for step in whole if step.id in {last, *whole.ancestors(last)}))
+    live, plan = stopped_at_the_occupied_disk(lab)
+    approve_more_wipes(plan, lab.target, f"{phrase(plan)} wipe {WIPE}")
     with opened(lab.target, "shop") as context:
-        approval = approve(plan, phrase(plan), context.journal)
-        assert start_or_attach(plan, live, lab.target, approval).wait() is Outcome.NEEDS_YOU
-        assert set(lab.calls) <= READS
-
-        approve_more_wipes(plan, lab.target, f"{phrase(plan)} wipe {WIPE}")
         (marks := lab.folder / "killed").mkdir()
         monkeypatch.setenv(
             "MESHLAB_TEST_KILL_EACH", "before-intent after-intent after-effect before-result after-result"

@@ -29,7 +29,7 @@ from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attempt import Attempt
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.operations import operation_for
-from meshlab.provision.systems.outcome import Absent, Found
+from meshlab.provision.systems.outcome import Absent, Found, StepFailed
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.talos.configuration import wanted_config
 from one_master import looked, moved
@@ -145,8 +145,12 @@ def test_a_machine_is_not_configured_until_talos_is_installed(
     step = moved(planned(cluster, context.target, "master-1")["talos/master-1-config"], site.address(21))
     site.insecure(21).apply_configuration(wanted_config(context, step.settings))
     until(lambda: not machine.api.in_maintenance, "the cluster's certificate")
-    probe = loop.run(looked(step, context, Absent | Found))
+    probe = loop.run(looked(step, context, object, lambda found: isinstance(found, Absent | Found)))
     assert isinstance(probe, Absent) and not (machine.disk.state / "config.yaml").exists()
+    elsewhere = {**step.settings, "node": step.settings["node"] | {"install_disk": "/dev/sdb"}}
+    with pytest.raises(StepFailed) as refused:
+        operation_for(replace(step, settings=elsewhere)).perform(context)
+    assert refused.value.reaction == "needs-you"
     loop.loop.call_soon_threadsafe(pulled.set)
     operation_for(step).perform(context)
     assert machine.boots == 2 and (machine.disk.state / "config.yaml").exists()

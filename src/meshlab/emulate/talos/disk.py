@@ -20,6 +20,8 @@ class Disk:
     def __init__(self, directory: Path, hardware: Hardware) -> None:
         self._directory = directory
         self._hardware = hardware
+        self.user_partitions: list[Any] = []
+        """The user volumes of the last configuration. Their partitions outlive a reset."""
 
     # --- partitions
 

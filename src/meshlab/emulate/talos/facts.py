@@ -128,6 +128,8 @@ def withdraw_control_plane_pods(machine: Host) -> None:
 def publish_disks(machine: Host) -> None:
     """Publish the disks of a machine, and the volumes on them."""
     store, system, found = machine.store, machine.disk.device, volumes(machine)
+    if machine.config is not None:
+        machine.disk.user_partitions = [one for one in found if one.id.startswith("u-") and one.disk]
     discovered, statuses = {}, {}
     for disk in (ROOT_IMAGE, *machine.hardware.disks):
         common = {"dev_path": f"/dev/{disk.name}", **_sizes(disk.size)}

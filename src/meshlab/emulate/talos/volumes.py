@@ -47,7 +47,8 @@ def volumes(machine: Host) -> list[Volume]:
     table = _Partitions(machine)
     config = machine.config
     if not table.system or config is None:
-        return table.found
+        left = [replace(one, mounted_at="") for one in machine.disk.user_partitions] if table.system else []
+        return [*table.found, *(one for one in left if one not in table.found)]
 
     def settings(kind: str) -> dict[str, Mapping[str, Any]]:
         return {str(one.get("name")): one.get("provisioning") or {} for one in config.documents_of(kind)}

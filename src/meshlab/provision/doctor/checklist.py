@@ -116,7 +116,10 @@ def check_plan(plan: Plan, topology: Topology, context: Context) -> Checklist:
         if exists:
             groups[f"volume.ready/{machine.name}"] = partial(volume_checks, machine=machine)
     planned = CheckResult("spec.plan", "pass", f"{len(plan)} steps in {plan.mode} mode")
-    return Checklist.of([planned, *_run(groups | _OF_SPEC, context, draft)])
+    results = _run(groups | _OF_SPEC, context, draft)
+    # Only unconfigured machines have their disks inspected, and those have no volumes yet.
+    pending = {f"volume.ready/{one.subject}" for one in results if one.id.startswith("disk.install/")}
+    return Checklist.of([planned, *(one for one in results if one.id not in pending)])
 
 
 def cluster_exists(context: Context) -> bool:

@@ -95,6 +95,10 @@ class ApplyConfiguration(Operation):
         if not state["configured"]:
             self._send(context, maintenance=True)
         elif changed := config_differences(context, self.settings):
+            address = str(self.settings["address"])
+            if any(edit.place == "machine.install.disk" for edit in changed) and installing(context, address):
+                problem = f"{address} is installing Talos on another disk, and the new one was not inspected"
+                raise StepFailed(f"{problem}: let it finish, or reboot it into maintenance mode", "needs-you")
             self._send(context, maintenance=False)
             if any(edit.place.startswith("cluster.etcd.") for edit in changed):
                 said = {"said": "the new etcd settings take effect after `meshlab apply --reboot`"}
@@ -176,11 +180,10 @@ def installing(context: Context, address: str) -> bool:
         talos_errors("checking the installation"),
         context.connections.talos(address, timeout_s=LOOK_S) as client,
     ):
-        state = next(
-            (one.data["phase"] for one in client.list(VOLUME_STATUS) if one.id == "STATE"), "missing"
-        )
+        state = next((one.data for one in client.list(VOLUME_STATUS) if one.id == "STATE"), {})
         stages = {one.data["stage"] for one in client.list(MACHINE_STATUS)}
-    return state in ("missing", "waiting") or bool(stages & {"maintenance", "installing"})
+    located = state.get("location") or state.get("phase") == "ready"
+    return not located or bool(stages & {"maintenance", "installing"})
 
 
 def wanted_config(context: Context, settings: Any) -> Secret[str]:

@@ -127,7 +127,9 @@ def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[Bloc
         if result.status == "fail" and not (isinstance(result, OccupiedDisk) and result.disk in approved)
     ]
     if failed:
-        raise StepFailed(f"{needs['hostname']}: {'. '.join(failed)}", "needs-you")
+        # The API is up before Talos has probed the disks.
+        early = not disks or any(d.signature is None and d.path == needs["install_disk"] for d in disks)
+        raise StepFailed(f"{needs['hostname']}: {'. '.join(failed)}", "retry" if early else "needs-you")
     return results[0].detail
 
 
