@@ -2,7 +2,6 @@
 # not given, the small design itself).
 asg-around-etcd:
   error: {groups: {masters: {technology: autoscaling-group, machines: [master-1, master-2, master-3]}}}
-  warning: {groups: {masters: {technology: autoscaling-group, provision: true, machines: [master-1, master-2, master-3]}}}
   sound: {groups: {workers: {technology: autoscaling-group, machines: [worker-1, worker-2]}}}
 shared-fate-vault-etcd:
   warning: {raft-groups: {vault: {engine: hashicorp, voters: [master-1, master-2, master-3]}}}

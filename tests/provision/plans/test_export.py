@@ -58,7 +58,9 @@ def test_in_direct_mode_each_machine_has_its_patch_and_no_file_a_key(cluster: To
 
 
 def test_the_key_that_unseals_vault_and_the_role_that_may_use_it_are_told_too(cluster: Topology) -> None:
-    sealed = cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms"))
+    sealed = cluster.with_component(
+        replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
+    )
     resources = json.loads(exported(sealed, Target.live(), "direct")[AWS])["resource"]
     assert resources["aws_kms_alias"]["vault"]["name"] == "alias/hybrid-vault"
     (statement,) = json.loads(resources["aws_iam_role_policy"]["vault"]["policy"])["Statement"]

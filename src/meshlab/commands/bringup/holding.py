@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import getpass
+from contextlib import suppress
 from typing import Annotated
 
 import typer
@@ -26,6 +27,7 @@ def hold(
     A time-critical sequence, such as a Talos upgrade through Omni, finishes first; `--stop` interrupts it.
     """
     from meshlab.provision.cluster.journal import Journal
+    from meshlab.provision.cluster.lease import runner_alive
     from meshlab.provision.cluster.workspace import Workspace
     from meshlab.provision.run.attach import attach, open_runs
 
@@ -44,10 +46,12 @@ def hold(
     if end:
         with working(f"stopping run {runs[-1]}"):
             attach(where, topology.name, runs[-1]).end()
-    now = attach(where, topology.name, runs[-1]).standing()
-    alive = now.alive
+    alive, paused, billing = runner_alive(workspace), False, None
+    with suppress(InputError):  # pausing must work even if the stored plan is unreadable
+        now = attach(where, topology.name, runs[-1]).standing()
+        paused, billing = now.paused, now.billing
     said = f"{runs[-1]}: " + ("resumed" if release else "paused: active steps finish, and no new steps start")
-    if release and alive and now.paused:
+    if release and alive and paused:
         said += "; still paused at its stop point: `meshlab status` shows how to continue"
     if not alive:
         said += "; no runner process is active: to continue, repeat the command that started the run"
@@ -55,6 +59,6 @@ def hold(
         "run": runs[-1],
         "held": not release,
         "runner_alive": alive,
-        "billing": now.to_dict()["billing"],
+        "billing": billing.to_dict() if billing else None,
     }
-    answer(document, as_json, "\n".join([said, *now.billing_notes()]))
+    answer(document, as_json, "\n".join([said, *(billing.lines() if billing else ())]))

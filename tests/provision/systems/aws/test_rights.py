@@ -42,7 +42,11 @@ NOT_IN_ONE_GO = {
 
 def whole(cluster: Topology) -> Topology:
     """Gives the cluster with all that a spec can ask of AWS."""
-    return kept_in(cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms")))
+    return kept_in(
+        cluster.with_component(
+            replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
+        )
+    )
 
 
 def grouped(cluster: Topology) -> Topology:

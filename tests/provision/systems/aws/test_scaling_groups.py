@@ -14,6 +14,7 @@ from test_steps_aws import Account, instant
 from meshlab.live.aws import compute, scaling
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.model.review.quorum import asg_around_etcd
 from meshlab.model.spec import dump, parse
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.records import Kind, Outcome
@@ -83,6 +84,10 @@ def test_a_retired_machine_loses_its_group_before_its_instance(cluster: Topology
         (f"remove/{STEP}", ()),
         ("remove/aws/master-1", (f"remove/{STEP}",)),
     ]
+
+
+def test_the_review_warns_that_suspended_groups_repair_nothing(cluster: Topology) -> None:
+    assert [finding.severity for finding in asg_around_etcd.look(grouped(cluster))] == ["warning"]
 
 
 def test_exported_groups_are_empty_and_suspended(cluster: Topology, target: Target) -> None:

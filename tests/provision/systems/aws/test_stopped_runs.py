@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -16,6 +17,7 @@ from meshlab import cli
 from meshlab.api.provisioning.options import request_from
 from meshlab.api.provisioning.runs import Run
 from meshlab.commands.output import complain
+from meshlab.live import private_file
 from meshlab.live.omni.reach import KEY_FILE
 from meshlab.live.omni.signature import ServiceAccount
 from meshlab.live.target import Target
@@ -24,6 +26,7 @@ from meshlab.provision.bringup import destroy
 from meshlab.provision.cluster.lease import Lease
 from meshlab.provision.cluster.records import Kind, Outcome
 from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.notices import left_out
 from meshlab.provision.plan.plan import Plan, Purpose
 from meshlab.provision.request import Asked
 from meshlab.provision.run.attach import Attached
@@ -107,6 +110,21 @@ def test_charges_span_runs_and_end_with_each_removal(cluster: Topology, target: 
     assert billed(partial) == {"aws/master-2": (151.81, True), "aws/address-master-1": (3.65, True)}
     stopped(cluster, target, {"verify/nothing-left": Kind.RESULT}, Outcome.DONE, "destroy")
     assert billed(stopped(cluster, target, {}, Outcome.FAILED)) == {}
+
+
+def test_an_unreachable_omni_suggests_an_aws_only_destroy(instant: Account, cluster: Topology) -> None:
+    assert instant.carry(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        target = replace(
+            instant.target, mode="omni", omni_endpoint=f"http://127.0.0.1:{closed.getsockname()[1]}"
+        )
+        private_file.write(
+            target.directory / KEY_FILE, ServiceAccount.generate("key").environment_value().reveal()
+        )
+        assert "--aws-only" in " ".join(left_out(destroy(cluster, target), ()))
+        plan = destroy(cluster, target, aws_only=True)
+    assert not plan.unseen and [step.id for step in plan.changes] == ["remove/aws/vpc"]
 
 
 @pytest.mark.parametrize("options", [{}, {"destroy": True, "leave_out": "worker-1"}])

@@ -31,7 +31,11 @@ JOIN = "apiVersion: v1alpha1\nkind: SideroLinkConfig\napiUrl: https://omni.examp
 
 def sealed(cluster: Topology) -> Topology:
     """Vault unseals itself by KMS, and the masters may call only some ports."""
-    return kept_in(cluster.with_component(replace(cluster.workload("vault-server"), seal="awskms")))
+    return kept_in(
+        cluster.with_component(
+            replace(cluster.workload("vault-server"), seal="awskms", image="openbao/openbao:2.6.2")
+        )
+    )
 
 
 def uneven(cluster: Topology) -> Topology:
