@@ -14,7 +14,10 @@ import pytest
 from meshlab.incident.episodes.selection import select
 from meshlab.incident.loading import open_incident
 from meshlab.incident.pipeline import GATHERED, gather, gathered_in
+from meshlab.incident.record import Incident
+from meshlab.incident.report.files.simulated import simulated
 from meshlab.model import InputError
+from meshlab.model.spec import reference
 
 ZERO, HOUR = 1_780_000_000, 3600
 END = 48 * HOUR
@@ -283,3 +286,12 @@ def test_an_incident_stored_without_episodes_opens_as_one(triage: Triage, tmp_pa
     stored = gathered_in(tmp_path / "incident")
     assert (stored["ongoing"], first(stored)["kind"]) == (None, "slow-disk")
     assert stored["episodes"][0].keys() == known["episodes"][0].keys()
+
+
+def test_a_condition_that_fails_at_capture_is_simulated_without_an_end(
+    triage: Triage, tmp_path: Path
+) -> None:
+    ((_, listed),) = nodes(False, "container runtime network not ready: cni plugin not initialized")
+    known = triage({"nodes.json": [(0, listed.replace("cp-", "worker-"))]}, topology=reference())
+    played = simulated(Incident.load(tmp_path / "incident"), known).to_dict()
+    assert (first(known)["fault"], played["why_not"], played["end_seen"]) == ("network-plugin", None, False)

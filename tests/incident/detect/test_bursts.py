@@ -17,6 +17,7 @@ from meshlab.incident.detect.kubernetes.api import one_api_server
 from meshlab.incident.episodes.consequences import EVERYWHERE, LATER_S, SLACK_S, Consequences
 from meshlab.incident.pipeline import gather
 from meshlab.incident.store.rows import Row
+from meshlab.model import State
 
 DAY, ONE, TWO = 86_400, "1ad0c5b7a2d4c311", "2bf21d07e5a84c22"
 Line = Callable[[int], str]
@@ -92,6 +93,29 @@ def test_occurrences_days_apart_reach_separate_episodes(tmp_path: Path, fault: s
     assert (earlier["to"][:10], later["to"][:10]) == ("2026-05-02", "2026-05-04")
     assert not later["resolved"]
     assert not recovery or (earlier["resolved"] and f"{log.name}:3" in earlier["resolution"])
+
+
+def test_a_learner_that_was_promoted_late_is_a_closed_finding() -> None:
+    joined = etcd(f"{ONE} switched to configuration voters=({int(ONE, 16)}) learners=({int(TWO, 16)})")
+    log = joined(0) + etcd("promote member", promoted_member_id=TWO)(3600)
+    assert [one.recovery for one in found(faults("learner-stuck"), {"etcd.log": log})] == ["etcd.log:2"]
+
+
+def test_a_recovery_long_after_the_last_retry_does_not_stretch_the_outage() -> None:
+    (one,) = found(
+        faults("vault-peer"), {"vault-0.log": append("vault-1")(0) + append("vault-1")(200) + BACK(DAY)}
+    )
+    assert (one.recovery, round(one.end[0] - one.start[0])) == ("vault-0.log:3", 200)
+
+
+def test_a_past_etcd_outage_lasts_while_every_member_has_no_leader() -> None:
+    logs = {
+        f"etcd-master-{member[0]}.log": etcd(f"{member} lost leader {ONE} at term 7")(lost)
+        + etcd(f"{member} elected leader {TWO} at term 8")(900)
+        for member, lost in ((ONE, 0), (TWO, 300))
+    }
+    (one,) = found(faults("no-leader"), logs)
+    assert (one.state, one.end[0] - one.start[0]) == (State.NO_LEADER, pytest.approx(600, abs=3))
 
 
 def test_api_servers_that_fail_on_different_days_are_each_reported() -> None:

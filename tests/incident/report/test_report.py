@@ -253,9 +253,10 @@ def test_what_could_not_be_collected_is_said(files):
     assert "Not collected: dmesg of master-1: silent" in files.markdown.read_text()
 
 
-def test_what_would_have_been_is_simulated(files):
-    text = files.markdown.read_text()
-    assert re.search(r"had master-\d led etcd instead of master-1, its outage would have been 0 s", text)
+def test_what_would_have_been_is_simulated(judged):
+    (other,) = (one for one in judged.report.tried if one.chance and one.service == "etcd")
+    assert other.was > other.would == 0
+    assert "master-1" in other.change and other.change in markdown(judged.report)
 
 
 def test_the_margin_counts_the_time_one_failure_from_losing_the_quorum(cluster):

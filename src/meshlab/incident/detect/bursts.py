@@ -22,10 +22,10 @@ Key = TypeVar("Key")
 
 
 class RowBurst(list[Row]):
-    """The rows of one occurrence, the row that shows its `recovery`, and whether a later burst has `superseded` it."""
+    """The rows of one occurrence, the row that shows its `recovery`, and whether it `lapsed` into silence first."""
 
     recovery: Row | None = None
-    superseded = False
+    lapsed = False
 
     @property
     def seconds(self) -> float:
@@ -37,12 +37,13 @@ class RowBurst(list[Row]):
     def transient(self) -> bool:
         """Whether it recovered, and is not known to have lasted `RESTART_S`."""
         first = next((row for row in self if row.dated), self[0])
-        return self.recovery is not None and not gap(first, self.recovery)[0] >= RESTART_S
+        last = self[-1] if self.lapsed or not self.recovery else self.recovery
+        return self.recovery is not None and not gap(first, last)[0] >= RESTART_S
 
     @property
     def open_end(self) -> Moment | None:
-        """The end of a lasting state: its recovery, its last row if it is superseded, and otherwise None."""
-        return moment(self.recovery) if self.recovery else span(self)[1] if self.superseded else None
+        """The end of a lasting state: its last row if it lapsed, else its recovery, else None."""
+        return span(self)[1] if self.lapsed else moment(self.recovery) if self.recovery else None
 
 
 def grouped(items: Iterable[Item], key: Callable[[Item], Key]) -> dict[Key, list[Item]]:
@@ -62,8 +63,8 @@ def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str
     for row in rows:
         ended = found[-1].recovery if found else None
         if row.kind in until:
-            if found:
-                found[-1].recovery = ended or row
+            if found and not ended:
+                found[-1].recovery, found[-1].lapsed = row, gap(found[-1][-1], row)[0] > silence
         elif (
             not found
             or gap(found[-1][-1], row)[0] > silence
@@ -73,7 +74,7 @@ def split(rows: Iterable[Row], silence: float = BURST_GAP_S, until: Sequence[str
         else:
             found[-1].append(row)
     for burst in found[:-1]:
-        burst.superseded = True
+        burst.lapsed |= burst.recovery is None
     return found
 
 
@@ -116,7 +117,7 @@ def merged(states: Sequence[RowBurst]) -> RowBurst:
     """Return concurrent states as one that ends with the last of them."""
     burst = RowBurst(ordered(row for rows in states for row in rows))
     last = max(states, key=lambda rows: (rows.open_end or UNKNOWN)[1])
-    burst.recovery, burst.superseded = last.recovery, last.superseded
+    burst.recovery, burst.lapsed = last.recovery, last.lapsed
     return burst
 
 

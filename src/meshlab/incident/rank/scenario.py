@@ -77,8 +77,8 @@ def fact_of(incident: Incident, cause: Mapping[str, Any]) -> Finding | None:
     return next((incident.findings[index] for index in cause.get("findings", ())), None)
 
 
-def staged(incident: Incident, finding: Finding, until: float = math.inf) -> Staged:
-    """Return the scenario of a finding. It ends at `until` (Unix seconds), with the logs, or after a day.
+def staged(incident: Incident, finding: Finding, until: float = math.inf, captured: float = 0.0) -> Staged:
+    """Return the scenario of a finding. It ends at `until`, when the evidence was `captured`, or after a day.
 
     Raises
     ------
@@ -98,7 +98,7 @@ def staged(incident: Incident, finding: Finding, until: float = math.inf) -> Sta
         raise NotPlayedError("the fault's start time is unknown")
     began = sum(finding.start) / 2
     lasts = round(sum(finding.end) / 2 - began, 1) if finding.end else math.inf
-    left = min(until, (incident.timeline.epoch or 0.0) + incident.timeline.horizon) - began
+    left = min(until, max(captured, (incident.timeline.epoch or 0.0) + incident.timeline.horizon)) - began
     timed = any(map(_has_length, faults))
     if timed and lasts <= 0:
         raise NotPlayedError("the fault's duration is unknown: all its lines have the same time")

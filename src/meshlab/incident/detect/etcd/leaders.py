@@ -13,7 +13,7 @@ from itertools import pairwise
 
 from meshlab.incident.catalogue.interface import BURST_GAP_S
 from meshlab.incident.detect.bursts import bursts, concurrent, finding, merged, overlapping, subject
-from meshlab.incident.detect.interface import Evidence, Finding, gap
+from meshlab.incident.detect.interface import Evidence, Finding, gap, moment
 from meshlab.incident.detect.values import values
 from meshlab.incident.detect.words import at, between, counted, first, joined
 from meshlab.incident.store.rows import Row
@@ -118,10 +118,15 @@ def leaderless(evidence: Evidence) -> Iterator[Finding]:
         how_long = at(rows.recovery, "until") if rows.recovery else " at the end of the log"
         quorum = any(one[0].kind == "no-quorum" for one in periods)
         text = f"{first(names)} had no etcd leader{how_long}{': too few members responded' * quorum}"
-        together = len(names) == len(members) > 1
+        # A past outage is proven only while all of these members lacked a leader.
+        start = max(moment(one[0]) for one in periods) if rows.recovery else moment(rows[0])
+        end = min(filter(None, (one.open_end for one in periods)), default=None)
+        together = len(names) == len(members) > 1 and (end is None or start < end)
         state = None if not together else State.NO_QUORUM if quorum else State.NO_LEADER
         component = names[0] if len(names) == 1 else "etcd"
-        yield finding("no-leader", component, text, rows, state=state, end=rows.open_end)
+        yield finding(
+            "no-leader", component, text, rows, state=state, start=min(start, end or start), end=end
+        )
 
 
 _WITHOUT = ("leader-lost", "no-leader", "no-quorum")

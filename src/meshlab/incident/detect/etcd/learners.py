@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import math
-from collections import defaultdict
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from meshlab.incident.detect.bursts import RowBurst, bursts, finding, subject
 from meshlab.incident.detect.etcd.configuration import configurations, spare
 from meshlab.incident.detect.interface import UNKNOWN, Evidence, Finding, as_said, places, span
 from meshlab.incident.detect.values import number
-from meshlab.incident.detect.words import counted, joined
+from meshlab.incident.detect.words import at, counted, joined
 from meshlab.incident.store.rows import Row
 from meshlab.model.states import State
 from meshlab.model.units import duration
@@ -25,7 +25,12 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     etcd takes one learner at a time (``--max-learners`` 1), so the next member cannot join before this one is
     promoted or removed. Until then the voters are as few as they were.
     """
-    learners, waiting = _learners(evidence), {}
+    known, learners, waiting = configurations(evidence), {}, {}
+    for name, burst in bursts(_roles(evidence), subject, math.inf, ("promoted",)):
+        if burst.recovery and not burst.transient:
+            yield finding("learner-stuck", name, f"{name} was a learner{at(burst.recovery, 'until')}", burst)
+        elif not burst.recovery and not (known and name in map(evidence.name, known[-1].voters)):
+            learners[name] = burst
     for machine, burst in _waiting(evidence):
         if learners and not burst.recovery:
             waiting[machine] = burst
@@ -50,7 +55,6 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
         text += f"; {joined(others)} {'waits' if len(others) == 1 else 'wait'} for it"
     if blocked:
         text += '; etcd accepts no further learner ("too many learner members")'
-    known = configurations(evidence)
     if known and known[-1].voters:
         voters = len(known[-1].voters)
         text += f"; etcd has {counted(voters, 'voter')}, {counted(len(names), 'learner')}: {spare(voters)}"
@@ -59,25 +63,15 @@ def stuck(evidence: Evidence) -> Iterator[Finding]:
     yield Finding(kind, names[0], text, start, None, State.DEGRADED, proof)
 
 
-def _learners(evidence: Evidence) -> dict[str, list[Row]]:
-    """Gives who is a learner at the end, with the lines that say it."""
-    found: dict[str, list[Row]] = defaultdict(list)
+def _roles(evidence: Evidence) -> Iterator[Row]:
+    """Yield a row of kind ``learner`` for each mention of a learner, and ``promoted`` when it stops being one."""
     for row in as_said(evidence.of("membership", "state", "unhealthy")):
-        if row.kind == "unhealthy":  # the service etcd of a machine, as Talos tells of it
-            if row.actor == "talos" and row.keys.get("learner") is True:
-                found[row.component].append(row)
-            continue
         learner = row.keys.get("learner", row.keys.get("is learner")) in (True, "true")
-        ids = row.keys.get("learners") or ([row.keys.get("member")] if learner else [])
-        for member in filter(None, ids):
-            found[evidence.name(member)].append(row)
-        if row.keys.get("change") in ("promoted", "removed") and row.keys.get("member"):
-            found.pop(evidence.name(row.keys["member"]), None)  # it may come back as one
-        if row.keys.get("promoted"):
-            found.pop(row.component, None)
-    known = configurations(evidence)
-    voters = {evidence.name(member) for member in known[-1].voters} if known else set()
-    return {name: rows for name, rows in found.items() if name not in voters}
+        own = row.component if (row.kind, row.actor) == ("unhealthy", "talos") else row.keys.get("member")
+        for member in filter(None, row.keys.get("learners") or [own] * learner):
+            yield replace(row, kind="learner", component=evidence.name(member))
+        if row.keys.get("promoted") or (own and row.keys.get("change") in ("promoted", "removed")):
+            yield replace(row, kind="promoted", component=evidence.name(own or row.component))
 
 
 def _lasted(evidence: Evidence, learners: set[str], rows: Sequence[Row], refused: Sequence[Row]) -> float:

@@ -18,7 +18,8 @@ AT_ONCE_S, JOINS_S = 30.0, 900.0
 
 def transient(evidence: Evidence) -> Iterator[Finding]:
     """Pods that waited for a node or a volume and then got it. Signatures ignore these lines."""
-    attached = _attached(evidence)
+    attaches = (row for row in evidence.of("healthy") if row.keys.get("reason") == "SuccessfulAttachVolume")
+    attached = {name: row for row in attaches for name in _VOLUME.findall(row.text)}
     pending = distinct(evidence.of("pending"))
     if rows := _placed_in_time(evidence, pending):
         text = f"scheduling of {first(sorted(set(map(pod_of, rows))), 2)} succeeded after a normal delay"
@@ -61,15 +62,6 @@ def workload_of(pod: str, topology: Topology) -> str:
     """Gives the workload that a pod is of, as StatefulSets number theirs; nothing where it is none of the design."""
     name, _, number = pod.rpartition("-")
     return name if number.isdecimal() and any(one.name == name for one in topology.workloads) else ""
-
-
-def _attached(evidence: Evidence) -> dict[str, Row]:
-    """Gives when a volume was attached, by its name."""
-    return {
-        name[1]: row
-        for row in evidence.of("healthy")
-        if row.keys.get("reason") == "SuccessfulAttachVolume" and (name := _VOLUME.search(row.text))
-    }
 
 
 def _attached_since(row: Row, attached: Mapping[str, Row]) -> bool:

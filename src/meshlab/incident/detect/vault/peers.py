@@ -84,7 +84,7 @@ def _links(evidence: Evidence, failed: Callable[[Row], bool]) -> list[Row]:
 
 
 def _outcome(rows: RowBurst) -> str:
-    return at(rows.recovery, "until") if rows.recovery else ", and the logs show no recovery"
+    return f"; it recovered{at(rows.recovery, 'by')}" if rows.recovery else ", and the logs show no recovery"
 
 
 def _other_names(evidence: Evidence) -> set[str]:
