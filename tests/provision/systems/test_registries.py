@@ -117,6 +117,11 @@ def test_only_a_definite_response_fails(
     assert result.status == status and result.fix
 
 
+def test_a_redirect_loop_is_unknown(cluster: Topology, target: Target, registry: Registry) -> None:
+    registry.responses["/v2/agave/manifests/v4"] = (307, {"Location": "/v2/agave/manifests/v4"}, "")
+    assert checked(cluster, target, f"{registry.host}/agave:v4").status == "unknown"
+
+
 def test_an_unreachable_registry_is_unknown(cluster: Topology, target: Target) -> None:
     with serving() as stopped:
         image = stopped.push("agave:v4", "amd64")
@@ -169,6 +174,7 @@ def test_remote_registries_are_for_real_targets_only(
     results = images.image_checks(context(target), Draft(cluster, target))
     assert bool(asked) is looked_up
     assert {one.status for one in results} == {"pass" if looked_up else "unknown"}
+    assert checked(cluster, target, "localhost:5000/agave:v4").status == ("unknown" if looked_up else "pass")
 
 
 def test_every_image_in_the_plan_is_required(cluster: Topology, tmp_path: Path) -> None:

@@ -120,6 +120,8 @@ def _check(
         reference = ImageReference.parse(image)
         if _offline(target) and not reference.local:
             return None
+        if reference.local and not _offline(target):
+            raise RegistryError("unavailable", "a loopback address means the node itself, not this machine")
         built = architectures(
             reference, logins.get(reference.host), timeout_s=min(10.0, target.patience.call)
         )
