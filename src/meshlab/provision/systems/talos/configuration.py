@@ -180,7 +180,7 @@ def installing(context: Context, address: str) -> bool:
         talos_errors("checking the installation"),
         context.connections.talos(address, timeout_s=LOOK_S) as client,
     ):
-        state = next((one.data for one in client.list(VOLUME_STATUS) if one.id == "STATE"), {})
+        state: Any = next((one.data for one in client.list(VOLUME_STATUS) if one.id == "STATE"), {})
         stages = {one.data["stage"] for one in client.list(MACHINE_STATUS)}
     located = state.get("location") or state.get("phase") == "ready"
     return not located or bool(stages & {"maintenance", "installing"})

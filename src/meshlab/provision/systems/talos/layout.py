@@ -164,7 +164,7 @@ def check_volume_sizes(draft: Draft, machine: Machine) -> CheckResult | None:
     check = f"volume.size/{machine.name}"
     total = sum(size_of(volume["min_size"]) for volume in needs["user_volumes"])
     volumes = f"{total / GIB:,.0f} GiB of volumes ({', '.join(v['name'] for v in needs['user_volumes'])})"
-    sizes = [disk.size for disk in data] or [_system_size(draft, machine)]
+    sizes = [disk.size for disk in data] or [int(_system_size(draft, machine))]
     if not all(sizes):
         fix = f"list the `disks` of {machine.name} with their sizes"
         return CheckResult(check, "unknown", f"the spec has no disk size for {volumes}", fix)
