@@ -12,6 +12,7 @@ import pytest
 
 from meshlab.incident.cases import Truth, keep
 from meshlab.incident.catalogue.table import FAULTS
+from meshlab.incident.detect.capture import Capture
 from meshlab.incident.detect.interface import Finding
 from meshlab.incident.pipeline import Gathered, gather
 from meshlab.incident.rank.scenario import NotPlayedError, staged
@@ -254,6 +255,7 @@ def test_an_action_names_the_change_of_the_spec_and_what_it_saves() -> None:
         "episodes": [],
         "background": [],
     }
+    known["capture"] = Capture().to_dict()
     (action,) = shorter(simulated(made(killed), known))[1].blocks[0].rows
     assert "'replicas: 2'" in action[1] and re.search(r"saves .* \(.* to .*\) of tron", action[2])
 
