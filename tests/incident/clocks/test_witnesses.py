@@ -226,3 +226,11 @@ def test_a_vote_two_seconds_before_its_request_is_not_passed_over():
     )
     assert holds(seen.when("a1.log:1"), "2026-03-11T09:10:00", 5.0)
     assert holds(seen.when("a1.log:2"), "2026-03-11T09:10:04", 5.0)
+
+
+def test_a_pause_as_long_as_the_offset_is_not_taken_for_a_clock_correction():
+    lines = [said("2026-03-11T09:00:00.000Z", "behind", "chronyd", "clock", offset=8.0)]
+    lines += [said(f"2026-03-11T09:00:{second:02}.000Z", "tick", "app") for second in (2, 11)]
+    seen = Evidence().file("a.log", "m", lines)
+    assert all(holds(seen.when("a.log:3"), f"2026-03-11T09:00:{second}", 10.0) for second in (11, 19))
+    assert not seen.told("a.log")["steps"]

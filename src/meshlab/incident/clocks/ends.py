@@ -13,6 +13,7 @@ from meshlab.incident.clocks.solving.agreements import Agreement
 from meshlab.incident.clocks.solving.profiles import RIGHT, Profile
 from meshlab.incident.clocks.solving.steps import Cut, Cuts, ends
 from meshlab.incident.clocks.solving.truth import NEARLY_S, Era, Key
+from meshlab.incident.clocks.streams import SILENCE_S
 
 
 def with_its_ends(
@@ -33,8 +34,15 @@ def with_its_ends(
     after = [Cut(*at) for at in readings.turns_of(ended) if at[0] >= last] if abs(ended) > NEARLY_S else []
     before = [cut for cut in before if not own.cuts or cut.after <= own.cuts[0].before][-1:]
     after = [cut for cut in after if not own.cuts or cut.before >= own.cuts[-1].after][:1]
-    intervals = RIGHT.intervals * len(before) + own.intervals + RIGHT.intervals * len(after)
+    head, tail = _across(own.intervals[0], -began), _across(own.intervals[-1], ended)
+    intervals = (head,) * len(before) + own.intervals + (tail,) * len(after)
     return Profile(intervals, (*before, *own.cuts, *after))
+
+
+def _across(offset: Interval, step: float) -> Interval:
+    """Return the offset on the other side of a step. A short step forward may be just a pause in the log."""
+    low, high = RIGHT.intervals[0]
+    return (min(low, offset[0]), max(high, offset[1])) if 0 < step <= SILENCE_S else (low, high)
 
 
 def _if_not_right(one: Agreement, key: Key, cuts: Cuts, found: Mapping[Era, Interval]) -> list[Interval]:

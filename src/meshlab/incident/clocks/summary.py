@@ -30,6 +30,7 @@ def told(stream: Stream, dial: TimeBase, own: Profile, proofs: Mapping[Key, Link
     steps = tuple(
         Step(cut.after % FAR + (c + d) / 2, (a - d, b - c))
         for cut, (a, b), (c, d) in zip(own.cuts, own.intervals, own.intervals[1:], strict=False)
+        if not (a <= c <= d <= b or c <= a <= b <= d)  # otherwise the step is only a possibility
     )
     how, why = dial.how, dial.why
     own_proof, proof = proofs.get(dial.key), proofs.get((dial.clock, 0))
