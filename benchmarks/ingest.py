@@ -6,7 +6,7 @@ learns who is who and what the clocks say, and keeps all in columns; the other s
 nothing. Where angle-grinder is on PATH, it counts etcd's lines by level. Target: 8 s of one core for a million lines,
 and 500 MiB. The memory is the process's most, of which Python and its libraries take a part. Best of two.
 Then all four at once by the clock on the wall, on all cores beside one; and so a sixteenth of
-their lines as a container runtime keeps them, where no glance is enough. `--small`: 6,000 lines.
+their lines as a container runtime keeps them, where classified lines are parsed in full. `--small`: 6,000 lines.
 """
 
 from __future__ import annotations

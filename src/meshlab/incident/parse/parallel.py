@@ -15,10 +15,11 @@ from collections import deque
 from collections.abc import Generator, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, suppress
-from itertools import islice
+from itertools import islice, starmap
 from pathlib import Path
 from queue import SimpleQueue
 from subprocess import DEVNULL, PIPE, Popen
+from time import process_time
 from typing import TYPE_CHECKING, NamedTuple
 
 from meshlab.incident.parse.blocks import Lines
@@ -28,8 +29,10 @@ from meshlab.incident.parse.records import LineCounts, Piece, Pieces, Run
 if TYPE_CHECKING:
     from meshlab.incident.collect.files import Source
 
-WORTH = 32 << 20
-"""Bytes of several files from which more processes gain more than their start costs."""
+WORTH = 128 << 20
+"""Remaining bytes from which worker processes repay their start, even if the lines have few shapes."""
+SLOW_S = 5.0
+"""After this many CPU seconds the input counts as slow to parse, and an eighth of `WORTH` is enough."""
 AHEAD = 512 << 20
 """Bytes of files that are read ahead; what was found in them waits on the disk."""
 MOST = 4
@@ -47,23 +50,28 @@ class Reading(NamedTuple):
 
 def readings(sources: Iterable[Source], folder: Path) -> Generator[Reading, None, None]:
     """Gives each file with what it says; the same on any number of cores. Close it, so that the processes end."""
-    waiting: deque[Source] = deque()
-    begun: dict[str, Future[Path | None]] = {}
+    waiting, started = deque(sources), process_time()
+    left = sum(source.size for source in waiting)
+    while waiting:
+        worth = WORTH // 8 if process_time() - started > SLOW_S else WORTH
+        if left >= worth and len(waiting) > 1 and cores() > 1:
+            yield from _read_ahead(waiting, folder)
+            return
+        left -= waiting[0].size
+        yield _reading(waiting.popleft(), None)
+
+
+def _read_ahead(sources: Iterable[Source], folder: Path) -> Iterator[Reading]:
+    begun: deque[tuple[Source, Future[Path | None]]] = deque()
     with ExitStack() as stack:
-        helpers, size = None, 0
+        helpers, size = _Helpers(min(cores(), MOST), folder, stack), 0
         for source in sources:
-            waiting.append(source)
+            begun.append((source, helpers.read(source)))
             size += source.size
-            if helpers is not None:
-                begun[source.name] = helpers.read(source)
-            elif size >= WORTH and len(waiting) > 1 and cores() > 1:
-                helpers = _Helpers(min(cores(), MOST), folder, stack)
-                begun = {one.name: helpers.read(one) for one in waiting}
-            while size > AHEAD and len(waiting) > MOST:
-                size -= waiting[0].size
-                yield _reading(waiting.popleft(), begun)
-        while waiting:
-            yield _reading(waiting.popleft(), begun)
+            while size > AHEAD and len(begun) > MOST:
+                size -= begun[0][0].size
+                yield _reading(*begun.popleft())
+        yield from starmap(_reading, begun)
 
 
 def cores() -> int:
@@ -71,8 +79,8 @@ def cores() -> int:
     return len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
 
 
-def _reading(source: Source, begun: dict[str, Future[Path | None]]) -> Reading:
-    spool = begun.pop(source.name).result() if source.name in begun else None
+def _reading(source: Source, begun: Future[Path | None] | None) -> Reading:
+    spool = begun.result() if begun else None
     if spool is None:
         pieces = Pieces(READERS)
         return Reading(source, _read(pieces, source.path), pieces.tally)

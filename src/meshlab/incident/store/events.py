@@ -106,12 +106,13 @@ class SourceFiles:
         self._open[file].seek(offset)
         return self._open[file].read(length)
 
-    def stored(self, batch: pa.RecordBatch) -> Iterator[Candidate]:
-        """Yield the records of a batch that has all columns."""
+    def stored(self, batch: pa.RecordBatch, *, originals: bool = False) -> Iterator[Candidate]:
+        """Yield the records of a batch with all columns. Without `originals`, read only the lines stored as shapes."""
         entries = map(Entry._make, values(batch, Entry._fields))
         for entry, when in zip(entries, values(batch, Concluded._fields), strict=True):
             length = entry.length if entry.reader else min(entry.length, LONGEST_RAW)
-            original = b"" if entry.form == OBJECT else self.record(entry.file, entry.offset, length)
+            wanted = entry.reader or (originals and entry.form != OBJECT)
+            original = self.record(entry.file, entry.offset, length) if wanted else b""
             # A Kubernetes object on one line also holds its spec and past states.
             if not entry.reader and original[:1] == b"{" and b'"metadata":' in original and entry.kind:
                 original = b""

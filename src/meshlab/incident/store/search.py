@@ -38,7 +38,8 @@ def search(folder: Path, expressions: Sequence[Any], kinds: Sequence[str]) -> It
                 chosen[own] |= np.searchsorted(lines[:, 0], ends) > np.searchsorted(
                     lines[:, 1], starts, "right"
                 )
-            for one in sources.stored(batch.filter(chosen & (batch["duplicate"].to_numpy() == 0))):
+            chosen &= batch["duplicate"].to_numpy() == 0
+            for one in sources.stored(batch.filter(chosen), originals=True):
                 # Without a kind, a signature may need the unescaped message to recognize the line.
                 yield one if one.entry.kind else one._replace(entry=one.parsed())
 

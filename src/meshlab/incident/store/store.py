@@ -347,7 +347,7 @@ def midpoints(batch: pa.RecordBatch) -> np.ndarray:
     import numpy as np
 
     with np.errstate(invalid="ignore"):
-        return (np.asarray(batch["earliest"]) + np.asarray(batch["latest"])) / 2
+        return np.asarray(np.add(batch["earliest"], batch["latest"]) / 2)
 
 
 def _schema(kind: type) -> pa.Schema:

@@ -201,7 +201,8 @@ def _column(data: np.ndarray, begins: np.ndarray, place: slice) -> np.ndarray:
     import numpy as np
 
     width = place.stop - place.start
-    return np.ndarray(len(data) - width + 1, f"S{width}", data, strides=(1,))[begins + place.start]
+    windows = np.ndarray(len(data) - width + 1, f"S{width}", data, strides=(1,))
+    return np.asarray(windows[begins + place.start])
 
 
 def _seconds(shape: Shape, stamps: np.ndarray) -> np.ndarray:

@@ -180,7 +180,7 @@ def json_line(item: Item) -> LogRecord:
 def controller_item(item: Item) -> LogRecord:
     """Gives a line of a controller that logs JSON with a level, as Karpenter does."""
     fields = {key: value for key, value in item.items() if key not in (*_OWN, "time", "message", "commit")}
-    level = level_of(str(item["level"]).upper(), "critical")
+    level = level_of(str(item["level"]), "critical")
     return _said(str(item["message"]), fields, full(str(item["time"])), level, "controller-runtime")
 
 
