@@ -131,7 +131,8 @@ class Racks:
 
     def run(self, plan: Plan, wipe: str = "", **options: Any) -> Outcome:
         """Approve a plan, naming a disk to wipe if one is given, and run or resume it in this process."""
-        with opened(self.target, "lab") as context, Lease(Workspace.of(self.target, "lab")) as journal:
+        with opened(self.target, "lab") as context:
+            journal = context.journal
             typed = phrase(plan) + (f" wipe {wipe}" if wipe else "")
             consume(approve(plan, typed, journal), plan, journal, plan.run)
             if journal.run(plan.run) is None:
@@ -142,7 +143,8 @@ class Racks:
                 directory.path.mkdir(parents=True)
                 plan.save(directory.plan)
                 journal.begin(plan.run, plan.hash, plan.purpose, journal.next_serial())
-            outcome = Executor(plan, context, journal, **options).run()
+            with Lease(Workspace.of(self.target, "lab")) as fenced:
+                outcome = Executor(plan, context, fenced, **options).run()
             self.text = journal.run(plan.run).text
         return outcome
 

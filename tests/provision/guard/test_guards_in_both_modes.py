@@ -10,6 +10,7 @@ import pytest
 
 from meshlab.live.target import Target
 from meshlab.model import Topology
+from meshlab.model.spec import load
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.approval import NotApproved
 from meshlab.provision.cluster.records import Outcome
@@ -92,9 +93,8 @@ def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) 
         goal = "omni/cluster" if omni else "talos/master-1-config"
         site.topology = replace(before, versions=replace(before.versions, kubernetes="v1.36.4"))
         assert site.run(site.plan(goal)) is Outcome.FAILED and "--upgrade" in site.text
-        site.topology = replace(
-            before, components=tuple(c for c in before.components if c.name != "worker-1")
-        )
+        site.spec.write_text(site.spec.read_text().partition("  - {name: worker-1")[0])
+        site.topology = load(site.spec)
         assert site.run(site.plan(goal)) is (Outcome.FAILED if omni else Outcome.DONE), site.text
         assert worker.config is not None and master.config.kubernetes_version == "v1.36.3"
 

@@ -277,6 +277,8 @@ def test_an_unsupported_omni_version_is_a_warning(site: Racks, version: str, sta
     assert (checks(site)["version.omni"], version in str(warnings)) == (status, status == "unknown")
 
 
+@pytest.mark.long
+@pytest.mark.nightly
 def test_media_are_made_before_a_run_and_the_bring_up_keeps_their_token(site: Racks, tmp_path: Path) -> None:
     live = meshlab.load(site.spec).bind(target=site.target)
     with pytest.raises(NotApproved) as refusal:
