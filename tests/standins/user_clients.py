@@ -42,7 +42,8 @@ def aws_session(folder: Path, endpoint: str, keys: Credentials) -> tuple[Any, li
 
     def record(request: Any, event_name: str, **_: Any) -> None:
         assert request.url.startswith(endpoint)
-        calls.append(event_name.rpartition(".")[2])
+        dry_run = "DryRun=true" in str(request.body)
+        calls.append(event_name.rpartition(".")[2] + (" (dry run)" if dry_run else ""))
 
     session.events.register("before-send", record)
     return session, calls
