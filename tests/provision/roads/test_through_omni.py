@@ -9,8 +9,10 @@ from dataclasses import replace
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import psutil
 import pytest
 
+import needs
 from meshlab.commands.bringup.credentials import credentials
 from meshlab.emulate import lifecycle
 from meshlab.emulate.control import Control
@@ -25,6 +27,7 @@ from meshlab.live.secret import Secret
 from meshlab.live.target import Target
 from meshlab.model import LiveError, State, Topology
 from meshlab.model.components import MachineGroup
+from meshlab.model.spec import load
 from meshlab.parameters import Parameters
 from meshlab.provision.bringup import destroy, drift, plan_bringup
 from meshlab.provision.cluster.connections import JOIN_TOKEN, TALOS_SECRETS
@@ -38,6 +41,7 @@ from meshlab.provision.systems.omni.calls import is_at
 from meshlab.provision.systems.session import opened
 from meshlab.provision.systems.vault.operations import health
 from own_time import until
+from vault_site import IMAGES
 from whole_road import kill_runner_at, moved_reference, start
 
 pytestmark = [pytest.mark.embedded, pytest.mark.long]
@@ -48,14 +52,20 @@ AWAY_S = 6.0
 def moved(tmp_path_factory: pytest.TempPathFactory) -> Topology:
     """The reference cluster; Omni is given two of its workers by name, and takes the third by its class."""
     chosen = MachineGroup(name="archive", technology="machine-class", machines=("worker-3",))
-    return moved_reference(tmp_path_factory.mktemp("spec")).with_component(chosen)
+    spec = Path(moved_reference(tmp_path_factory.mktemp("spec")).origin)
+    if needs.vendor("vault"):
+        spec.write_text(spec.read_text().replace(IMAGES["bao"], IMAGES["vault"]))
+    return load(spec).with_component(chosen)
 
 
 @pytest.fixture(scope="module")
 def managed(moved: Topology, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Target]:
-    """An embedded world whose racked machines boot from Omni's media."""
+    """An embedded world whose racked machines boot from Omni's media, with the vendors' programs where installed."""
     state = tmp_path_factory.mktemp("managed") / "state"
-    yield lifecycle.up(Path(moved.origin), state=state, mode="omni")
+    with needs.on_path(*needs.IN_CI):
+        target = lifecycle.up(Path(moved.origin), state=state, mode="omni")
+    # Three real API servers take minutes to start beside other tests.
+    yield replace(target, patience=replace(target.patience, machine_running=900.0, kubernetes_api=900.0))
     lifecycle.down(state)
 
 
@@ -77,6 +87,18 @@ def test_the_cluster_comes_up_although_runner_and_omni_go_away_in_the_middle(
     claims = run.results()["verify/claims"]["claims"]
     assert isinstance(claims, list) and len(claims) >= 20
     assert all(claim["holds"] for claim in claims)
+
+
+def test_it_runs_on_the_real_control_plane_and_vault(moved: Topology, managed: Target) -> None:
+    programs = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "vault")
+    paths = [Path(needs.required(name)).resolve() for name in programs]
+    status = lifecycle.status(managed.directory)
+    assert set(programs) <= {text.split()[0] for text in status["components"].values()}
+    running = set()
+    for process in status["processes"]:
+        with suppress(psutil.NoSuchProcess):
+            running.add(Path(psutil.Process(process["pid"]).exe()))
+    assert running >= set(paths)
 
 
 def test_the_join_token_is_worth_nothing_and_no_key_of_the_cluster_is_ours(

@@ -110,7 +110,10 @@ def _last_block(kubernetes: KubernetesApi, pod: str, role: str) -> float:
         clock = call("getAccountInfo", _SOLANA_CLOCK, {"encoding": "jsonParsed"})
         return float(clock["value"]["data"]["parsed"]["info"]["unixTimestamp"])
     syncing = call("eth_syncing")
-    if isinstance(syncing, dict):  # the latest block is the first one until the state is complete
+    latest = float(int(call("eth_getBlockByNumber", "latest", False)["timestamp"], 16))
+    # geth 1.17.10 reports progress even at the head, until it has indexed all transactions.
+    if isinstance(syncing, dict) and time.time() - latest >= FRESH_S:
+        # The latest block is the genesis block until the state is complete.
         missing = int(syncing["highestBlock"], 16) - int(syncing["currentBlock"], 16)
         return time.time() - max(missing * _ETHEREUM_SLOT_S, float(FRESH_S))
-    return float(int(call("eth_getBlockByNumber", "latest", False)["timestamp"], 16))
+    return latest
