@@ -185,7 +185,7 @@ class VaultSite:
             with self.client(int(pod[-1]), token) as client:
                 yield client
 
-        return SimpleNamespace(vault=vault)
+        return SimpleNamespace(vault=vault, kubernetes=SimpleNamespace(list=lambda *_: []))
 
 
 @contextmanager

@@ -28,7 +28,9 @@ def test_a_pod_behind_a_throttled_api_is_not_called_sealed(
     def vault(pod: str) -> None:
         raise KubernetesError("too many requests, please try again later", status)
 
-    here = context(target).within(connections=SimpleNamespace(vault=vault))
+    here = context(target).within(
+        connections=SimpleNamespace(vault=vault, kubernetes=SimpleNamespace(list=lambda *_: []))
+    )
     unseal = operation_for(plan_bringup(cluster, target, looked=False)["vault/unseal-vault-1"])
     assert isinstance(unseal.probe(here), Unreachable)
 

@@ -52,6 +52,10 @@ class Cluster:
         text = base64.b64decode(self.secret["data"][name]).decode()
         return Secret(text) if name.endswith("key") else text
 
+    def list(self, *_: str) -> tuple[()]:
+        """No pod is failing."""
+        return ()
+
     def run(self, api: object, namespace: str, pod: str, container: str, command: Sequence[str]) -> bytes:
         if command[0] == "cat":
             return (self.servers.folder / "tls.crt").read_bytes()

@@ -45,7 +45,7 @@ def here(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactor
         site.found(lambda reply: found.strongbox.put(keys.INIT_REPLY, reply))
         authority = site.authority.certificate
         found.strongbox.put(VAULT_AUTHORITY, Secret(f"{authority}\0{site.authority.key.reveal()}"))
-        kubernetes = SimpleNamespace(get=lambda *_: {"data": {"ca.crt": authority}})
+        kubernetes = SimpleNamespace(get=lambda *_: {"data": {"ca.crt": authority}}, list=lambda *_: [])
         yield found.within(connections=SimpleNamespace(vault=site.connections.vault, kubernetes=kubernetes))
 
 

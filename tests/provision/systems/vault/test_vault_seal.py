@@ -50,6 +50,10 @@ class Kubelet:
     def find(self, version: str, kind: str, pod: str, namespace: str) -> dict[str, Any]:
         return {"metadata": {"annotations": {MIGRATES: self.running.get(pod, "")}}}
 
+    def list(self, *_: str) -> tuple[()]:
+        """No pod is failing."""
+        return ()
+
     def delete(self, version: str, kind: str, pod: str, namespace: str) -> None:
         number = PODS.index(pod)
         (self.site.folder / f"{number}.hcl").write_text(self.plain[number] + self.stanza)
