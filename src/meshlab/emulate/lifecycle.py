@@ -214,15 +214,18 @@ def _register(folder: Path, pid: int) -> None:
 
 def _await_ready(folder: Path, process: subprocess.Popen[bytes], progress: Progress, deadline: float) -> None:
     shown = 0
-    while not (folder / "target.json").exists():
-        if process.poll() is not None:
-            raise LiveError(f"the emulator process exited with status {process.returncode}")
-        if time.monotonic() > deadline:
-            raise LiveError("timed out waiting for the emulator to start")
+    while True:
+        ready = (folder / "target.json").exists()
         with contextlib.suppress(OSError):
             for line in (folder / "progress").read_text().split("\n")[shown:-1]:
                 progress(line)
                 shown += 1
+        if ready:
+            return
+        if process.poll() is not None:
+            raise LiveError(f"the emulator process exited with status {process.returncode}")
+        if time.monotonic() > deadline:
+            raise LiveError("timed out waiting for the emulator to start")
         time.sleep(0.05)
 
 
