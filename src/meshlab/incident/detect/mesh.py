@@ -123,6 +123,10 @@ def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
         for row in rows
         if row.keys.get("peer") and row.keys.get("key")
     }
+    # Discovery keeps a replaced machine's key for up to 30 minutes; the new machine lists it under its own name.
+    own = (row for row in rows if row.keys.get("peer") == row.component and row.keys["state"] != "up")
+    replaced = {row.keys.get("key") for row in own} - {None, ""}
+    rows = [row for row in rows if row.keys.get("key") not in replaced]
     last: dict[Pair, Row] = {}
     for row in sorted(rows, key=lambda row: (row.dated, row.time if row.dated else 0.0)):
         # ``wg show`` knows a peer by its key alone; where nobody says whose that is, its endpoint does.

@@ -39,6 +39,7 @@ RULES: tuple[Rule, ...] = (
     members.compared,
     members.other_cluster,
     members.came_back_empty,
+    members.in_maintenance,
     learners.stuck,
     peers.unreached,
     peers.by_metrics,

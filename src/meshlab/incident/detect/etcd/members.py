@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 
 from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subject
 from meshlab.incident.detect.etcd.configuration import configurations, is_early, margin
-from meshlab.incident.detect.interface import Evidence, Finding, moment, places, span
+from meshlab.incident.detect.interface import Evidence, Finding, as_said, moment, places, span
 from meshlab.incident.detect.values import values
 from meshlab.incident.detect.words import first, joined, times
 from meshlab.incident.store.rows import Row
@@ -169,6 +169,16 @@ def came_back_empty(evidence: Evidence) -> Iterator[Finding]:
         start = moment(away if removed.time - away.time <= _BOOTS_S else removed)
         proof = places([removed, added, away])
         yield Finding("diskless", machine, text, start, moment(added), State.DEGRADED, proof)
+
+
+def in_maintenance(evidence: Evidence) -> Iterator[Finding]:
+    """A voter whose machine is in maintenance mode: it was reset, or lost its disk, without leaving etcd."""
+    statuses = as_said(row for row in evidence.rows if row.keys.get("capture") == "machine")
+    for machine, row in {row.component: row for row in statuses}.items():
+        known = configurations(evidence) if row.keys.get("stage") == "maintenance" else ()
+        if known and machine in map(evidence.name, known[-1].voters):
+            text = f"{machine} is in maintenance mode, without its configuration, but is still an etcd voter"
+            yield finding("diskless", machine, text, [row], row, known[-1].rows[0])
 
 
 def _successor(evidence: Evidence, removed: Row) -> Row | None:
