@@ -62,7 +62,7 @@ def main(arguments: list[str] | None = None) -> int:
     parser.add_argument("spec")
     parser.add_argument("target")
     parser.add_argument("--consent", default="", help="the phrase printed by a run without it")
-    parser.add_argument("--full", action="store_true", help="also start Kubernetes and verify the cluster")
+    parser.add_argument("--full", action="store_true", help="also wait for Kubernetes and verify it")
     options = parser.parse_args(arguments)
     if not (options.spec and options.target):
         parser.error("run `make test-talos SPEC=cluster.yaml TARGET=target.json`; see docs/bring-up.md")

@@ -124,3 +124,21 @@ def test_collected_evidence_tells_the_election_after_a_lost_leader_and_is_read_t
             assert all(begun - 2 < row.t_lo < row.t_hi < time.time() + 3 for row in events)
 
     asyncio.run(story())
+
+
+def test_the_stage_of_a_machine_in_maintenance_mode_is_collected(tmp_path: Path, cluster: Topology) -> None:
+    async def story() -> None:
+        async with machines(tmp_path / "site", shared_bundle(), 22, network=network(2)) as site:
+            machine = site.machine("master-1", 11)
+            await machine.power_on()
+            await machine.wait_for("maintenance", PATIENCE_S)
+            sources = Sources(
+                cluster.without("dc-1"),
+                quiet=frozenset(MASTERS[1:]),
+                talos=lambda _: site.client(11),
+                maintenance=lambda _: site.insecure(11),
+            )
+            await asyncio.to_thread(collect, sources, tmp_path / "logs")
+
+    asyncio.run(story())
+    assert "stage: maintenance" in (tmp_path / "logs/master-1/resources/MachineStatuses.yaml").read_text()

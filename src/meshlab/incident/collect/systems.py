@@ -63,6 +63,11 @@ def reached(
             config = credentials(topology, connections.strongbox)
             return connections.reach.talos(topology.machine(machine).address, config, timeout_s=CALL_S)
 
+        def maintenance(machine: str) -> TalosClient:
+            if live().through_omni:
+                raise CheckFailed("machines are reached only through Omni")
+            return live().reach.talos(topology.machine(machine).address, None, timeout_s=CALL_S)
+
         def door() -> ApiProbeClient:
             connections = live()
             made = door_to(topology, connections.strongbox, connections.reach, patience_s=CALL_S)
@@ -107,6 +112,7 @@ def reached(
             prometheus=prometheus,
             given=given,
             journal=workspace.journal,
+            maintenance=maintenance,
         )
 
 

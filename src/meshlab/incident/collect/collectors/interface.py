@@ -76,6 +76,8 @@ class Sources:
         Files that a person has beside: Vault's audit log, flow logs.
     journal
         Our own journal.
+    maintenance
+        Like `talos`, without credentials.
     """
 
     topology: Topology
@@ -91,6 +93,7 @@ class Sources:
     prometheus: str = ""
     given: tuple[Path, ...] = ()
     journal: Path | None = None
+    maintenance: Callable[[str], TalosClient] | None = None
 
 
 Collector = Callable[[Sources], Iterable[Holder]]

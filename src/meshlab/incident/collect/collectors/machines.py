@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 from meshlab.incident.collect.collectors.formats import document, line, table
 from meshlab.incident.collect.collectors.interface import Holder, Nothing, Piece, Sources
 from meshlab.model.components import Machine
+from meshlab.model.errors import MeshlabError
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -43,7 +44,7 @@ def machines(sources: Sources) -> Iterable[Holder]:
         for machine in sources.topology.machines:
             if machine.name not in sources.quiet:
                 clients = Clients(sources.talos, machine.name)
-                yield Holder(machine.name, partial(_pieces, clients, machine), clients.close)
+                yield Holder(machine.name, partial(_pieces, clients, machine, sources), clients.close)
 
 
 class Clients:
@@ -78,13 +79,25 @@ def folder_of(machine: Machine) -> str:
     return machine.name if any(letter.isdigit() for letter in machine.name) else machine.address
 
 
-def _pieces(clients: Clients, machine: Machine) -> Iterator[Piece]:
+def _pieces(clients: Clients, machine: Machine, sources: Sources) -> Iterator[Piece]:
+    from meshlab.live.talos.errors import TalosError
+
     name, folder = machine.name, folder_of(machine)
 
     def piece(what: str, file: str, use: Callable[[TalosClient], Iterable[bytes]]) -> Piece:
         return Piece(what, file, partial(clients.ask, use))
 
-    logs = _log_names(clients)
+    try:
+        logs = _log_names(clients)
+    except TalosError as error:
+        # A machine that lost its configuration has a self-signed certificate, and reports its stage to anyone.
+        if error.distrust and sources.maintenance:
+            with suppress(MeshlabError), sources.maintenance(name) as client:
+                status = list(_resources(client, name, "MachineStatuses.runtime.talos.dev", "runtime"))
+                yield Piece(
+                    f"the stage of {name}", f"{folder}/resources/MachineStatuses.yaml", lambda: status
+                )
+        raise
     yield piece(f"the kernel log of {name}", f"{folder}/dmesg.log", lambda client: client.read_dmesg())
     yield piece(f"events of {name}", f"machined-{name}.json", _events)
     for log in logs:
