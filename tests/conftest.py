@@ -52,9 +52,9 @@ settings.load_profile("meshlab")
 ROOT = Path(__file__).parent
 SLOW = {ROOT / line for line in (ROOT / "slow.txt").read_text().splitlines() if not line.startswith("#")}
 LONGEST_FIRST = (
+    "provision/roads/test_through_omni.py",
     "notebooks/test_embedded.py",
     "provision/roads/test_bring_up_and_destroy.py",
-    "provision/roads/test_through_omni.py",
     "notebooks/test_browser.py",
     "provision/systems/aws/test_steps_aws.py",
     "provision/test_crash.py",

@@ -36,7 +36,7 @@ def test_each_missing_program_is_asked_for_by_itself(
     )
     for path in tmp_path.iterdir():
         path.chmod(0o755)
-    for program in ("bash", "dirname"):
+    for program in ("bash", "dirname", "nice"):
         (tmp_path / program).symlink_to(str(shutil.which(program)))
     done = subprocess.run(
         [str(tmp_path / "bash"), str(RUN)],
@@ -47,3 +47,14 @@ def test_each_missing_program_is_asked_for_by_itself(
     )
     assert done.returncode == 0, done.stderr
     assert told.read_text().splitlines() == asked
+
+
+@pytest.mark.parametrize("failing", ["lint", "test", "compiled", "create"])
+def test_any_failed_stage_fails_the_run(failing: str, tmp_path: Path) -> None:
+    for program in ("make", "micromamba"):
+        (tmp_path / program).write_text(f'#!/bin/sh\n[ "$1" != {failing} ] || exit 7\n')
+        (tmp_path / program).chmod(0o755)
+    for program in ("bash", "dirname", "nice", "timeout"):
+        (tmp_path / program).symlink_to(str(shutil.which(program)))
+    done = subprocess.run([tmp_path / "bash", RUN], env={"PATH": str(tmp_path)}, check=False)
+    assert done.returncode == 7
