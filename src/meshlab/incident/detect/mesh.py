@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import math
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 
-from meshlab.incident.detect.bursts import bursts, finding, grouped, split
+from meshlab.incident.detect.bursts import bursts, concurrent, finding, grouped, merged, split
 from meshlab.incident.detect.interface import (
     UNKNOWN,
     UNNAMED,
@@ -41,7 +43,22 @@ def pair_down(evidence: Evidence) -> Iterator[Finding]:
     endpoint is tried, so it means as little as ``up`` where there never was a handshake. A pair is down where neither
     end says that it is up. Of a machine that has no tunnel at all no pair is to blame.
     """
-    seen = _seen(evidence)
+    statuses = _statuses(evidence)
+    seen = _seen(statuses)
+    ends = {replace(row, kind=row.keys["state"]): one for one, row in statuses if row.dated}
+    known = (row for row in ends if row.kind in ("up", "down"))
+    outages = bursts(known, lambda row: _pair(*ends[row]), math.inf, ("up",))
+    working = {pair: rows for pair, rows in seen.items() if any(row.keys["state"] == "up" for row in rows)}
+    for group in concurrent(burst for _, burst in outages if burst.recovery and not burst.transient):
+        past = merged(group)
+        assert past.recovery is not None
+        for one in _down(evidence, {**working, **_seen((ends[row], row) for row in past)}):
+            yield replace(one, end=past.open_end, recovery=past.recovery.evidence)
+    yield from _down(evidence, seen)
+
+
+def _down(evidence: Evidence, seen: Mapping[Pair, Sequence[Row]]) -> Iterator[Finding]:
+    """Yield the sites, machines and pairs that are disconnected according to one set of statuses."""
     up = {pair for pair, rows in seen.items() if any(row.keys["state"] == "up" for row in rows)}
     down = {pair: rows for pair, rows in seen.items() if pair not in up and _is_down(rows)}
     for (one, other), pairs in _sites_apart(evidence, down, up):
@@ -115,8 +132,8 @@ def _pair(one: str, other: str) -> Pair:
     return min(one, other), max(one, other)
 
 
-def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
-    """Gives the last opinion of each end on each pair; a table has no time and counts where there is nothing else."""
+def _statuses(evidence: Evidence) -> list[tuple[Pair, Row]]:
+    """Return each peer status with its reporting machine and peer, undated ones first and then by time."""
     rows = [row for row in evidence.of("mesh") if "state" in row.keys]
     labels = {
         str(row.keys["key"]): str(row.keys["peer"])
@@ -127,15 +144,19 @@ def _seen(evidence: Evidence) -> Mapping[Pair, Sequence[Row]]:
     own = (row for row in rows if row.keys.get("peer") == row.component and row.keys["state"] != "up")
     replaced = {row.keys.get("key") for row in own} - {None, ""}
     rows = [row for row in rows if row.keys.get("key") not in replaced]
-    last: dict[Pair, Row] = {}
+    found: list[tuple[Pair, Row]] = []
     for row in sorted(rows, key=lambda row: (row.dated, row.time if row.dated else 0.0)):
         # ``wg show`` knows a peer by its key alone; where nobody says whose that is, its endpoint does.
         peer = row.keys.get("peer") or labels.get(str(row.keys.get("key"))) or row.keys.get("endpoint")
         if peer:
             asked = machine_of(row) if row.component not in ("talos", "wireguard") else UNNAMED
-            last[asked, evidence.name(peer)] = row
-    if any(asked != UNNAMED for asked, _ in last):  # who that was is not known, and others are
-        last = {pair: row for pair, row in last.items() if pair[0] != UNNAMED}
+            found.append(((asked, evidence.name(peer)), row))
+    return [(pair, row) for pair, row in found if pair[0] != UNNAMED] or found
+
+
+def _seen(statuses: Iterable[tuple[Pair, Row]]) -> Mapping[Pair, Sequence[Row]]:
+    """Return the last status from each end of each pair."""
+    last = dict(statuses)
     return {
         pair: [last[one] for one in ends] for pair, ends in grouped(last, lambda one: _pair(*one)).items()
     }

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import NamedTuple
 
 from meshlab.incident.detect.bursts import RowBurst, finding, grouped, split
-from meshlab.incident.detect.chains.nodes import SLOT_S, called, component, nodes, program
+from meshlab.incident.detect.chains.nodes import SLOT_S, Node, called, component, nodes, program
 from meshlab.incident.detect.chains.rewinds import long
 from meshlab.incident.detect.interface import Evidence, Finding, gap, moment, places, span
 from meshlab.incident.detect.values import values, whole
@@ -60,7 +61,7 @@ def too_old(evidence: Evidence) -> Iterator[Finding]:
     cannot follow asks its execution client for what that cannot do either, and gets no answer in time
     (sigp/lighthouse#4202).
     """
-    for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
+    for node, rows in _periods(evidence):
         unknown = [row for row in rows if row.keys.get("too_old")]
         behind = [row for row in rows if row.kind in _BEHIND]
         refused = max(_refused(rows), key=lambda one: one.rows[-1].t_lo, default=None)
@@ -90,7 +91,7 @@ def same_block(evidence: Evidence) -> Iterator[Finding]:
     Then its own state differs from that of the network, or its software does (tronprotocol/java-tron#5681: an upgrade
     changed nothing, a new copy of the database did). Which of the two it is these lines do not tell.
     """
-    for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
+    for node, rows in _periods(evidence):
         for refused in () if values(rows, "too_old") else _refused(rows):
             # A node that computed a different result does so on every attempt.
             if not (refused.again or (refused.over is None and any(map(_computed, refused.rows)))):
@@ -104,6 +105,17 @@ def same_block(evidence: Evidence) -> Iterator[Finding]:
                 text += f"; versions {joined(versions)} behave the same"
             fault = "too-slow" if "OUT_OF_TIME" in reason else "bad-block"
             yield finding(fault, component(evidence, node), text, refused.rows)
+
+
+def _periods(evidence: Evidence) -> Iterator[tuple[Node, Sequence[Row]]]:
+    """Yield each node's rows, split where it recovered from a missed upgrade and later rejected another block."""
+    for node, rows in nodes(evidence, evidence.of(*_KINDS)).items():
+        begin = 0
+        for one, later in pairwise(_refused(rows) if values(rows, "too_old") else ()):
+            if one.over and gap(one.over, later.rows[0])[0] > 0 and (end := rows.index(one.over) + 1) > begin:
+                yield node, rows[begin:end]
+                begin = end
+        yield node, rows[begin:]
 
 
 def _computed(row: Row) -> bool:

@@ -11,7 +11,7 @@ from meshlab.incident.detect.bursts import bursts, finding, grouped, split, subj
 from meshlab.incident.detect.interface import Evidence, Finding, distinct, gap, moment, places, span
 from meshlab.incident.detect.values import values
 from meshlab.incident.detect.words import at, first, times
-from meshlab.incident.store.rows import Row
+from meshlab.incident.store.rows import Row, ordered
 from meshlab.model.states import State
 
 GROUPS = "AutoScaling"
@@ -153,7 +153,13 @@ def impaired(evidence: Evidence) -> Iterator[Finding]:
     instance's own system (EC2 user guide, "Status checks").
     """
     over = {end.name for end in ends(evidence)}
-    failed = [row for row in evidence.of("unhealthy", by="ec2") if row.keys.get("check")]
+    checked = (row for row in evidence.of("unhealthy", by="ec2") if row.keys.get("check"))
+    # A passing check has no timestamp, but a later ImpairedSince shows that it passed in between.
+    periods = [burst for _, burst in bursts(checked, lambda row: (subject(row), row.keys["check"]))]
+    for name, past in bursts(ordered(row for burst in periods if burst.lapsed for row in burst), subject):
+        text = f"{name} failed its EC2 status checks ({first(values(past, 'check'))})"
+        yield finding("instance-impaired", name, text, past, end=span(past)[1], state=State.DEGRADED)
+    failed = list(ordered(row for burst in periods if not burst.lapsed for row in burst))
     planned = [row for row in evidence.of("instance") if _is(row, _PLANS)]
     for name, rows in grouped(
         (row for row in failed + planned if row.component not in over), subject

@@ -7,10 +7,11 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from meshlab.incident.detect.bursts import bursts, finding, subject
-from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, places
+from meshlab.incident.detect.bursts import RESTART_S, bursts, finding, subject
+from meshlab.incident.detect.interface import Evidence, Finding, as_said, distinct, gap, places
 from meshlab.incident.detect.vault.pods import called
 from meshlab.incident.detect.words import at, first
+from meshlab.incident.store.rows import ordered
 
 _JOINS = re.compile(r"\bjoin\b")
 """What a server says of its way into the cluster, whether it gets there or not."""
@@ -24,6 +25,12 @@ def empty(evidence: Evidence) -> Iterator[Finding]:
     """
     rows = distinct(row for row in evidence.of("sealed") if row.actor == "vault" and row.keys.get("empty"))
     told = [row for row in evidence.rows if row.actor == "vault" and not row.keys.get("empty")]
+    # A server that was unsealed before it became empty has lost its data, so its history does not excuse it.
+    unsealed = [row for row in told if row.kind == "unsealed" and row.dated]
+    for name, burst in bursts(ordered([*rows, *unsealed]), subject, math.inf, ("unsealed",)):
+        if burst[0].dated and not burst.recovery and name in map(subject, unsealed):
+            rows = [row for row in rows if subject(row) != name] + burst
+            told = [row for row in told if not (subject(row) == name and gap(row, burst[0])[0] > RESTART_S)]
     joins = any(
         row.keys.get("leader_addr") or row.kind == "snapshot" or _JOINS.search(row.text) for row in told
     )
