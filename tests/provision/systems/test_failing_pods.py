@@ -139,3 +139,13 @@ def test_when_a_wait_stops_with_the_default_patience(case: str) -> None:
 
     watch, (history, expected) = FailureWatch(Patience().retries), HISTORIES[case]
     assert next((now for now, *state in history if watch.stuck([pod("p", *state)], now)), None) == expected
+
+
+def test_a_container_that_recovered_gets_a_new_grace_period() -> None:
+    from meshlab.provision.systems.kubernetes.failures import FailureWatch
+
+    ready = pod("p", "", 1)
+    ready["status"]["containerStatuses"][0]["ready"] = True
+    crashed, watch = pod("p", CRASH, 2), FailureWatch(120)
+    seen = {0: pod("p", "", 0), 5: pod("p", CRASH, 1), 20: ready, 3000: ready, 3600: crashed, 3720: crashed}
+    assert [now for now, state in seen.items() if watch.stuck([state], now)] == [3720]

@@ -27,7 +27,9 @@ from meshlab.provision.cluster.approval import approve, consume, phrase
 from meshlab.provision.export.policies import NAME, RBAC, policies
 from meshlab.provision.manifests import probe
 from meshlab.provision.plan.step import Step
+from meshlab.provision.run.attach import Attached
 from meshlab.provision.run.attempt import Attempt, ClaimsFailed
+from meshlab.provision.run.drive import Pace, start_if_new
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Subject
@@ -239,3 +241,31 @@ def test_the_real_control_plane_admits_and_schedules_the_probes(target: Target, 
         until(lambda: all(one.holds for one in claims.leases(here, NOTHING)), "the leases")
         lab.stop_managers()
         assert [one.status for one in claims.leases(here, NOTHING)] == ["failed", "failed"]
+
+
+@pytest.mark.parametrize(
+    ("specs", "excused"),
+    [
+        ([{"policyTypes": ["Ingress"]}], [probing.REACHES]),
+        ([{"policyTypes": ["Egress"]}], [probing.RESOLVES, probing.REACHES]),
+        ([{"policyTypes": ["Egress"]}, {"policyTypes": ["Egress"], "egress": [{}]}], []),
+        ([{"policyTypes": ["Egress"], "podSelector": {"matchLabels": {"app": "other"}}}], []),
+    ],
+)
+def test_only_a_policy_that_can_block_a_probe_excuses_its_failure(specs, excused) -> None:
+    found = [{"metadata": {"name": f"policy-{n}"}, "spec": spec} for n, spec in enumerate(specs)]
+    checks = (probing.RESOLVES, probing.REACHES)
+    assert [check for check in checks if probing.isolating_policies(found, check)] == excused
+
+
+@pytest.mark.parametrize("matches", [True, False])
+def test_a_plan_without_changes_is_approved_by_its_own_phrase(
+    matches, step, cluster, target, monkeypatch
+) -> None:
+    plan = plan_of(step)
+    assert not plan.changes
+    monkeypatch.setattr(Attached, "_carry", lambda _: None)
+    offered = phrase(plan) if matches else "apply 00000000"
+    assert start_if_new(Attached(plan, cluster, target), pytest.fail, Pace(), offered=offered)
+    with journal_of(target) as journal:
+        assert bool(journal.approved(plan.run)) == matches

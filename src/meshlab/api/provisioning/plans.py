@@ -279,7 +279,12 @@ class ClusterPlan(Result):
             pace = Pace(until, step, bool(pause_before_irreversible))
             overriding = None if override is None else str(override)
             if not start_if_new(
-                attached, lambda _: str(approve), pace, override=overriding, replace_paused=replace
+                attached,
+                lambda _: str(approve),
+                pace,
+                override=overriding,
+                replace_paused=replace,
+                offered=given,
             ):
                 attached.reattach(until, pause_before_irreversible, step=step)
 

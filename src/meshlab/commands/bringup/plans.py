@@ -329,6 +329,8 @@ def _how_to_approve(made: Plan, command: str, begun: bool) -> str:
 
     if begun:
         return f"to continue: {command}"
+    if not made.changes and any("probe" in step.settings for step in made if step.intent == "check"):
+        return f'nothing to change; to verify with temporary probe pods: {command} --approve "{phrase(made)}"'
     return f'to run it: {command} --approve "{phrase(made)}"' if made.changes else "nothing to change"
 
 
@@ -366,6 +368,7 @@ def _run(
         show=lambda verdicts: say(brief(made, verdicts)),
         pace=pace,
         status=None if verbose else one_line,
+        offered=typed,
     )
 
 

@@ -119,7 +119,7 @@ def start_or_attach(
             if override is None:
                 with live_guard(topology, target) as guard:
                     guard.insist(plan)
-            if plan.changes:
+            if plan.changes or approval is not None:
                 consume(approval, plan, journal, plan.run)
                 seal(journal, strongbox)
             _lay_out(workspace.run(plan.run), plan, topology, target)

@@ -44,6 +44,7 @@ def drive(
     show: Callable[[Mapping[str, Verdict]], None] | None = None,
     pace: Pace | None = None,
     status: Say | None = None,
+    offered: str | None = None,
 ) -> Attached:
     """Runs a plan, or joins its run, until it is over or reaches a stop point.
 
@@ -62,6 +63,8 @@ def drive(
         Where to pause. It replaces the stop points of a run that has already started.
     status
         Redraws a progress line. If given, `say` receives only phases, problems and slow steps.
+    offered
+        A phrase given without being asked. If it is that of a plan without changes, the plan may run its probe pods.
 
     Raises
     ------
@@ -79,7 +82,7 @@ def drive(
     attached = Attached(plan, topology, target)
 
     def advance() -> None:
-        if start_if_new(attached, words, pace, override=override, show=show):
+        if start_if_new(attached, words, pace, override=override, show=show, offered=offered):
             return
         now = attached.standing()
         if not now.open:
@@ -105,6 +108,7 @@ def start_if_new(
     override: str | None = None,
     show: Callable[[Mapping[str, Verdict]], None] | None = None,
     replace_paused: bool = False,
+    offered: str | None = None,
 ) -> bool:
     """Approve and start a plan's run, and return True. If the run exists, only record the override.
 
@@ -127,6 +131,8 @@ def start_if_new(
                 if overriding is None:
                     guard.insist(plan)
             approval = approve(plan, words(phrase(plan)), journal)
+        elif offered == phrase(plan):
+            approval = approve(plan, phrase(plan), journal)
     for run in open_runs(target, plan.cluster) if replace_paused else ():
         other = attach(target, plan.cluster, run)
         if other.paused:

@@ -63,7 +63,7 @@ class VerifyClaims(Operation):
         journal = context.journal
         if journal and (records := journal.of_step(self.step.id)) and journal.approved(records[-1].run):
             return ""
-        return "probe pods need an approved plan, and this one had no changes to approve"
+        return "probe pods need approval, also in a plan without changes; `meshlab plan` shows the phrase"
 
 
 def checks(result: Mapping[str, Any]) -> list[dict[str, Any]]:

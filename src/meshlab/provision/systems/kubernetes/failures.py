@@ -76,6 +76,7 @@ class _History:
     restarts: int
     inherited: bool
     failing_since: float | None = None
+    ready_since: float | None = None
 
 
 class FailureWatch:
@@ -100,6 +101,12 @@ class FailureWatch:
         restarted, seen.restarts = restarts > seen.restarts, restarts
         if restarted or container.failure not in _BACKOFF:
             seen.inherited = False
+        if restarted or not container.status.get("ready"):
+            seen.ready_since = None
+        elif seen.ready_since is None:
+            seen.ready_since = now
+        elif now - seen.ready_since >= self._grace_s:
+            seen.failing_since, seen.first_restarts = None, restarts
         # A container that runs for ten minutes before each crash is restarted without any back-off.
         looping = restarted and restarts - seen.first_restarts > 1 and not container.status.get("ready")
         if seen.failing_since is None and (container.failure or restarted):

@@ -157,18 +157,33 @@ def _executed(context: Context, check: str, commands: Mapping[str, tuple[str, Se
                 if error.status == 403 or code in _NOT_EXECUTABLE:
                     return Claim.skipped(check, problem)
             if time.monotonic() >= deadline or context.stop.wait(patience.poll):
-                if code is not None and (policies := _network_policies(context)):
+                if code is not None and (policies := _network_policies(context, check)):
                     return Claim.skipped(
-                        check, f"{problem}; NetworkPolicy {policies} isolates the probe pods"
+                        check, f"{problem}; NetworkPolicy {policies} may isolate the probe pods"
                     )
                 return Claim(check, problem, False, ran=code is not None)
     return Claim(check, ", ".join(commands), True)
 
 
-def _network_policies(context: Context) -> str:
-    """Return the names of the policies that apply to every pod of the probes' namespace."""
+def _network_policies(context: Context, check: str) -> str:
+    """Return the names of the policies that may block a check's traffic."""
     try:
         found = context.connections.kubernetes.list("networking.k8s.io/v1", "NetworkPolicy", probe.NAMESPACE)
     except LiveError:
         return ""
-    return ", ".join(one["metadata"]["name"] for one in found if not one["spec"].get("podSelector"))
+    return ", ".join(isolating_policies(found, check))
+
+
+def isolating_policies(policies: Sequence[Mapping[str, Any]], check: str) -> list[str]:
+    """Name the namespace-wide policies that restrict a check. Policies are additive: one empty rule allows everything."""
+    specs = {one["metadata"]["name"]: one["spec"] for one in policies if not one["spec"].get("podSelector")}
+    names: set[str] = set()
+    for direction in ("Egress",) if check == RESOLVES else ("Egress", "Ingress"):
+        rules = {
+            name: spec.get(direction.lower()) or ()
+            for name, spec in specs.items()
+            if direction in spec.get("policyTypes", ("Ingress",))
+        }
+        if all(any(rule.values()) for listed in rules.values() for rule in listed):
+            names.update(rules)
+    return sorted(names)
