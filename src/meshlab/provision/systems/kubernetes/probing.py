@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Iterator, Mapping, Sequence
 from itertools import permutations
+from typing import Any
 
 from meshlab.model import LiveError, Topology
 from meshlab.provision.manifests import probe
@@ -175,7 +176,7 @@ def _network_policies(context: Context, check: str) -> str:
 
 
 def isolating_policies(policies: Sequence[Mapping[str, Any]], check: str) -> list[str]:
-    """Name the namespace-wide policies that restrict a check. Policies are additive: one empty rule allows everything."""
+    """Name the namespace-wide policies that restrict a check. One empty rule in any of them allows all traffic."""
     specs = {one["metadata"]["name"]: one["spec"] for one in policies if not one["spec"].get("podSelector")}
     names: set[str] = set()
     for direction in ("Egress",) if check == RESOLVES else ("Egress", "Ingress"):
