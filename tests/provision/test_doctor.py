@@ -7,6 +7,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -41,7 +42,9 @@ from meshlab.provision.doctor import machines
 from meshlab.provision.doctor.preflight import PreflightFailed, approve_more_wipes, preflight
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import open_runs
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
+from meshlab.provision.systems.talos.configuration import ApplyConfiguration
 from meshlab.views.panels.bringup import BringUpPanel
 from own_time import PATIENCE_S, until
 from whole_road import carried_through_kills, start
@@ -218,6 +221,12 @@ PLANTED: dict[str, tuple[str, dict[str, Any]]] = {
     ),
     "occupied disk through Omni": ("disk.contents", {"omni": True, **OCCUPIED}),
     "occupied disk": ("disk.contents", OCCUPIED),
+    "MBR install disk": ("disk.contents", {"system": {"mbr_partitions": 2}}),
+    "MBR install disk through Omni": ("disk.contents", {"omni": True, "system": {"mbr_partitions": 2}}),
+    "MBR on a second data disk": (
+        "disk.data",
+        {"disks": (SYSTEM, DATA, replace(DATA, name="nvme1n1", mbr_partitions=1))},
+    ),
     "LVM on the install disk": ("disk.contents", {"system": {"signature": "lvm2-pv"}}),
     "no install disk": ("disk.install", {"system": {"name": "vda"}}),
     "read-only install disk": ("disk.install", {"system": {"readonly": True}}),
@@ -298,6 +307,25 @@ def test_a_machine_that_was_reset_reuses_its_system_and_its_volume(lab: Lab) -> 
     assert ("u-ethereum",) in [disk.contents for disk in read_disks(lab.site.insecure(21))]
     report = live.doctor()
     assert report.ok and report.to_frame()["status"]["disk.data/rack-1"] == "pass"
+
+
+def test_a_members_pending_volume_is_not_widened_to_an_mbr_disk(lab: Lab) -> None:
+    live = lab.start(data={"transport": "sata", "mbr_partitions": 1}, edit=("4TB", "4TB, medium: ssd"))
+    lab.site.insecure(21).apply_configuration(
+        lab.site.config("old", user_volumes=(UserVolume("ethereum", min_size="2TiB"),))
+    )
+    until(lambda: lab.rack.services.get("etcd"), "the installation")
+    step = plan_bringup(live, lab.target, looked=False)["talos/rack-1-config"]
+    context: Any = SimpleNamespace(connections=SimpleNamespace(talos=lambda *_, **__: lab.site.client(21)))
+    with pytest.raises(StepFailed, match="nvme0n1p1"):
+        ApplyConfiguration(step)._send(context, maintenance=False)
+    assert lab.calls.count("ApplyConfiguration") == 1
+
+
+@pytest.mark.parametrize(("kind", "failed"), [("m6i", {"aws.storage"}), ("m6id", set())])
+def test_an_ec2_data_disk_needs_instance_storage(lab: Lab, kind: str, failed: set[str]) -> None:
+    disks = "[{name: xvda, size: 50GiB, medium: gp3, system: true}, {name: nvme1n1, size: 200GB}]"
+    assert failures(lab.start(aws={}, edit=("m6i.xlarge", f"{kind}.xlarge, disks: {disks}"))) == failed
 
 
 def test_failures_do_not_block_resuming_repairs_or_destroy(lab: Lab) -> None:

@@ -205,6 +205,8 @@ class _Machine:
         if kind is resources.VOLUME_STATUS:
             names = ["STATE", *(f"u-{name}" for w in cluster.topology.workloads for name in w.volumes)]
             return [SimpleNamespace(id=name, data={"phase": "ready"}) for name in names]
+        if kind is resources.BLOCK_DEVICE:
+            return []
         if kind in (resources.DISK, resources.DISCOVERED_VOLUME, resources.SYSTEM_DISK):
             return [
                 SimpleNamespace(spec=kind.spec_class(dev_path=f"/dev/{disk.name}", **more))

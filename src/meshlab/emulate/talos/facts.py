@@ -14,7 +14,7 @@ from meshlab.emulate.kubespan.identity import KubeSpanIdentity
 from meshlab.emulate.kubespan.service import mesh_endpoint, prefix_message
 from meshlab.emulate.talos.hardware import Hardware
 from meshlab.emulate.talos.log import ServiceTable
-from meshlab.emulate.talos.volumes import ROOT_IMAGE, volumes
+from meshlab.emulate.talos.volumes import ROOT_IMAGE, Volume, volumes
 from meshlab.live._generated import (
     talos_block_pb2,
     talos_cluster_pb2,
@@ -130,7 +130,7 @@ def publish_disks(machine: Host) -> None:
     store, system, found = machine.store, machine.disk.device, volumes(machine)
     if machine.config is not None:
         machine.disk.user_partitions = [one for one in found if one.id.startswith("u-") and one.disk]
-    discovered, statuses = {}, {}
+    discovered, statuses, devices = {}, {}, {}
     for disk in (ROOT_IMAGE, *machine.hardware.disks):
         common = {"dev_path": f"/dev/{disk.name}", **_sizes(disk.size)}
         spec = block_pb.DiskSpec(
@@ -146,6 +146,14 @@ def publish_disks(machine: Host) -> None:
         store.put(types.DISK, disk.name, spec)
         signature = "gpt" if any(volume.disk == disk.name for volume in found) else disk.signature
         discovered[disk.name] = block_pb.DiscoveredVolumeSpec(type="disk", name=signature, **common)
+        devices[disk.name] = block_pb.DeviceSpec(type="disk")
+        # A new GPT replaces the MBR.
+        children = [volume for volume in found if volume.disk == disk.name] or [
+            Volume("", disk.name, number + 1) for number in range(disk.mbr_partitions)
+        ]
+        for child in children:
+            name = child.partition.removeprefix("/dev/")
+            devices[name] = block_pb.DeviceSpec(type="partition", parent=disk.name)
     for volume in found:
         if volume.error:
             statuses[volume.id] = block_pb.VolumeStatusSpec(phase=VOLUME_FAILED, error_message=volume.error)
@@ -168,6 +176,7 @@ def publish_disks(machine: Host) -> None:
                 filesystem=int(volume.id != "META"),
                 **_sizes(volume.size),
             )
+    store.replace(types.BLOCK_DEVICE, devices)
     store.replace(types.DISCOVERED_VOLUME, discovered)
     store.replace(types.VOLUME_STATUS, statuses)
     if system:

@@ -14,6 +14,7 @@ class DiskSpec:
 
     ``holds`` are the labels of partitions that somebody left there, until Talos is installed on it. They fill the disk
     but for ``free`` bytes. ``signature`` is a format of the whole disk, such as ``xfs`` or ``lvm2-pv``.
+    ``mbr_partitions`` is the number of MBR partitions, which the kernel lists but Talos does not recognize.
     """
 
     name: str
@@ -26,6 +27,7 @@ class DiskSpec:
     serial: str = ""
     rotational: bool = False
     readonly: bool = False
+    mbr_partitions: int = 0
 
 
 @dataclass(frozen=True)

@@ -85,6 +85,14 @@ class VolumeStatusSpec(_message.Message):
     type: _talos_enums_pb2.BlockVolumeType
     def __init__(self, phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., location: _Optional[str] = ..., error_message: _Optional[str] = ..., uuid: _Optional[str] = ..., partition_uuid: _Optional[str] = ..., pre_fail_phase: _Optional[_Union[_talos_enums_pb2.BlockVolumePhase, str]] = ..., parent_location: _Optional[str] = ..., partition_index: _Optional[int] = ..., size: _Optional[int] = ..., filesystem: _Optional[_Union[_talos_enums_pb2.BlockFilesystemType, str]] = ..., mount_location: _Optional[str] = ..., pretty_size: _Optional[str] = ..., type: _Optional[_Union[_talos_enums_pb2.BlockVolumeType, str]] = ...) -> None: ...
 
+class DeviceSpec(_message.Message):
+    __slots__ = ("type", "parent")
+    TYPE_FIELD_NUMBER: _ClassVar[int]
+    PARENT_FIELD_NUMBER: _ClassVar[int]
+    type: str
+    parent: str
+    def __init__(self, type: _Optional[str] = ..., parent: _Optional[str] = ...) -> None: ...
+
 class DiscoveredVolumeSpec(_message.Message):
     __slots__ = ("size", "name", "label", "partition_label", "type", "dev_path", "parent_dev_path", "pretty_size", "offset")
     SIZE_FIELD_NUMBER: _ClassVar[int]

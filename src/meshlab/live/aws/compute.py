@@ -163,6 +163,14 @@ def architecture(aws: AwsSession, instance_type: str) -> str:
     return "arm64" if "arm64" in known else "amd64"
 
 
+def nvme_instance_store(aws: AwsSession, instance_type: str) -> list[int]:
+    """Return the size in bytes of each NVMe instance store volume of an instance type."""
+    info = _instance_types(aws, [instance_type])[instance_type].get("InstanceStorageInfo", {})
+    if info.get("NvmeSupport") == "unsupported":
+        return []
+    return [disk["SizeInGB"] * 10**9 for disk in info.get("Disks", ()) for _ in range(disk["Count"])]
+
+
 def vcpus_in_use(aws: AwsSession, *, but: tuple[str, str]) -> float:
     """How many vCPUs count against the quota of standard on-demand instances now, without those that carry a tag."""
     states = [{"Name": "instance-state-name", "Values": ["pending", "running"]}]

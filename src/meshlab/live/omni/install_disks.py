@@ -36,6 +36,12 @@ def selected(item: Wanted | Resource) -> str:
     return str(install.get("diskSelector") or install.get("disk") or "")
 
 
+def user_volumes(item: Wanted | Resource) -> list[object]:
+    """Return the ``UserVolumeConfig`` documents of a config patch."""
+    documents = yaml_text.load_all(getattr(item.spec, "data", ""))
+    return [one for one in documents if isinstance(one, dict) and one.get("kind") == "UserVolumeConfig"]
+
+
 def as_resources(wanted: Iterable[Wanted]) -> Iterator[Wanted]:
     """Move the install disk out of each machine's patch into a resource, as omnictl 1.11 writes it."""
     for item in wanted:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from meshlab.live.talos.resources import DISCOVERED_VOLUME, DISK, SYSTEM_DISK
+from meshlab.live.talos import resources
 
 if TYPE_CHECKING:
     from meshlab.live.talos.client import TalosClient
@@ -15,7 +15,10 @@ MIB = 2**20
 
 @dataclass(frozen=True)
 class Partition:
-    """A partition, with its label (or file system, or device path) and its offset and size in bytes."""
+    """A partition, with its label (or file system, or device path) and its offset and size in bytes.
+
+    The size is 0 if only the kernel lists the partition.
+    """
 
     label: str
     offset: int
@@ -56,7 +59,7 @@ class BlockDevice:
 
     @property
     def contents(self) -> tuple[str, ...]:
-        """What wiping the disk would destroy."""
+        """What wiping the disk is known to destroy. Whole-disk NTFS or mdraid is not detected."""
         whole = (self.signature,) if self.signature and self.signature != "gpt" else ()
         return (*whole, *(partition.label for partition in self.partitions))
 
@@ -81,8 +84,13 @@ def read_disks(client: TalosClient) -> tuple[BlockDevice, ...]:
     TalosError
         The machine does not respond or refuses the request.
     """
-    system = {resource.spec.dev_path for resource in client.list(SYSTEM_DISK)}
-    volumes = [resource.spec for resource in client.list(DISCOVERED_VOLUME)]
+    system = {resource.spec.dev_path for resource in client.list(resources.SYSTEM_DISK)}
+    volumes = [resource.spec for resource in client.list(resources.DISCOVERED_VOLUME)]
+    # Talos has no MBR prober, so such partitions appear only among the kernel's block devices.
+    probed = {volume.dev_path for volume in volumes}
+    parents = {
+        f"/dev/{device.id}": f"/dev/{device.spec.parent}" for device in client.list(resources.BLOCK_DEVICE)
+    }
     return tuple(
         BlockDevice(
             path=disk.dev_path,
@@ -95,12 +103,17 @@ def read_disks(client: TalosClient) -> tuple[BlockDevice, ...]:
             system=disk.dev_path in system,
             signature=next((volume.name for volume in volumes if volume.dev_path == disk.dev_path), None),
             partitions=tuple(
+                Partition(path, MIB, 0)
+                for path, parent in parents.items()
+                if parent == disk.dev_path and path not in probed
+            )
+            + tuple(
                 Partition(one.partition_label or one.label or one.name or one.dev_path, one.offset, one.size)
                 for one in volumes
                 if one.parent_dev_path == disk.dev_path
             ),
             symlinks=tuple(disk.symlinks),
         )
-        for disk in (resource.spec for resource in client.list(DISK))
+        for disk in (resource.spec for resource in client.list(resources.DISK))
         if not disk.cdrom and not disk.dev_path.startswith("/dev/loop")
     )

@@ -287,6 +287,9 @@ SYSTEM_DISK = ResourceType(
     "SystemDiskSpec",
     columns=(("Disk", "{.diskID}"),),
 )
+BLOCK_DEVICE = ResourceType(
+    "BlockDevices.block.talos.dev", "runtime", "talos_block", "DeviceSpec", columns=(("Type", "{.type}"),)
+)
 DISCOVERED_VOLUME = ResourceType(
     "DiscoveredVolumes.block.talos.dev",
     "runtime",
@@ -346,6 +349,7 @@ TALOS_TYPES: Mapping[str, ResourceType] = {
         SIDEROLINK_STATUS,
         DISK,
         SYSTEM_DISK,
+        BLOCK_DEVICE,
         DISCOVERED_VOLUME,
         VOLUME_STATUS,
     )

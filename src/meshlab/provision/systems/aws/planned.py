@@ -74,6 +74,17 @@ def _site(draft: Draft) -> Site:
     return next(s for s in draft.topology.sites if s.name == draft.cloud[0].site)
 
 
+def _instance_store(draft: Draft) -> list[dict[str, Any]]:
+    """Return the data disk sizes of each instance that keeps user volumes on data disks."""
+    local = [w for w in draft.topology.workloads if w.volume == "local" and w.volumes]
+    return [
+        {"name": machine.name, "instance_type": machine.instance_type, "sizes": sizes}
+        for machine in draft.cloud
+        if any(machine.name in workload.machines for workload in local)
+        and (sizes := [int(disk.size) for disk in machine.disks if not disk.system])
+    ]
+
+
 def _preflight(draft: Draft) -> str:
     machines = draft.cloud
     return draft.add(
@@ -90,6 +101,7 @@ def _preflight(draft: Draft) -> str:
             "machines": len(machines),
             "addresses": sum(m.elastic_ip for m in machines),
             "name": own_name(draft),
+            **({"instance_store": needs} if (needs := _instance_store(draft)) else {}),
         },
     )
 

@@ -137,6 +137,7 @@ class _Account:
         return {
             "aws.zones": self.zones,
             "aws.image": self.image,
+            **({"aws.storage": self.storage} if "instance_store" in self.settings else {}),
             "aws.quota.vcpus": self.vcpus,
             "aws.quota.addresses": partial(self.count, "addresses", "elastic-ip", addresses),
             "aws.quota.vpcs": partial(self.count, "vpcs", "vpc", 1),
@@ -172,6 +173,26 @@ class _Account:
                 raise
             fix = "choose a Talos version and instance type with an official AMI in this region"
             return CheckResult("aws.image", "fail", error.message, fix)
+
+    def storage(self) -> CheckResult:
+        """A plan creates only the system volume, so data disks must come with the instance type."""
+        from meshlab.live.aws import compute
+
+        problems = []
+        for needs in self.settings["instance_store"]:
+            sizes = compute.nvme_instance_store(self.aws, kind := needs["instance_type"])
+            if len(sizes) < len(needs["sizes"]) or min(sizes) < max(needs["sizes"]):
+                has, wanted = (
+                    " + ".join(f"{size / 1e9:,.0f} GB" for size in one) for one in (sizes, needs["sizes"])
+                )
+                problems.append(
+                    f"{needs['name']} lists {wanted} of data disks, but {kind} has {has or 'no'} NVMe instance storage"
+                )
+        if problems:
+            fix = "correct `disks` in the spec, or choose an instance type with that instance storage"
+            return CheckResult("aws.storage", "fail", "; ".join(problems), fix)
+        detail = "the data disks are instance storage, which is erased when an instance stops"
+        return CheckResult("aws.storage", "pass", detail)
 
     def vcpus(self) -> CheckResult:
         from meshlab.live.aws import compute

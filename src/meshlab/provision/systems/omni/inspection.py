@@ -18,7 +18,7 @@ from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_ha
 from meshlab.provision.systems.omni.joining import boots_with, installed, is_valid
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import talos_errors
-from meshlab.provision.systems.talos.disks import guard_disks
+from meshlab.provision.systems.talos.disks import guard_data_disks, guard_disks
 
 if TYPE_CHECKING:
     from meshlab.live.omni.client import OmniClient
@@ -29,14 +29,16 @@ if TYPE_CHECKING:
 USE_MEDIA = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
 
 
-def disks_of(context: Context, omni: OmniClient, uuid: str) -> tuple[BlockDevice, ...]:
-    """Read an unallocated machine's disks through Omni's proxy; ``MachineStatus`` does not have their contents."""
+def disks_of(context: Context, omni: OmniClient, uuid: str, cluster: str = "") -> tuple[BlockDevice, ...]:
+    """Read a machine's disks through Omni's proxy; ``MachineStatus`` does not have their contents."""
     from meshlab.live.omni.door import through_omni
     from meshlab.live.talos.disks import read_disks
 
     with (
         talos_errors(f"reading the disks of {uuid}"),
-        through_omni(omni.endpoint, omni.account, "", uuid, timeout_s=context.target.patience.call) as client,
+        through_omni(
+            omni.endpoint, omni.account, cluster, uuid, timeout_s=context.target.patience.call
+        ) as client,
     ):
         return read_disks(client)
 
@@ -158,6 +160,17 @@ def guard_installation(
             context.say(f"{name}: {found}")
         else:
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {USE_MEDIA}", "needs-you")
+        node = settings["nodes"][name]
+        pending = uuid not in allocated or any(_changes_volumes(change, uuid) for change in changes)
+        if pending and node["user_volumes"] and uuid in machines:
+            guard_data_disks(node, disks_of(context, omni, uuid, machines[uuid].spec.cluster))
+
+
+def _changes_volumes(change: Change, uuid: str) -> bool:
+    if change.wanted is None or install_disks.machine_of(change.wanted) != uuid:
+        return False
+    before = install_disks.user_volumes(change.there) if change.there else []
+    return any(volume not in before for volume in install_disks.user_volumes(change.wanted))
 
 
 def _changes_disk(change: Change, uuid: str) -> bool:

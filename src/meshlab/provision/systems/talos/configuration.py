@@ -14,7 +14,12 @@ from meshlab.provision.systems.interface import Operation, Waiting
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed, Unreachable
 from meshlab.provision.systems.talos.calls import LOOK_S, Answer, answers, not_heard, talos_errors
 from meshlab.provision.systems.talos.config_drift import applies_in_place, config_drift
-from meshlab.provision.systems.talos.disks import disks_in_maintenance, guard_disks
+from meshlab.provision.systems.talos.disks import (
+    disks_in_maintenance,
+    disks_of_member,
+    guard_data_disks,
+    guard_disks,
+)
 from meshlab.provision.systems.talos.group import patiently
 from meshlab.provision.systems.talos.identity import fingerprint_of
 from meshlab.provision.systems.talos.versions import kubernetes_upgrades
@@ -136,7 +141,11 @@ class ApplyConfiguration(Operation):
         if maintenance:
             meant = fingerprint_of(context, self.settings, self.step.title)
             install = {key: self.settings["node"][key] for key in ("hostname", "install_disk")}
-            guard_disks(context, install, disks_in_maintenance(context, address))
+            disks = disks_in_maintenance(context, address)
+            guard_disks(context, install, disks)
+            guard_data_disks(self.settings["node"], disks)
+        elif self.settings["node"]["user_volumes"]:
+            guard_data_disks(self.settings["node"], disks_of_member(context, address))
         with (
             talos_errors(self.step.title, changing=True),
             context.connections.talos(address, maintenance=maintenance, fingerprint=meant) as client,

@@ -1,7 +1,8 @@
 """Inspect a machine's disks before Talos is installed, and wait for its user volumes afterwards.
 
 The installer wipes the install disk whatever ``install.wipe`` says (Talos 1.13.9, ``WithForce`` in the task ``Install``
-and in ``LifecycleService.Install``). Talos never wipes a data disk: it only uses unpartitioned space.
+and in ``LifecycleService.Install``). On a data disk, Talos uses the unpartitioned space of a GPT, but writes a new GPT
+over any format that it does not recognize, including MBR (``volumes/disk.go``, ``volumes/partition.go``).
 """
 
 from __future__ import annotations
@@ -39,6 +40,15 @@ def disks_in_maintenance(context: Context, address: str) -> tuple[BlockDevice, .
         return read_disks(client)
 
 
+def disks_of_member(context: Context, address: str) -> tuple[BlockDevice, ...]:
+    """Read the disks of a configured machine."""
+    with (
+        talos_errors(f"reading the disks of {address}"),
+        context.connections.talos(address, timeout_s=LOOK_S) as client,
+    ):
+        return read_disks(client)
+
+
 def check_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
     """Check an unconfigured machine's disks against its `disk_needs`. The first result is for the install disk."""
     machine, path = str(needs["hostname"]), str(needs["install_disk"])
@@ -72,7 +82,42 @@ def _check_contents(machine: str, disk: BlockDevice) -> CheckResult:
     return OccupiedDisk(check, "fail", f"{disk} {state}, and installing Talos would erase it", fix, name)
 
 
+def _check_overwrite(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> CheckResult | None:
+    """Fail if a volume that does not exist yet could be created over unrecognized partitions."""
+    if not any(disk.system for disk in disks):
+        disks = [disk for disk in disks if needs["install_disk"] not in (disk.path, *disk.symlinks)]
+    pending = [
+        layout.SELECTORS[volume["disk_match"]][1]
+        for volume in needs.get("user_volumes", ())
+        if not any(f"u-{volume['name']}" in disk.contents for disk in disks)
+    ]
+    problems = [
+        f"{disk} has partitions ({', '.join(disk.contents)}) but no partition table that Talos recognizes"
+        for disk in disks
+        if disk.partitions
+        and not (disk.signature or disk.readonly or disk.system)
+        and any(matches(disk) for matches in pending)
+    ]
+    if not problems:
+        return None
+    detail = f"{'; '.join(problems)}; creating a user volume could overwrite them"
+    fix = "remove the disk, or destroy its data with `talosctl wipe disk`"
+    return CheckResult(f"disk.data/{needs['hostname']}", "fail", detail, fix)
+
+
+def _probing(disks: Sequence[BlockDevice]) -> bool:
+    return any(disk.partitions and disk.signature is None for disk in disks)
+
+
+def guard_data_disks(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> None:
+    """Raise `StepFailed` if configuring the user volumes could overwrite partitions on a data disk."""
+    if failed := _check_overwrite(needs, disks):
+        raise StepFailed(f"{needs['hostname']}: {failed}", "retry" if _probing(disks) else "needs-you")
+
+
 def _check_volumes(needs: Mapping[str, Any], disks: Sequence[BlockDevice]) -> list[CheckResult]:
+    if failed := _check_overwrite(needs, disks):
+        return [failed]
     check, placed = f"disk.data/{needs['hostname']}", layout.allocate(needs, disks)
     found, missing, undersized = [], [], False
     fix = "correct `disks` or `storage` in the spec"
@@ -129,7 +174,9 @@ def guard_disks(context: Context, needs: Mapping[str, Any], disks: Sequence[Bloc
     if failed:
         # The API is up before Talos has probed the disks.
         early = not disks or any(d.signature is None and d.path == needs["install_disk"] for d in disks)
-        raise StepFailed(f"{needs['hostname']}: {'. '.join(failed)}", "retry" if early else "needs-you")
+        raise StepFailed(
+            f"{needs['hostname']}: {'. '.join(failed)}", "retry" if early or _probing(disks) else "needs-you"
+        )
     return results[0].detail
 
 

@@ -30,7 +30,7 @@ def talos_steps(draft: Draft) -> None:
     """
     _check(draft.topology)
     for machine in draft.cloud:
-        # Bare-metal disks are inspected instead; an instance gets exactly what the spec states.
+        # Bare-metal disks are inspected instead; the AWS preflight checks instance storage.
         if (sizes := check_volume_sizes(draft, machine)) and sizes.status == "fail":
             raise CannotPlan(f"{machine.name}: {sizes}")
     if draft.mode == "omni":
