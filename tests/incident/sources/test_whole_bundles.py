@@ -301,3 +301,17 @@ def test_a_store_without_the_added_columns_opens(tmp_path: Path) -> None:
         parquet.write_table(parquet.read_table(folder / file).drop_columns(added), folder / file)
     assert list(rows(folder)) == before
     assert [one.component for one in templates(folder)] == ["master-1"]
+
+
+def test_metric_descriptions_are_not_log_messages(tmp_path: Path) -> None:
+    metrics = "# HELP checks_total The number of failed checks\n# TYPE checks_total counter\nchecks_total 0\n"
+    assert [one.lines.tolist() for one in templates(read(tmp_path, {"metrics.txt": metrics}).folder)] == [[3]]
+
+
+def test_a_voter_without_a_status_counts_in_the_total() -> None:
+    from meshlab.incident.report.files.content import state
+
+    capture = {"at": None, "checks": 2 * [{"kind": "etcd", "healthy": True}]}
+    members = [{"group": "etcd", "voters": ["a", "b", "c"], "learners": []}]
+    (totals,) = state({"from": None, "to": None, "capture": capture, "members": members})
+    assert totals.text.startswith("2/3 ")

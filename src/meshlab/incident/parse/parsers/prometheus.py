@@ -131,7 +131,7 @@ class Prometheus(Family):
         if text[:2] == "# ":
             about = _ABOUT.match(text)
             told = f"{about[2] or 'the end of'} {about[3] or 'metrics'}" if about else ""
-            return LogRecord(told, program="prometheus") if about else None
+            return LogRecord(told, level="debug", program="prometheus") if about else None
         match = _SAMPLE.match(text)
         if match is None or not ("_" in match[1] or match[2] or match[1] == "up"):
             return None

@@ -59,7 +59,10 @@ def state(summary: Summary) -> list[Entry]:
     totals = []
     for kind in dict.fromkeys(check["kind"] for check in checks):
         own = [bool(check["healthy"]) for check in checks if check["kind"] == kind]
-        totals.append(f"{sum(own)}/{len(own)} {_CHECKED.get(kind, kind + 's')}")
+        groups = (one for one in summary["members"] if one["group"] == ("vault" if kind == "seal" else kind))
+        count = max(len(own), sum(len(one["voters"]) + len(one["learners"]) for one in groups))
+        unknown = f" ({count - len(own)} without a status)" if count > len(own) else ""
+        totals.append(f"{sum(own)}/{count} {_CHECKED.get(kind, kind + 's')}{unknown}")
     at = f" ({times(capture['at'])} UTC)" if capture["at"] else ""
     entries = [Entry(f"{', '.join(totals)} healthy at capture{at}")]
     for check in (check for check in checks if check["healthy"] is False):

@@ -130,7 +130,7 @@ def etcd_members(context: Context, address: str, *, insist: bool = False) -> lis
         raise StepFailed(str(error), "retry", silent=True) from None
     except TalosError as error:
         if insist and error.code in SILENCE:
-            raise StepFailed(f"no response from {address}", "retry", silent=True) from None
+            raise StepFailed(f"no response from etcd on {address}", "retry", silent=True) from None
         return []
 
 
