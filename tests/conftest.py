@@ -52,10 +52,8 @@ settings.load_profile("meshlab")
 ROOT = Path(__file__).parent
 SLOW = {ROOT / line for line in (ROOT / "slow.txt").read_text().splitlines() if not line.startswith("#")}
 LONGEST_FIRST = (
-    "provision/roads/test_through_omni.py",
     "notebooks/test_embedded.py",
     "provision/roads/test_bring_up_and_destroy.py",
-    "notebooks/test_browser.py",
     "provision/systems/aws/test_steps_aws.py",
     "provision/test_crash.py",
     "live/test_aws_client.py",
@@ -67,6 +65,8 @@ LONGEST_FIRST = (
     "emulate/test_etcd.py",
     "incident/causes/test_joined.py",
     "project/test_scripts.py",
+    # Not beside the first cluster: a cluster uses CPU while it waits, so two that slow each other down cost more.
+    "provision/roads/test_through_omni.py",
 )
 
 

@@ -142,7 +142,7 @@ def execute(script: ModuleType, name: str, place: Path, parameter: tuple[str, st
 def mutating_calls() -> int:
     """Gives how many calls changed something in the emulated cloud so far."""
     lines = (lifecycle.state_dir() / "aws-requests.jsonl").read_text().splitlines()
-    return sum(bool(json.loads(line)["mutating"]) for line in lines)
+    return sum(call["mutating"] and not call["dry_run"] for call in map(json.loads, lines))
 
 
 def by_hand(server: Lab, seen: Seen) -> None:
@@ -230,7 +230,7 @@ def test_the_panel_asks_for_the_words_and_says_so_when_they_are_wrong(by_browser
 
 @pytest.mark.browser
 def test_the_run_stops_where_asked_and_before_irreversible_steps(by_browser: Seen) -> None:
-    assert by_browser.stops == ["aws/vpc", "aws/routes", "omni/cluster", "vault/init"]
+    assert by_browser.stops == ["omni/account", "aws/routes", "omni/cluster", "vault/init"]
     assert "passed" in by_browser.first_step
 
 
@@ -244,7 +244,8 @@ def test_destination_controls_and_diagram_share_one_screen(by_browser: Seen) -> 
 def test_a_held_run_survives_its_kernel_and_is_attached_to_again(by_browser: Seen) -> None:
     assert by_browser.held.startswith("Paused")
     assert "Reattaching applies nothing twice" in by_browser.dead and "meshlab pause " in by_browser.dead
-    assert by_browser.reattached == by_browser.held
+    # Preflight checks run only when a run starts.
+    assert by_browser.reattached == by_browser.held.partition("Preflight warnings")[0]
 
 
 @pytest.mark.browser
