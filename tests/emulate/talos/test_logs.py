@@ -151,7 +151,7 @@ def test_the_log_of_a_pods_container_is_had_by_the_containers_id(
     log.write_bytes(b"sealed\n")
     hooks = NoHooks()
     hooks.running = lambda machine: [Running("vault", pid, "vault/vault-0", log=log, exited=not pid)]  # type: ignore[method-assign]
-    calls = MachineCalls(SimpleNamespace(site=SimpleNamespace(hooks=hooks), boot_id="one"))  # type: ignore[arg-type]
+    calls = MachineCalls(SimpleNamespace(site=SimpleNamespace(hooks=hooks), boot_id="one", config={}))  # type: ignore[arg-type]
 
     async def said(id: str) -> bytes:
         request = machine_pb2.LogsRequest(namespace="k8s.io", id=id, tail_lines=-1)

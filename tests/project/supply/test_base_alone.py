@@ -51,6 +51,7 @@ TAKING = {
         "plan": [SPEC, "--target", "live"],
         "apply": [SPEC, "--target", "live"],
         "destroy": [SPEC, "--target", "live"],
+        "doctor": [SPEC, "--target", "live"],
         "drift": [SPEC, "--target", "live"],
         "media": [SPEC, "--target", "live"],
         "export": [SPEC],

@@ -9,6 +9,7 @@ import typer
 from meshlab.commands.bringup import options
 from meshlab.commands.output import Json, Spec, TargetName, answer, table, target_of, topology_of, working
 from meshlab.model.errors import CheckFailed, LiveError
+from meshlab.model.extras import require
 
 
 def doctor(
@@ -26,6 +27,7 @@ def doctor(
     """
     from meshlab.provision.doctor import checklist
 
+    require("boto3", "grpc")
     topology = topology_of(spec)
     where = target_of(target, topology)
     with working(f"checking {where.name}"):

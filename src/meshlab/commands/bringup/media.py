@@ -10,6 +10,7 @@ import typer
 from meshlab.commands.bringup import options
 from meshlab.commands.bringup.plans import _run
 from meshlab.commands.output import Json, Spec, TargetName, answer, target_of, topology_of
+from meshlab.model.extras import require
 
 
 def media(
@@ -29,6 +30,7 @@ def media(
     """
     from meshlab.provision.media import write_media
 
+    require("grpc")
     topology = topology_of(spec)
     where = target_of(target, topology)
     made = write_media(topology, where, output, lambda plan: _run(plan, topology, where, approve, yes))

@@ -22,8 +22,8 @@ __all__ = ["account"]
 
 
 def ours(account: Account) -> list[Key]:
-    with account.connections() as connections:
-        return keys.keys_tagged(connections.aws, {TAG: "hybrid"})
+    with account.looking() as aws:
+        return keys.keys_tagged(aws, {TAG: "hybrid"})
 
 
 def test_a_key_whose_reply_was_lost_is_found_beside_one_that_aws_keeps_to_itself(

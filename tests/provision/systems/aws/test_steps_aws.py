@@ -99,7 +99,10 @@ class Account:
     @contextmanager
     def at_work(self) -> Iterator[tuple[Journal, Context]]:
         """What the one runner of the cluster has."""
-        with Lease(self.workspace) as journal, self.connections() as connections:
+        with (
+            Lease(self.workspace) as journal,
+            Connections(self.target, "hybrid", self.strongbox) as connections,
+        ):
             yield journal, Context(self.target, "hybrid", self.strongbox, connections, journal)
 
     @property
@@ -111,6 +114,10 @@ class Account:
         return Strongbox(self.workspace.strongbox, self.workspace.strongbox_key)
 
     def connections(self) -> Connections:
+        """Connections for a test's own calls, after the read lag unless the test controls the clock."""
+        if self.cloud._clock is time.monotonic:
+            seen = self.cloud._visibility
+            until(lambda: not any(map(seen.hidden, tuple(seen._from))), "the end of the read lag")
         return Connections(self.target, "hybrid", self.strongbox)
 
     def ours(self, kind: str) -> list[Any]:
