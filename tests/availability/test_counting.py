@@ -150,6 +150,7 @@ def test_a_formula_that_fits_into_no_pipe_reaches_the_counter_whole(
 
 @pytest.mark.long
 @pytest.mark.usefixtures("only_counter")
+@pytest.mark.nightly
 def test_a_wide_gate_does_not_make_a_narrow_formula_wide() -> None:
     """Neighbours in a row of 120; by hand, step by step: nobody beside one who is down is down."""
     q = 1e-3

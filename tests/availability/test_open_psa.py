@@ -107,6 +107,7 @@ def test_cudd_gives_the_same_probability_and_the_same_derivatives(aralia: Path) 
 
 
 @pytest.mark.long
+@pytest.mark.nightly
 def test_the_cut_sets_of_a_large_tree_that_is_not_coherent_are_counted_as_published(
     aralia: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -76,6 +76,7 @@ def test_each_region_is_priced_as_itself(meshlab: Callable[..., Done]) -> None:
 
 
 @pytest.mark.long
+@pytest.mark.nightly
 def test_the_default_search_leaves_out_what_cannot_be_built(meshlab: Callable[..., Done]) -> None:
     """Three masters of one region over three regions: there are no distances from eu-central-1."""
     done = meshlab("explore", str(SPEC), "--samples", "200", "--json")

@@ -113,6 +113,7 @@ def test_capacity_planning_comes_out_the_same(script: ModuleType, tmp_path: Path
     assert script.differences(kept, script.run(NAMES[0], tmp_path)) == []
 
 
+@pytest.mark.nightly
 def test_model_validation_comes_out_the_same(script: ModuleType, tmp_path: Path) -> None:
     """With a real etcd of its own; what it measures is told as checks, which hold on any machine."""
     kept = script.committed(NAMES[3])

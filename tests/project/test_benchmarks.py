@@ -37,6 +37,7 @@ def run(*words: str) -> str:
 
 
 @pytest.mark.parametrize("name", NAMES)
+@pytest.mark.nightly
 def test_a_benchmark_says_what_came_out_and_gives_rows(name: str, runner: ModuleType) -> None:
     documents = [json.loads(line) for line in run(f"benchmarks/{name}.py", "--small").splitlines()]
     assert documents

@@ -82,6 +82,7 @@ def test_a_script_that_takes_the_index_can_be_loaded(name: str) -> None:
 
 
 @pytest.mark.parametrize("extra", ["base", "live", "lab"])
+@pytest.mark.nightly
 def test_what_a_wheel_is_tried_with_succeeds_where_all_is_installed(extra: str, tmp_path: Path) -> None:
     for program, *words in script("wheel_check").TRIED[extra]:
         command = [str(Path(sys.executable).with_name(program)), *words]
@@ -101,6 +102,7 @@ def test_only_the_notebook_that_differs_is_said_to_differ(
     assert capsys.readouterr().out.splitlines() == ["one: differs", "two: ok"]
 
 
+@pytest.mark.nightly
 def test_the_simulated_side_of_a_cell_is_computed_again(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

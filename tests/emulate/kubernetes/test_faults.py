@@ -35,6 +35,7 @@ def node(lab: Lab, name: str) -> dict[str, Any]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", [QUICK], indirect=True, ids=["quick"])
+@pytest.mark.nightly
 def test_lost_node_becomes_unknown_is_tainted_and_its_stateful_pod_stays_terminating(cluster: Lab) -> None:
     tolerations = [
         {
@@ -125,6 +126,7 @@ def test_two_servers_on_one_etcd_agree_and_see_each_others_writes(cluster: Lab) 
 
 @pytest.mark.long
 @pytest.mark.parametrize("cluster", [QUICK], indirect=True, ids=["quick"])
+@pytest.mark.nightly
 def test_second_manager_takes_over_when_the_leader_dies(cluster: Lab) -> None:
     second = cluster.run(cluster.add_manager("m2"))
     assert not second.managing.leading

@@ -100,6 +100,7 @@ def marks_of(name: str, cluster: Topology, wanted: int) -> Iterator[Mark]:
 
 @pytest.mark.long
 @pytest.mark.timeout(120 + 20 * INCIDENTS)
+@pytest.mark.nightly
 def test_most_hidden_faults_come_first_on_any_design() -> None:
     """The seeds are fixed: were one answer in ten wrong, fifteen would fail this for one choice of them in eighty."""
     known = designs()

@@ -36,6 +36,7 @@ def bill(text: str) -> dict[str, Any]:
     return json.loads(text)
 
 
+@pytest.mark.nightly
 def test_it_is_what_cyclonedx_1_6_allows(text: str) -> None:
     from cyclonedx.schema import SchemaVersion
     from cyclonedx.validation.json import JsonStrictValidator
