@@ -90,7 +90,7 @@ def test_the_mesh_without_go_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch,
 def test_the_real_api_server_is_asked_for_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("PATH", "")
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
-    with pytest.raises(binaries.MissingBinary, match="setup-envtest"):
+    with pytest.raises(binaries.MissingBinary, match="kubernetes-server"):
         setting_of("api", server="kube-apiserver")
     assert setting_of("api").server == "stand-in"
 
