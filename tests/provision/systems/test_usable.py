@@ -269,3 +269,15 @@ def test_a_plan_without_changes_is_approved_by_its_own_phrase(
     assert start_if_new(Attached(plan, cluster, target), pytest.fail, Pace(), offered=offered)
     with journal_of(target) as journal:
         assert bool(journal.approved(plan.run)) == matches
+
+
+def test_a_check_is_retried_after_a_slow_first_pass(target, monkeypatch) -> None:
+    calls = []
+
+    def slow(*_):
+        calls.append(target.patience.retries + 1)
+        yield verify.Claim("slow", "", len(calls) > 1)
+
+    monkeypatch.setattr(verify, "SYSTEMS", [SimpleNamespace(claims=[slow])])
+    monkeypatch.setattr(verify, "time", SimpleNamespace(monotonic=lambda: sum(calls)))
+    assert [claim.holds for claim in verify.verify(using(target, None), NOTHING)] == [True]

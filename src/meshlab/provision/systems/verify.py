@@ -97,8 +97,9 @@ def verify(context: Context, subject: Subject) -> list[Claim]:
 
     One call that fails is no broken design: what does not hold is measured again, until the time for retries is over.
     """
-    deadline = time.monotonic() + context.target.patience.retries
     found = {check: _measured(context, subject, check) for system in SYSTEMS for check in system.claims}
+    # A slow first pass must not use up the time for retries.
+    deadline = time.monotonic() + context.target.patience.retries
     while time.monotonic() < deadline:
         open_yet = [check for check, claims in found.items() if any(claim.blocks for claim in claims)]
         if not open_yet or context.stop.wait(context.target.patience.poll):
@@ -120,7 +121,7 @@ def verify_steps(draft: Draft) -> None:
     pods = probing.placement(draft.topology) if draft.target.real else {}
     caution = (
         f"verification creates {', '.join(pods)} ({probe.IMAGE}) in namespace {probe.NAMESPACE} and deletes these pods"
-        " again, if the plan has changes and is approved"
+        " again, if the plan is approved"
     )
     draft.add(
         STEP,
