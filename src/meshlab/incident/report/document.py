@@ -16,7 +16,7 @@ from meshlab.incident.report.blocks import OTHERWISE, RANKING, REPLAY, Page, bla
 from meshlab.incident.report.quotes import quoted
 from meshlab.incident.report.words import UNKNOWN_CAUSE, urgent
 from meshlab.incident.store.store import FILE
-from meshlab.model import Timeline, Topology
+from meshlab.model import Estimate, Timeline, Topology
 from meshlab.model.units import duration
 from meshlab.simulate import Prediction
 
@@ -43,6 +43,18 @@ class Report(Page):
             "outages": [outage.to_dict() for outage in self.outages],
             "sections": [section.title for section in self.sections],
         }
+
+    @property
+    def predicted_estimates(self) -> dict[str, Estimate]:
+        return {outage.service: outage.predicted for outage in self.outages}
+
+    @property
+    def observed_seconds(self) -> dict[str, float]:
+        return {outage.service: outage.observed for outage in self.outages if outage.observed is not None}
+
+    @property
+    def uncertainties(self) -> dict[str, float]:
+        return {outage.service: outage.uncertainty for outage in self.outages if outage.observed is not None}
 
 
 def build_report(

@@ -106,6 +106,11 @@ class Replay:
         """The most typical replicate, for pictures."""
         return self.prediction.typical()
 
+    def share_inside(self) -> float:
+        """Share of the services looked at whose observed outage lies in its predicted interval."""
+        judged = [outage.inside for outage in self.outages if outage.inside is not None]
+        return sum(judged) / len(judged) if judged else 1.0
+
 
 def replay(
     topology: Topology,
