@@ -174,7 +174,7 @@ class Concluded(NamedTuple):
 
 
 class Writer(Generic[T]):
-    """Keeps rows of one kind in a Parquet file; a file that was not closed is none, and is written anew."""
+    """Write rows of one kind to a Parquet file. An unclosed file is invalid and must be rewritten."""
 
     def __init__(self, path: Path, kind: type[T]) -> None:
         import pyarrow as pa

@@ -221,7 +221,7 @@ def probe_nodes(door: ApiProbeClient) -> Mapping[str, Any]:
     try:
         reply = door.ask("GET", "/api/v1/nodes?resourceVersion=0")
     except Silent as error:
-        raise NoPath(f"the API is away: {error}") from None
+        raise NoPath(f"the Kubernetes API is unreachable: {error}") from None
     if reply.status != 200:
         raise NoPath(reply.message)
     return {"nodes": sorted(str(one["metadata"]["name"]) for one in reply.data.get("items") or ())}
@@ -264,7 +264,7 @@ class PodLine:
         except Silent as error:
             if self._api_answers():
                 raise Silent("the pod does not answer in time") from None
-            raise NoPath(f"the API is away: {error}") from None
+            raise NoPath(f"the Kubernetes API is unreachable: {error}") from None
         if not reply.of_api:
             return reply
         text = reply.message
