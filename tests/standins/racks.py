@@ -108,7 +108,7 @@ class Racks:
         """Return the steps up to the one that starts the worker's installation."""
         return self.plan("omni/cluster" if self.mode == "omni" else "talos/worker-1-config")
 
-    def boot(self, name: str, *disks: DiskSpec, typed: bool = False) -> Machine:
+    def boot(self, name: str, *disks: DiskSpec, typed: bool = False, **hardware: Any) -> Machine:
         """Boot a machine from the cluster's media. The data disk comes first, so that Omni would choose it.
 
         With `typed`, the image is a plain one and the join arguments are typed at its boot menu.
@@ -121,7 +121,7 @@ class Racks:
                 token = context.strongbox.need(JOIN_TOKEN).reveal_text()
             arguments = (f"siderolink.api={self.omni.url}?jointoken={token}",)
         machine = self.site.machine(
-            name, HOSTS[name], disks=disks or (DATA, SYSTEM), kernel_arguments=arguments
+            name, HOSTS[name], disks=disks or (DATA, SYSTEM), kernel_arguments=arguments, **hardware
         )
         if typed:
             self.omni.machines.schematics[machine.hardware.uuid] = ()

@@ -16,6 +16,8 @@ from meshlab.model.reading import read_json
 DOCKER_HUB = "registry-1.docker.io"
 HOST = r"(?:[A-Za-z0-9][A-Za-z0-9.-]*|\[[0-9a-fA-F:]+\])(?::\d{1,5})?"
 _KEY = re.compile(rf"(?:https?://)?({HOST})(?:/[\w./-]*)?")
+# `docker login` stores these beside the login that pulls use.
+_BROWSER_LOGIN = ("https://index.docker.io/v1/access-token", "https://index.docker.io/v1/refresh-token")
 _HINT = 'registry_auth_file must contain {"auths": {"HOST": {"username": "...", "password": "..."}}}'
 
 
@@ -60,6 +62,8 @@ def read_logins(path: str) -> dict[str, RegistryLogin]:
         raise InputError.single(path, "no registries under `auths`", _HINT)
     logins: dict[str, RegistryLogin] = {}
     for number, (key, entry) in enumerate(entries.items(), 1):
+        if key in _BROWSER_LOGIN:
+            continue
         if not (match := _KEY.fullmatch(key)):
             raise InputError.single(path, f"key {number} of `auths` is not a registry host", _HINT)
         host, login = endpoint(match[1]), _login(entry)

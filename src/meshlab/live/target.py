@@ -206,7 +206,7 @@ class Target:
     mode
         Default bring-up mode, ``omni`` or ``direct``. If empty, the spec decides.
     fingerprints
-        Console certificate fingerprints by address. A machine in maintenance mode that differs is not configured.
+        Console certificate fingerprints, or UUIDs in Omni mode, by address. A machine that differs is not configured.
     kubeconfig, vault_token_file
         Files with restricted credentials, used instead of those in the secret store.
     clients
@@ -366,7 +366,7 @@ _ANY = re.compile(r"[^\0]*")
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,62}")
 _REGION = re.compile(r"[a-z]{2,4}(?:-[a-z]+)+-\d{1,2}")
 _URL = re.compile(r"|https?://[^\s/?#]+[^\s]*")
-_FINGERPRINT = re.compile(r"[A-Za-z0-9+/]{43}=")
+_FINGERPRINT = re.compile(r"[A-Za-z0-9+/]{43}=|[0-9A-Fa-f]{8}(?:-[0-9A-Fa-f]{4}){3}-[0-9A-Fa-f]{12}")
 _HOST = re.compile(r"[A-Za-z0-9][A-Za-z0-9.:-]*")
 _SSH_HOST = re.compile(r"|(?:[A-Za-z0-9._][A-Za-z0-9._-]*@)?[A-Za-z0-9][A-Za-z0-9.-]*(?::\d{1,5})?")
 
@@ -437,7 +437,8 @@ def _fingerprints(value: Any) -> dict[str, str]:
             raise ValueError(f"`fingerprints` key {address[:40]!r} is not an IP address")
         if not isinstance(named, str) or not _FINGERPRINT.fullmatch(named):
             raise ValueError(
-                f"the fingerprint of {address} must be the base64 SHA-256 from its console, got {str(named)[:60]!r}"
+                f"the fingerprint of {address} must be the base64 SHA-256 from its console (its UUID in Omni mode),"
+                f" got {str(named)[:60]!r}"
             )
     return value
 

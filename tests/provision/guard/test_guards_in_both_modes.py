@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import uuid
 from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
@@ -14,12 +15,15 @@ from meshlab.model.spec import load
 from meshlab.provision.bringup import destroy, plan_bringup
 from meshlab.provision.cluster.approval import NotApproved
 from meshlab.provision.cluster.records import Outcome
+from meshlab.provision.compare import compare
 from meshlab.provision.guard.guard import Guard
 from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.draft import CannotPlan
+from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.systems.session import opened
 from own_time import until
 from racks import DATA, HOSTS, SYSTEM, racks
 
@@ -42,6 +46,19 @@ def quorum(cluster: Topology, target: Target, folder: Path) -> None:
     ):
         assert plan.mode == target.mode
         assert not Guard(cluster).refusals(plan) and Guard(cluster, lambda: ["master-1"]).refusals(plan)
+
+
+def quorum_of_undeclared_voters(cluster: Topology, target: Target, folder: Path) -> None:
+    """Every control-plane node runs etcd, even if the spec does not say so."""
+    text = (Path(__file__).parents[2] / "talos" / "cluster.yaml").read_text().partition("raft-groups:")[0]
+    for groups in ("", "raft-groups: [{name: etcd, engine: etcd, voters: [cp-1]}]"):
+        (folder / "spec.yaml").write_text(text + groups)
+        bare = load(folder / "spec.yaml")
+        plan = plan_reboot(bare, target, ["cp-2"])
+        assert "talos/etcd-after-cp-2" in {step.id for step in plan}
+        assert not Guard(bare).refusals(plan) and Guard(bare, lambda: ["cp-3"]).refusals(plan)
+        for whole in (destroy,) if groups else (plan_bringup, destroy):
+            assert not Guard(bare).refusals(whole(bare, target, looked=False))
 
 
 def retiring_a_machine_with_data(cluster: Topology, target: Target, folder: Path) -> None:
@@ -84,6 +101,53 @@ def unusable_data_disk(cluster: Topology, target: Target, folder: Path) -> None:
         assert site.run(site.plan(gate)) is Outcome.NEEDS_YOU and "lvm2-pv" in site.text
 
 
+def wrong_machine(cluster: Topology, target: Target, folder: Path) -> None:
+    with racks(folder, target.mode) as site:
+        _, worker = (site.boot(name) for name in HOSTS)
+        omni, address = target.mode == "omni", site.topology.machine("worker-1").address
+        other = str(uuid.UUID(int=7)) if omni else "A" * 43 + "="
+        patience = site.target.patience if omni else replace(site.target.patience, retries=2.0)
+        site.target = replace(site.target, fingerprints={address: other}, patience=patience)
+        plan = site.installation()
+        assert site.run(plan) is not Outcome.DONE and other in site.text
+        assert worker.config is None
+        if omni:
+            site.target = replace(site.target, fingerprints={address: worker.hardware.uuid.upper()})
+            assert site.run(plan) is Outcome.DONE, site.text
+
+
+def quorum_during_config_edits(cluster: Topology, target: Target, folder: Path) -> None:
+    """The only voter may get a label, but not a network change, whether or not the plan foresaw it."""
+    with racks(folder, target.mode) as site:
+        for name in HOSTS:
+            site.boot(name)
+        goal = "omni/cluster" if target.mode == "omni" else "talos/master-1-config"
+        assert site.run(site.plan("omni/running" if target.mode == "omni" else goal)) is Outcome.DONE, (
+            site.text
+        )
+        before = site.spec.read_text()
+
+        def planned(text):
+            site.spec.write_text(text)
+            site.topology = load(site.spec)
+            with opened(site.target, "lab") as context:
+                return Plan.from_dict(compare(site.plan(goal), context).to_dict()), Guard(site.topology)
+
+        def run(plan, guard):
+            return site.run(plan, guard=guard, topology=site.topology)
+
+        plan, guard = planned(before + "networks: {pods: 10.200.0.0/16}\n")
+        assert [(one.step, one.group) for one in guard.refusals(plan)] == [(goal, "etcd")]
+        assert run(replace(plan, edits={}), guard) is not Outcome.DONE and "quorum" in site.text
+        assert planned(before)[0].actions[goal] == "unchanged"
+
+        plan, guard = planned(
+            before.replace("role: control-plane", "role: control-plane\n    labels: {rack: a}")
+        )
+        assert plan.edits[goal] and not plan.effective(plan[goal]).effects and not guard.refusals(plan)
+        assert run(plan, guard) is Outcome.DONE, site.text
+
+
 def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) -> None:
     """Another version in the spec starts no upgrade, and a machine deleted from the spec is not wiped."""
     with racks(folder, target.mode) as site:
@@ -106,11 +170,14 @@ def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) 
         approval,
         assumed_address,
         quorum,
+        quorum_of_undeclared_voters,
         retiring_a_machine_with_data,
         leaving_out_a_billed_instance,
         missing_install_disk,
         occupied_install_disk,
         unusable_data_disk,
+        wrong_machine,
+        quorum_during_config_edits,
         pytest.param(edits_to_a_running_cluster, marks=(pytest.mark.long, pytest.mark.nightly)),
     ],
 )

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import time
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from datetime import date, timedelta
 from pathlib import Path
@@ -12,14 +14,18 @@ from typing import Any
 import pytest
 
 import meshlab
+from meshlab.emulate.omni.audit import AuditLog
+from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.hardware import DiskSpec
 from meshlab.emulate.talos.machine import Machine
+from meshlab.incident.collect.collectors.omni import _audit
 from meshlab.live.omni import clusters, labelled
 from meshlab.live.omni import resources as types
+from meshlab.live.omni.authors import authors
 from meshlab.live.omni.client import OmniClient
 from meshlab.live.omni.door import through_omni
 from meshlab.live.secret import Secret
-from meshlab.model import LiveError
+from meshlab.model import LiveError, Orchestrator
 from meshlab.provision.bringup import destroy
 from meshlab.provision.cluster.approval import NotApproved
 from meshlab.provision.cluster.records import Outcome
@@ -335,3 +341,61 @@ def test_a_crash_at_every_boundary_and_after_every_write_leaves_one_cluster(
     if version == "v1.11.0":
         assert [dict(one.annotations) for one in site.client.resources(types.INSTALL_DISK)] == [{}, {}]
     assert len(seen) > 40
+
+
+@pytest.mark.parametrize(("booted", "wanted"), [("v1.12.6", "v1.13.9"), ("v1.13.9", "v1.12.6")])
+def test_a_boot_image_that_omni_rejects_stops_the_inspection(site, booted, wanted):
+    versions = replace(site.topology.versions, talos=wanted, kubernetes="v1.35.2")
+    site.topology = replace(site.topology, versions=versions)
+    site.boot("master-1", talos=wanted)
+    site.boot("worker-1", talos=booted)
+    assert [id for id, status in checks(site).items() if status == "fail"] == ["talos.version/worker-1"]
+    assert site.run(site.plan("omni/worker-1-inspected")) is Outcome.NEEDS_YOU
+    with pytest.raises(LiveError, match="version"):
+        sync_unguarded(site)
+
+
+def test_doctor_rejects_what_omni_lists_as_unsupported_or_not_at_all(site):
+    for name, status in (("siderolabs/iscsi-tools", "pass"), ("siderolabs/iscsi-tool", "fail")):
+        site.topology = site.topology.with_component(Orchestrator(name="omni", extensions=(name,)))
+        assert checks(site)["omni.extensions"] == status
+    assert site.run(site.plan("omni/account")) is Outcome.FAILED
+    version = site.omni.store.spec(types.TALOS_VERSION, "1.13.9")
+    version.unsupported = True
+    site.omni.store.put(types.TALOS_VERSION, "1.13.9", version)
+    assert checks(site)["omni.releases"] == "fail"
+
+
+def test_a_compressed_patch_stops_the_installation(site):
+    site.omni.set_version("v1.10.4")
+    labels = {types.LABEL_OWN_MACHINE: site.boot("worker-1").hardware.uuid}
+    site.client.create(
+        types.CONFIG_PATCH, "large", types.CONFIG_PATCH.spec_class(compressed_data=b"x"), labels
+    )
+    assert site.run(site.plan("omni/worker-1-inspected")) is Outcome.NEEDS_YOU and "large" in site.text
+
+
+def test_an_image_whose_join_token_was_deleted_fails(site):
+    site.boot("worker-1")
+    (token,) = valid_tokens(site.client, "lab")
+    until(lambda: site.client.remove(types.JOIN_TOKEN, token), "Omni to delete the token")
+    assert checks(site)["omni.image/worker-1"] == "fail"
+
+
+def test_the_audit_log_is_optional_and_is_collected_without_passwords(site, monkeypatch):
+    for id, data in (
+        ("login", "kind: RegistryAuthConfig\npassword: correct horse,#1"),
+        ("plain", "machine: {}"),
+    ):
+        site.client.create(types.CONFIG_PATCH, id, types.CONFIG_PATCH.spec_class(data=data))
+    events = [
+        json.loads(line)["event_data"] for line in _audit(lambda: nullcontext(site.client), time.time())
+    ]
+    assert [e["config_patch"]["data"] for e in events if "config_patch" in e] == ["<redacted>", "machine: {}"]
+    assert authors(site.client)
+
+    def disabled(*_):
+        raise Fault("UNKNOWN", "audit log is disabled")
+
+    monkeypatch.setattr(AuditLog, "read", disabled)
+    assert authors(site.client) == {}

@@ -294,3 +294,19 @@ def test_an_image_without_a_shell_is_refused(cluster: Topology, target: Target) 
     bare = replace(cluster.workload("vault-server"), image="openbao/openbao-distroless:2.7.2")
     with pytest.raises(CannotPlan, match="openbao-distroless"):
         plan_bringup(cluster.with_component(bare), target, looked=False)
+
+
+@pytest.mark.parametrize(
+    ("hosts", "status"),
+    [
+        ([f"https://index.docker.io/v1/{key}" for key in ("", "access-token", "refresh-token")], "pass"),
+        (["123456789012.dkr.ecr.eu-west-1.amazonaws.com"], "unknown"),
+    ],
+)
+def test_files_written_by_docker_login(cluster, target, tmp_path, hosts, status):
+    file = tmp_path / "config.json"
+    file.write_text(json.dumps({"auths": {host: {"username": "u", "password": host} for host in hosts}}))
+    target = replace(target, registry_auth_file=str(file))
+    found = images.image_checks(context(target), Draft(cluster, target))[0]
+    assert (found.id, found.status) == ("image.credentials", status)
+    assert [login.password.reveal() for login in read_logins(str(file)).values()] == hosts[:1]

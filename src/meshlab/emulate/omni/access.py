@@ -22,7 +22,14 @@ _MANAGEMENT = {
 }
 """Join tokens, service accounts and the audit log need Admin."""
 _ANY_ROLE = {
-    kind.name for kind in (types.SYS_VERSION, types.TALOS_VERSION, types.CURRENT_USER, types.PERMISSIONS)
+    kind.name
+    for kind in (
+        types.SYS_VERSION,
+        types.TALOS_VERSION,
+        types.TALOS_EXTENSIONS,
+        types.CURRENT_USER,
+        types.PERMISSIONS,
+    )
 }
 _PERMISSIONS = {
     "Reader": ("can_read_clusters", "can_read_machines", "can_read_join_tokens"),

@@ -12,6 +12,7 @@ from typing import Any
 from meshlab.emulate.cosi.store import ResourceStore
 from meshlab.emulate.omni.machines import HOLDER
 from meshlab.live.omni import resources as types
+from meshlab.model.review.versions.known import numbers
 
 UNLIMITED = 1
 _TERM = re.compile(r"\s*(!?)([\w./-]+)\s*(?:(!?)==?\s*([\w./-]+)\s*)?")
@@ -31,6 +32,20 @@ def chooses(selector: str, labels: Mapping[str, str]) -> bool:
     )
 
 
+def version_conflict(store: ResourceStore, uuid: str, cluster: str) -> str:
+    """Return why a machine's Talos version keeps it out of a cluster, or an empty string (``version_compat.go``)."""
+    machine, wanted = store.get(types.MACHINE_STATUS, uuid), store.spec(types.CLUSTER, cluster)
+    if machine is None or wanted is None:
+        return ""
+    labels = machine.metadata.labels
+    has, needs = numbers(labels[f"{types.PREFIX}talos-version"])[:2], numbers(wanted.talos_version)[:2]
+    if has > needs:
+        return "the machine has a newer Talos version installed: downgrade is not allowed"
+    if has == needs or has >= (1, 13) or f"{types.PREFIX}installed" in labels:
+        return ""
+    return "the machine running from ISO or PXE must have the same major and minor version as the cluster"
+
+
 def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
     """Give a set the machines that it lacks; gives its nodes that are to go: forgotten ones, and those too many."""
     id, labels = machine_set.metadata.id, dict(machine_set.metadata.labels)
@@ -45,6 +60,7 @@ def allocate(store: ResourceStore, machine_set: Any) -> list[Any]:
         for one in store.list("default", types.MACHINE_STATUS.name)
         if {f"{types.PREFIX}available", f"{types.PREFIX}connected"} <= set(one.metadata.labels)
         and store.get(types.MACHINE_SET_NODE, one.metadata.id) is None
+        and not version_conflict(store, one.metadata.id, labels.get(types.LABEL_CLUSTER, ""))
         and any(chooses(selector, one.metadata.labels) for selector in chosen.match_labels)
     ]
     most = len(has) + len(free) if wish.allocation_type == UNLIMITED else wish.machine_count

@@ -217,6 +217,7 @@ class Machines(Mapping[str, Host]):
             f"{types.PREFIX}hostname": machine.hostname,
             f"{types.PREFIX}talos-version": machine.talos_version,
         }
+        labels |= {f"{types.PREFIX}installed": ""} if machine.disk.installed else {}
         labels |= {types.LABEL_CLUSTER: cluster} if cluster else {f"{types.PREFIX}available": ""}
         self._store.put(types.MACHINE_STATUS, uuid, spec, labels=labels)
         self._store.put(

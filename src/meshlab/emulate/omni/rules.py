@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from meshlab.emulate.cosi.store import ResourceStore
-from meshlab.emulate.omni.classes import understood
+from meshlab.emulate.omni.classes import understood, version_conflict
 from meshlab.emulate.omni.offered import may_follow
 from meshlab.emulate.published import EXTENSIONS
 from meshlab.emulate.talos.api.faults import Fault
@@ -147,6 +147,9 @@ def _machine_set_node(store: ResourceStore, metadata: Any, spec: Any) -> Iterato
         yield f'adding machine set node to the machine set "{wanted}" is not allowed: the machine set does not exist'
     elif machine_set.machine_allocation.name and not store.get(types.MACHINE_SET_NODE, metadata.id):
         yield f'the machine set "{wanted}" is using automated machine allocation'
+    conflict = version_conflict(store, metadata.id, metadata.labels.get(types.LABEL_CLUSTER, ""))
+    if conflict and not store.get(types.MACHINE_SET_NODE, metadata.id):
+        yield conflict
     if types.LOCKED in metadata.annotations and types.LABEL_CONTROL_PLANE in metadata.labels:
         yield "locking controlplanes is not allowed"
 

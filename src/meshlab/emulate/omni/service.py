@@ -33,6 +33,7 @@ from meshlab.emulate.omni.signed import guarded, metadata_of
 from meshlab.emulate.omni.state import StateService
 from meshlab.emulate.omni.talos_door import TalosDoor
 from meshlab.emulate.processes.tasks import end
+from meshlab.emulate.published import EXTENSIONS
 from meshlab.emulate.talos.api.faults import Fault
 from meshlab.emulate.talos.site import Site
 from meshlab.live import rpc, yaml_text
@@ -97,9 +98,13 @@ class Omni:
 
     def _describe(self) -> None:
         self.set_version(VERSION)
+        catalog = specs.TalosExtensionsSpec(
+            items=[{"name": f"siderolabs/{name}"} for name in sorted(EXTENSIONS)]
+        )
         for number, fitting in offered():
             known = specs.TalosVersionSpec(version=number, compatible_kubernetes_versions=fitting)
             self.store.put(types.TALOS_VERSION, number, known)
+            self.store.put(types.TALOS_EXTENSIONS, number, catalog)
         # A new account has no bucket; it takes a cluster's interval all the same, and makes no backup (s3store.go).
         none = specs.EtcdBackupStoreStatusSpec(configuration_name="s3", configuration_error="not initialized")
         self.store.put(types.BACKUP_STORE, types.BACKUP_STORE_ID, none)

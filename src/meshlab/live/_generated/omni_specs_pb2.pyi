@@ -607,6 +607,17 @@ class JoinTokenStatusSpec(_message.Message):
     name: str
     def __init__(self, state: _Optional[_Union[JoinTokenStatusSpec.State, str]] = ..., is_default: _Optional[bool] = ..., use_count: _Optional[int] = ..., expiration_time: _Optional[_Union[datetime.datetime, _timestamp_pb2.Timestamp, _Mapping]] = ..., name: _Optional[str] = ...) -> None: ...
 
+class TalosExtensionsSpec(_message.Message):
+    __slots__ = ("items",)
+    class Info(_message.Message):
+        __slots__ = ("name",)
+        NAME_FIELD_NUMBER: _ClassVar[int]
+        name: str
+        def __init__(self, name: _Optional[str] = ...) -> None: ...
+    ITEMS_FIELD_NUMBER: _ClassVar[int]
+    items: _containers.RepeatedCompositeFieldContainer[TalosExtensionsSpec.Info]
+    def __init__(self, items: _Optional[_Iterable[_Union[TalosExtensionsSpec.Info, _Mapping]]] = ...) -> None: ...
+
 class TalosVersionSpec(_message.Message):
     __slots__ = ("version", "compatible_kubernetes_versions", "deprecated", "upgradable_talos_versions", "unsupported")
     VERSION_FIELD_NUMBER: _ClassVar[int]

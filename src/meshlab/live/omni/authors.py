@@ -28,13 +28,7 @@ class Author:
 
 
 def authors(client: OmniClient) -> dict[tuple[str, str], Author]:
-    """Give who changed each resource last in 30 days, by its type and id; nothing where the log is not for us.
-
-    Raises
-    ------
-    OmniError
-        Omni did not answer.
-    """
+    """Return who last changed each resource in 30 days, by type and id; empty if the log cannot be read in full."""
     found: dict[tuple[str, str], Author] = {}
     try:
         for line in client.audit_log((datetime.now(UTC) - LOOKED_BACK).date()):
@@ -45,7 +39,6 @@ def authors(client: OmniClient) -> dict[tuple[str, str], Author]:
             who = session.get("email") or session.get("user_id") or "Omni itself"
             time = datetime.fromtimestamp(event["event_ts"] / 1000, UTC)
             found[event.get("resource_type", ""), event.get("resource_id", "")] = Author(who, time)
-    except OmniError as error:
-        if error.code not in ("PERMISSION_DENIED", "UNIMPLEMENTED"):
-            raise
+    except OmniError:  # a disabled log is reported as UNKNOWN
+        return {}
     return found

@@ -69,6 +69,7 @@ CURRENT_USER = _kind("CurrentUsers", "CurrentUserSpec", "virtual")
 ROLES = ("None", "InfraProvider", "Reader", "Auditor", "Operator", "Admin")
 """From weakest to strongest (v1.10.4 ``client/pkg/access/role/role.go``)."""
 TALOS_VERSION = _kind("TalosVersions", "TalosVersionSpec")
+TALOS_EXTENSIONS = _kind("TalosExtensions", "TalosExtensionsSpec")
 BACKUP_STORE = _kind("EtcdBackupStoreStatuses", "EtcdBackupStoreStatusSpec", "ephemeral")
 """Where Omni keeps backups of etcd, and what is wrong with that; there is one, `BACKUP_STORE_ID`."""
 BACKUP_STORE_ID = "etcdbackup-store-status"
@@ -102,6 +103,7 @@ OMNI_TYPES: Mapping[str, ResourceType] = {
         INSTALL_DISK,
         CURRENT_USER,
         TALOS_VERSION,
+        TALOS_EXTENSIONS,
         BACKUP_STORE,
         PERMISSIONS,
         SYS_VERSION,

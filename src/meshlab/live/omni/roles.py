@@ -31,5 +31,6 @@ def check_role(client: OmniClient, needed: Literal["Operator", "Admin"]) -> Chec
         "omni.role",
         "unknown" if undecided else "fail",
         f"{detail}, but needs {needed} to {_PURPOSES[needed]}",
-        f"set OMNI_SERVICE_ACCOUNT_KEY to the key from `omnictl serviceaccount create NAME --role {needed}`",
+        "set OMNI_SERVICE_ACCOUNT_KEY to the key from `omnictl serviceaccount create NAME --use-user-role=false"
+        f" --role {needed}`",
     )

@@ -7,13 +7,12 @@ from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.case import Case
-from meshlab.provision.guard.membership import Membership, after, disturbed, resealed
+from meshlab.provision.guard.membership import Membership, after, disturbed, raft_groups, resealed
 from meshlab.provision.guard.risk import margin
 from meshlab.provision.guard.rule import Ruling, Verdict, joined, refusal
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import OPERATIONS
-from meshlab.provision.systems.talos.config_drift import applies_in_place
 
 Cases = Callable[[Step, Collection[str], RaftGroup], Case]
 """Gives what a step does to a raft group while some components are down."""
@@ -25,7 +24,7 @@ def founders(plan: Plan, topology: Topology) -> dict[str, str]:
         return {}
     by_engine = {_founds(step): step.id for step in plan if _founds(step)}
     return {
-        group.name: by_engine[group.engine] for group in topology.raft_groups if group.engine in by_engine
+        group.name: by_engine[group.engine] for group in raft_groups(topology) if group.engine in by_engine
     }
 
 
@@ -40,7 +39,7 @@ def founded(plan: Plan, topology: Topology, done: Collection[str] = ()) -> froze
     by_group = founders(plan, topology)
     return frozenset(
         group.name
-        for group in topology.raft_groups
+        for group in raft_groups(topology)
         if group.name not in by_group
         or by_group[group.name] in done
         or plan.actions.get(by_group[group.name], Action.CREATE) is not Action.CREATE
@@ -64,7 +63,7 @@ def given_up(plan: Plan, topology: Topology) -> frozenset[str]:
         machine = topology.machine(name)
         return bool({machine.name, machine.zone, machine.site} & gone)
 
-    return frozenset(group.name for group in topology.raft_groups if all(map(goes, group.voters)))
+    return frozenset(group.name for group in raft_groups(topology) if all(map(goes, group.voters)))
 
 
 def not_there_yet(plan: Plan) -> frozenset[str]:
@@ -78,12 +77,7 @@ def not_there_yet(plan: Plan) -> frozenset[str]:
 
 def acting(plan: Plan) -> tuple[Step, ...]:
     """Gives the steps that have an effect: one that changes nothing, or only a live setting, takes nothing down."""
-    changing = {
-        step.id
-        for step in plan.changes
-        if not (step.operation == "talos.config" and applies_in_place(plan.edits.get(step.id, ())))
-    }
-    return tuple(step for step in plan if step.id in changing)
+    return tuple(map(plan.effective, plan.changes))
 
 
 class Course:
@@ -114,7 +108,7 @@ class Course:
 
     def verdicts(self) -> tuple[Verdict, ...]:
         """Gives the verdict on each step, in the order of the plan."""
-        return tuple(self._verdict(step) for step in self._plan)
+        return tuple(self._verdict(self._disturbing.get(step.id, step)) for step in self._plan)
 
     def _there(self, step: Step) -> tuple[RaftGroup, ...]:
         """Gives the groups that a step touches and that may exist by then: not those that are founded later only."""

@@ -5,12 +5,13 @@ from __future__ import annotations
 import math
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 
 from meshlab.model import Topology
 from meshlab.provision.guard.course import founded, given_up
 from meshlab.provision.guard.guard import Guard
+from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.outcome import StepFailed
@@ -52,14 +53,17 @@ class Gate:
         self._touched: dict[str, float] = {}
 
     @contextmanager
-    def act(self, step: Step, stop: threading.Event, say: Callable[[str], None]) -> Iterator[None]:
-        """Holds the right to a step's effect for a `with` block.
+    def act(
+        self, step: Step, stop: threading.Event, say: Callable[[str], None], edits: Sequence[Edit] = ()
+    ) -> Iterator[None]:
+        """Holds the right to a step's effect for a `with` block. `edits` are those that it is about to make.
 
         Raises
         ------
         StepRefused
             The step would cost a quorum; the text says which and why.
         """
+        step = self._plan.effective(step, edits)
         with self._turn:
             said = False
             while self._in_danger(step):

@@ -3,12 +3,22 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 
 from meshlab.model import RaftGroup, State, Topology
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+
+
+def raft_groups(topology: Topology) -> tuple[RaftGroup, ...]:
+    """Return the groups to guard. Talos runs etcd on every control-plane node, whatever the spec declares."""
+    nodes = tuple(machine.name for machine in topology.control_plane)
+    groups = topology.raft_groups
+    etcd = next((group for group in groups if group.engine == "etcd"), None)
+    if etcd is None:
+        return (RaftGroup(name="etcd", engine="etcd", voters=nodes), *groups) if nodes else groups
+    return tuple(replace(g, voters=nodes) if g is etcd and set(g.voters) < set(nodes) else g for g in groups)
 
 
 @dataclass(frozen=True)
@@ -64,7 +74,7 @@ class Membership:
         taken = disturbed(step)
         if not taken:
             return ()
-        groups = (g for g in self.topology.raft_groups if step.only in ("", g.engine))
+        groups = (g for g in raft_groups(self.topology) if step.only in ("", g.engine))
         return tuple(g for g in groups if self.up(g.voters, taken) != set(g.voters))
 
     def up(self, machines: Iterable[str], down: Iterable[str]) -> frozenset[str]:

@@ -14,7 +14,7 @@ from meshlab.live.target import Target
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.cluster.connections import Connections
 from meshlab.provision.guard.guard import Guard
-from meshlab.provision.guard.membership import Members, Membership
+from meshlab.provision.guard.membership import Members, Membership, raft_groups
 from meshlab.provision.guard.rule import Verdict
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.outcome import StepFailed
@@ -148,7 +148,11 @@ class Observed:
         until = time.monotonic() + LOOK_S
         for _ in range(TRIES):
             try:
-                return self._connections.kubernetes.list("v1", "Pod", NAMESPACE)
+                api = self._connections.kubernetes
+                # Without etcd, a list hangs until it times out on every API server; /readyz fails at once.
+                if self._etcd_lost() and not api.ready():
+                    break
+                return api.list("v1", "Pod", NAMESPACE)
             except StrongboxError:
                 break
             except KubernetesError as error:
@@ -159,6 +163,12 @@ class Observed:
             if time.monotonic() > until:
                 break
         return None
+
+    def _etcd_lost(self) -> bool:
+        """Return whether etcd had no quorum when it was last checked. Makes no call."""
+        seen = {name: found for name, (_, found) in self._seen.copy().items()}
+        etcd = (seen.get(group.name) for group in raft_groups(self._topology) if group.engine == "etcd")
+        return any(one and len(one.voters - one.idle - seen["machines"]) < one.quorum for one in etcd)
 
     def _unsealed(self, pod: str, healthy: bool) -> bool | None:
         """Tells whether a pod is open; None where it gives no answer.

@@ -16,10 +16,7 @@ from meshlab.provision.systems.vault.planned import unseal_again
 def control_plane_back(draft: Draft, machine: Machine, last: str) -> str:
     """Adds the waits for etcd and the API where it is a master, and gives the step after which pods may come."""
     name = machine.name
-    voters = {
-        voter for group in draft.topology.raft_groups if group.engine == "etcd" for voter in group.voters
-    }
-    if name not in voters:
+    if machine not in draft.topology.control_plane:
         return last
     last = draft.add(
         f"talos/etcd-after-{name}",

@@ -27,12 +27,15 @@ class Edit:
         inside of a value: words, lines and JSON have its mask.
     words
         How a person would say it, where place and values do not say it well.
+    interrupts
+        The machines that making the edit can reboot or disconnect. None means that the step's own effects apply.
     """
 
     place: str
     there: Any = None
     wanted: Any = None
     words: str = ""
+    interrupts: tuple[str, ...] | None = None
 
     def __str__(self) -> str:
         if self.words:
@@ -58,12 +61,15 @@ class Edit:
         """Gives it as plain JSON values, with a mask for each secret."""
         values = {"there": self.there, "wanted": self.wanted}
         plain: dict[str, Any] = json.loads(json.dumps(values, default=Secret.mask))
+        if self.interrupts is not None:
+            plain["interrupts"] = list(self.interrupts)
         return {"place": self.place, **plain, "words": str(self)}
 
     @classmethod
     def from_dict(cls, data: Mapping[str, Any]) -> Edit:
         """Gives the edit that `to_dict` wrote; its secrets are masks for good."""
-        return cls(data["place"], data["there"], data["wanted"], data["words"])
+        interrupts = tuple(data["interrupts"]) if "interrupts" in data else None
+        return cls(data["place"], data["there"], data["wanted"], data["words"], interrupts)
 
     def masked(self) -> Edit:
         """Gives the same edit without its secrets: what may be kept, saved and sent."""

@@ -5,18 +5,18 @@ from __future__ import annotations
 import hashlib
 import json
 import re
-from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from enum import StrEnum
 from functools import cached_property
 from pathlib import Path
 from typing import Any, Literal
 
-from meshlab.model import InputError, MeshlabError
+from meshlab.model import InputError, MeshlabError, State
 from meshlab.model.formats import VERSIONS, check_document, marker
 from meshlab.model.reading import read_json
 from meshlab.provision.plan.edit import Edit
-from meshlab.provision.plan.step import Step
+from meshlab.provision.plan.step import Effect, Step
 
 Purpose = Literal["bring-up", "destroy", "maintenance", "recovery"]
 """What a plan is for; a recovery gives the raft groups up that it touches, for they have no quorum to lose."""
@@ -188,6 +188,18 @@ class Plan:
                 f"plan {self.short} was made by an older meshlab (plan format {self.format}) and can be read but not"
                 " executed; plan again and approve the new plan, which starts from the current state of the cluster"
             )
+
+    def effective(self, step: Step, edits: Sequence[Edit] | None = None) -> Step:
+        """Return a step with the effects of its edits, by default the planned ones, if all of these are known.
+
+        Several machines are interrupted one at a time, until the step that waits for this one ends.
+        """
+        edits = self.edits.get(step.id, ()) if edits is None else edits
+        if not edits or any(edit.interrupts is None for edit in edits):
+            return step
+        names = dict.fromkeys(name for edit in edits for name in edit.interrupts or ())
+        until = next((one.id for one in self if step.id in one.needs), step.id) if len(names) > 1 else ""
+        return replace(step, effects=tuple(Effect(name, during=State.BOOTING) for name in names), until=until)
 
     def descendants(self, step: str) -> frozenset[str]:
         """Gives the steps that wait for this one, directly or not."""

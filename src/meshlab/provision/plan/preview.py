@@ -35,7 +35,7 @@ def preview(plan: Plan, step: Step | str, *, irreversible: bool = False) -> str:
     if found.needs:
         lines.append("Depends on: " + ", ".join(found.needs))
     lines += [f"Precondition: {text}" for text in found.preconditions]
-    lines += [f"Effect: {text}" for text in effects(found)]
+    lines += [f"Effect: {text}" for text in effects(plan.effective(found))]
     if found.caution:
         lines.append(f"Caution: {found.caution}")
     lines.append(f"Duration: {duration(found)}")

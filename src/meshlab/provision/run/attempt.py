@@ -192,9 +192,10 @@ class Attempt:
                 pause = self._pause(pause, str(error))
 
     def _admitted(self) -> AbstractContextManager[None]:
-        if self._gate is None or not self._operation.disruptive(self._ready()):
+        if self._gate is None:
             return nullcontext()
-        return self._gate.act(self._step, self._context.stop, self._context.say)
+        edits = self._operation.pending_edits(self._ready())
+        return self._gate.act(self._step, self._context.stop, self._context.say, edits)
 
     def _once(self) -> Result:
         self._attempts += 1

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar
 
 from meshlab.provision.plan.draft import Draft
+from meshlab.provision.plan.edit import Edit
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.outcome import Absent, Probe, Result, StepFailed, Unreachable
@@ -52,9 +53,9 @@ class Operation(ABC):
         """Says which preconditions do not hold, each with its reason; nothing where all do."""
         return ()
 
-    def disruptive(self, context: Context) -> bool:
-        """Whether the step's effects will occur, so that the quorum guard must admit it."""
-        return True
+    def pending_edits(self, context: Context) -> tuple[Edit, ...]:
+        """Return what the step would change now, if that decides which effects the quorum guard must admit."""
+        return ()
 
     def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
         """Wait for a state. Subclasses override this to stop early when it can no longer be reached."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime, timedelta
 from functools import partial
@@ -17,6 +18,8 @@ if TYPE_CHECKING:
 
 CLUSTER = "omni.sidero.dev/cluster"
 """The label with the cluster that something belongs to."""
+# Masking cannot find the end of an unquoted YAML password inside a JSON string, so the whole patch is omitted.
+_PATCH_TEXT = re.compile(rb'"data":\s*"(?:[^"\\]|\\.)*+"')
 _CLUSTERS = "ClusterStatuses.omni.sidero.dev"
 
 
@@ -60,7 +63,8 @@ def _of(cluster: str, found: Sequence[Resource]) -> Sequence[Resource]:
 def _audit(make: Callable[[], OmniClient], since: float) -> Iterator[bytes]:
     """Gives the audit log by whole days. They are those of Omni's own zone, so the day before is asked for too."""
     with make() as client:
-        yield from client.audit_log((datetime.fromtimestamp(since, UTC) - timedelta(days=1)).date())
+        for line in client.audit_log((datetime.fromtimestamp(since, UTC) - timedelta(days=1)).date()):
+            yield _PATCH_TEXT.sub(b'"data":"<redacted>"', line) if b"password:" in line else line
 
 
 def _log(make: Callable[[], OmniClient], machine: str) -> Iterator[bytes]:

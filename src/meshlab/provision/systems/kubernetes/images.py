@@ -81,7 +81,11 @@ def image_checks(context: Context, draft: Draft) -> list[CheckResult]:
     except InputError as error:
         return [CheckResult("image.credentials", "fail", str(error), "correct the file")]
     results = []
-    if logins:
+    if expiring := [host for host in logins if ".dkr.ecr" in host or ".dkr-ecr" in host]:
+        detail = f"the password for {', '.join(expiring)} expires after 12 hours, and nodes cannot renew it"
+        fix = "use a registry with long-lived pull tokens"
+        results.append(CheckResult("image.credentials", "unknown", detail, fix))
+    elif logins:
         results.append(
             CheckResult("image.credentials", "pass", f"every node gets logins for {', '.join(logins)}")
         )

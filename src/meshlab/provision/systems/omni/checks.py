@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from meshlab.live.checks import CheckResult, check_version
@@ -13,7 +13,13 @@ from meshlab.provision.plan.draft import Draft
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
 from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had
-from meshlab.provision.systems.omni.inspection import USE_MEDIA, check_image, disks_of
+from meshlab.provision.systems.omni.inspection import (
+    USE_MEDIA,
+    check_boot_version,
+    check_identity,
+    check_image,
+    disks_of,
+)
 from meshlab.provision.systems.omni.joining import JoinToken, kept_token
 from meshlab.provision.systems.outcome import Found, Probe, StepFailed
 from meshlab.provision.systems.talos.disks import check_disks, disk_needs
@@ -37,20 +43,24 @@ def omni_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
         return
     yield CheckResult("omni.access", "pass", "Omni accepts the service account key")
     yield check_version("omni", version)
-    topology = draft.topology
+    topology, versions = draft.topology, draft.topology.versions
     with asking_omni(context, "checking the Omni account") as omni:
         tokens = (JoinToken(step) for step in draft.steps if step.operation == JoinToken.name)
         yield check_role(omni, "Admin" if any(one.creates(context, omni) for one in tokens) else "Operator")
-        yield _check_releases(omni, topology.versions.talos, topology.versions.kubernetes)
+        yield _check_releases(omni, context.cluster, versions.talos, versions.kubernetes)
+        if topology.orchestrator and topology.orchestrator.extensions:
+            yield _check_extensions(omni, versions.talos, topology.orchestrator.extensions)
         if topology.orchestrator and topology.orchestrator.backup_every:
             yield check_backups(omni)
         for machine in topology.machines:
             if machine not in draft.cloud:
-                yield from _check_machine(context, omni, machine.address, disk_needs(draft, machine))
+                yield from _check_machine(
+                    context, omni, machine.address, disk_needs(draft, machine), versions.talos
+                )
 
 
 def _check_machine(
-    context: Context, omni: OmniClient, address: str, needs: Mapping[str, Any]
+    context: Context, omni: OmniClient, address: str, needs: Mapping[str, Any], talos: str
 ) -> Iterator[CheckResult]:
     name = needs["hostname"]
     check = f"talos.reachable/{name}"
@@ -70,6 +80,9 @@ def _check_machine(
     yield CheckResult(check, "pass", f"{name} is connected to Omni as {machine.id}")
     if machine.spec.cluster:
         return
+    if identity := check_identity(context, name, machine):
+        yield identity
+    yield check_boot_version(omni, name, machine, talos)
     yield check_image(omni, name, machine, kept_token(context, omni))
     try:
         yield from check_disks(needs, disks_of(context, omni, machine.id))
@@ -82,15 +95,29 @@ def _version(omni: OmniClient) -> str:
     return str(omni.get(types.SYS_VERSION, "current").spec.backend_version)
 
 
-def _check_releases(omni: OmniClient, talos: str, kubernetes: str) -> CheckResult:
+def _check_releases(omni: OmniClient, cluster: str, talos: str, kubernetes: str) -> CheckResult:
     offered = omni.find(types.TALOS_VERSION, talos.removeprefix("v"))
     if offered is None:
         problem = f"Talos {talos} is not available"
+    elif (offered.spec.deprecated or offered.spec.unsupported) and not omni.find(types.CLUSTER, cluster):
+        problem = f"this Omni does not support Talos {talos} for new clusters"
     elif kubernetes.removeprefix("v") not in offered.spec.compatible_kubernetes_versions:
         problem = f"Kubernetes {kubernetes} is not available with Talos {talos}"
     else:
         return CheckResult("omni.releases", "pass", f"Omni offers Talos {talos} with Kubernetes {kubernetes}")
     return CheckResult("omni.releases", "fail", problem, "choose `versions` from `omnictl get talosversions`")
+
+
+def _check_extensions(omni: OmniClient, talos: str, names: Sequence[str]) -> CheckResult:
+    check, number = "omni.extensions", talos.removeprefix("v")
+    catalog = omni.find(types.TALOS_EXTENSIONS, number)
+    fix = f"choose `extensions` from `omnictl get talosextensions {number} -o yaml`"
+    if catalog is None:
+        return CheckResult(check, "unknown", f"Omni has no extension catalog for Talos {talos}", fix)
+    offered = {item.name for item in catalog.spec.items}
+    if missing := [name for name in names if not offered & {name, f"siderolabs/{name}"}]:
+        return CheckResult(check, "fail", f"not available for Talos {talos}: {', '.join(missing)}", fix)
+    return CheckResult(check, "pass", f"Omni offers {', '.join(names)}")
 
 
 def check_backups(omni: OmniClient) -> CheckResult:
@@ -128,8 +155,10 @@ class Account(Waiting):
             results = [
                 check_version("omni", version),
                 check_role(omni, "Admin" if first else "Operator"),
-                _check_releases(omni, self.settings["talos"], self.settings["kubernetes"]),
+                _check_releases(omni, context.cluster, self.settings["talos"], self.settings["kubernetes"]),
             ]
+            if extensions := self.settings.get("extensions"):
+                results.append(_check_extensions(omni, self.settings["talos"], extensions))
             if self.settings.get("backups") and omni.find(types.CLUSTER, context.cluster) is None:
                 results.append(check_backups(omni))
         if failed := [str(result) for result in results if result.status == "fail"]:

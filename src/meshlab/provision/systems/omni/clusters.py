@@ -14,6 +14,7 @@ from meshlab.provision.systems.omni import registries
 from meshlab.provision.systems.omni.calls import asking_omni, away, is_at, uuid_of
 from meshlab.provision.systems.omni.checks import check_backups
 from meshlab.provision.systems.omni.inspection import guard_installation
+from meshlab.provision.systems.omni.interruptions import interrupted, running_nodes
 from meshlab.provision.systems.omni.rendering import beside, set_of, template
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 
@@ -49,10 +50,13 @@ class Cluster(Operation):
     founds = "etcd"
     repeatable = True
 
+    def _uuids(self, context: Context) -> dict[str, str]:
+        return {name: uuid_of(context, step) for name, step in self.settings["joined_by"].items()}
+
     def _changes(self, context: Context, omni: OmniClient) -> list[Change]:
         from meshlab.live.omni import clusters
 
-        machines = {name: uuid_of(context, step) for name, step in self.settings["joined_by"].items()}
+        machines = self._uuids(context)
         others = [*beside(self.settings, machines), *registries.patches(context, machines.values())]
         return clusters.changes(omni, template(self.settings, machines), others)
 
@@ -67,10 +71,15 @@ class Cluster(Operation):
         context.insist(*self.settings["joined_by"].values())
         with asking_omni(context, self.step.title) as omni:
             differing = self._changes(context, omni)
+            if any(change.kind.plural == "Clusters" and change.verb == "create" for change in differing):
+                return Absent()
             by = authors(omni) if differing else {}
-        if any(change.kind.plural == "Clusters" and change.verb == "create" for change in differing):
-            return Absent()
-        return Found({"cluster": context.cluster}, tuple(_edits(differing, by)))
+            nodes = running_nodes(omni, context.cluster, self._uuids(context)) if differing else {}
+        return Found({"cluster": context.cluster}, tuple(_edits(differing, by, nodes)))
+
+    def pending_edits(self, context: Context) -> tuple[Edit, ...]:
+        probe = Absent() if self.step.intent == "remove" else self.probe(context)
+        return probe.differs if isinstance(probe, Found) else ()
 
     def perform(self, context: Context) -> Result:
         from meshlab.live.omni import clusters
@@ -216,7 +225,9 @@ class Cluster(Operation):
         return wait
 
 
-def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> Iterator[Edit]:
+def _edits(
+    changes: list[Change], authors: Mapping[tuple[str, str], Author], nodes: Mapping[str, Resource]
+) -> Iterator[Edit]:
     """Says where the cluster is not as its template says, and who has made it so where Omni tells."""
     for change in changes:
         name = f"{change.kind.plural} {change.id}"
@@ -224,7 +235,8 @@ def _edits(changes: list[Change], authors: Mapping[tuple[str, str], Author]) -> 
         wanted = registries.masked(change.id, _text(change.wanted)) if change.wanted else None
         words = {"create": "is missing", "update": "differs", "delete": "is not in the plan"}[change.verb]
         by = authors.get((change.kind.name, change.id))
-        yield Edit(name, there, wanted, f"{name} {words}" + (f": {by}" if by else ""))
+        text = f"{name} {words}" + (f": {by}" if by else "")
+        yield Edit(name, there, wanted, text, interrupted(change, nodes))
 
 
 def _text(item: Any) -> str:

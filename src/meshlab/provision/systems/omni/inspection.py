@@ -5,8 +5,10 @@ Omni wipes the install disk as soon as a machine is in a machine set, whatever t
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
+from urllib.parse import unquote
 
 from meshlab.live.checks import CheckResult
 from meshlab.live.omni import install_disks, labelled
@@ -14,7 +16,7 @@ from meshlab.live.omni import resources as types
 from meshlab.model.review.versions.known import numbers
 from meshlab.provision.systems.context import Context
 from meshlab.provision.systems.interface import Waiting
-from meshlab.provision.systems.omni.calls import asking_omni, known_as, to_be_had, uuid_of
+from meshlab.provision.systems.omni.calls import asking_omni, is_at, known_as, to_be_had, uuid_of
 from meshlab.provision.systems.omni.joining import boots_with, installed, is_valid
 from meshlab.provision.systems.outcome import Absent, Found, Probe, Result, StepFailed
 from meshlab.provision.systems.talos.calls import talos_errors
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
     from meshlab.live.talos.disks import BlockDevice
     from meshlab.live.talos.resources import Resource
 
+# Infrastructure providers use encoded tokens, which start with a version and are not listed.
+_PLAIN_TOKEN = re.compile(r"jointoken=(?!v\d+:)")
 USE_MEDIA = "boot it from an Image Factory image of the schematic that `meshlab media` writes"
 
 
@@ -55,10 +59,9 @@ def check_image(
     if machine.id in installed(omni):
         return CheckResult(check, "pass", f"Talos is already installed on {name}")
     tokens = [one for one in omni.resources(types.JOIN_TOKEN) if boots_with(machine, one)]
-    if any(not is_valid(one) and (renewed is None or one.id != renewed.id) for one in tokens):
-        detail = (
-            f"the join token in the image of {name} is revoked or expired, but is needed after installation"
-        )
+    deleted = not tokens and any(_PLAIN_TOKEN.search(unquote(one)) for one in schematic.kernel_args)
+    if deleted or any(not is_valid(one) and (renewed is None or one.id != renewed.id) for one in tokens):
+        detail = f"the join token in the image of {name} is no longer valid, but is needed after installation"
         return CheckResult(
             check, "fail", detail, "run `meshlab media`; if the schematic changed, boot its image"
         )
@@ -80,26 +83,65 @@ def check_image(
     )
 
 
+def check_boot_version(omni: OmniClient, name: str, machine: Resource, wanted: str) -> CheckResult:
+    """Check that Omni would add a machine to a cluster of the `wanted` version (v1.10.4 ``version_compat.go``)."""
+    check, booted = f"talos.version/{name}", machine.spec.talos_version
+    has, needs, fix = numbers(booted)[:2], numbers(wanted)[:2], f"boot an image of Talos {wanted}"
+    if machine.spec.schematic.in_agent_mode:
+        return CheckResult(check, "pass", "the infrastructure provider chooses the image")
+    if not has:
+        return CheckResult(check, "unknown", f"Omni reports no Talos version for {name}", fix)
+    if has > needs or (has < min(needs, (1, 13)) and machine.id not in installed(omni)):
+        return CheckResult(
+            check, "fail", f"{name} booted Talos {booted}, from which Omni cannot install {wanted}", fix
+        )
+    return CheckResult(check, "pass", f"booted Talos {booted}")
+
+
+def check_identity(context: Context, name: str, machine: Resource) -> CheckResult | None:
+    """Compare a machine's UUID with the target file. None on an emulated target that names none.
+
+    Another site of the same Omni account can use the same private address. Omni does not expose certificates.
+    """
+    check = f"talos.fingerprint/{name}"
+    named = (entry for entry in context.target.fingerprints.items() if is_at(machine, entry[0]))
+    address, expected = next(named, ("", ""))
+    fix = "copy the UUID on the machine's console to `fingerprints` in the target file"
+    if not expected:
+        detail = f"{machine.id} is identified only by its address"
+        return CheckResult(check, "unknown", detail, fix) if context.target.real else None
+    if expected.endswith("="):
+        return CheckResult(check, "unknown", "a certificate fingerprint cannot be checked through Omni", fix)
+    if expected.lower() != machine.id.lower():
+        detail = f"the machine at {address} is {machine.id}, not {expected}"
+        return CheckResult(check, "fail", detail, f"correct the address of {name}, or {fix}")
+    return CheckResult(check, "pass", "the UUID matches the target file")
+
+
 def _schematic_known(machine: Resource) -> bool:
     schematic = machine.spec.schematic
     return bool(schematic.full_id or schematic.invalid or schematic.in_agent_mode)
 
 
-def inspect(context: Context, omni: OmniClient, machine: Resource, needs: Mapping[str, Any]) -> str:
+def inspect(
+    context: Context, omni: OmniClient, machine: Resource, needs: Mapping[str, Any], talos: str
+) -> str:
     """Return a description of an unallocated machine's install disk, if Talos may be installed on it.
 
     Raises
     ------
     StepFailed
-        The image or a disk is unsuitable, or the install disk holds data and no approval names it.
+        It is the wrong machine, its image or a disk is unsuitable, or no approval names an occupied install disk.
     """
     if not _schematic_known(machine):
         raise StepFailed(f"Omni has not read the schematic of {needs['hostname']} yet", "retry")
-    image = check_image(omni, needs["hostname"], machine)
-    if image.status == "fail":
-        raise StepFailed(str(image), "needs-you")
-    if image.status == "unknown":
-        context.say(f"warning: {image}")
+    name = needs["hostname"]
+    version = check_boot_version(omni, name, machine, talos) if talos else None
+    for result in (check_identity(context, name, machine), version, check_image(omni, name, machine)):
+        if result and result.status == "fail":
+            raise StepFailed(str(result), "needs-you")
+        if result and result.status == "unknown":
+            context.say(f"warning: {result}")
     _refuse_other_disk(context, omni, machine.id, needs)
     return guard_disks(context, needs, disks_of(context, omni, machine.id))
 
@@ -112,6 +154,12 @@ def _refuse_other_disk(context: Context, omni: OmniClient, uuid: str, needs: Map
         ours = (
             patch.id == f"000-cm-{uuid}-install-disk" or patch.labels.get(labelled.CLUSTER) == context.cluster
         )
+        if applies and not ours and patch.spec.compressed_data:
+            raise StepFailed(
+                f"config patch {patch.id} is compressed, so meshlab cannot tell whether it selects another install"
+                f" disk for {needs['hostname']}: delete the patch in Omni until Talos is installed",
+                "needs-you",
+            )
         if applies and not ours and install_disks.selected(patch) not in ("", needs["install_disk"]):
             raise StepFailed(
                 f"config patch {patch.id} would install {needs['hostname']} on a disk other than"
@@ -156,7 +204,8 @@ def guard_installation(
                     "needs-you",
                 )
         elif uuid in machines:
-            found = inspect(context, omni, machines[uuid], {"hostname": name, "install_disk": disk})
+            needs = {"hostname": name, "install_disk": disk}
+            found = inspect(context, omni, machines[uuid], needs, settings["cluster"]["talos_version"])
             context.say(f"{name}: {found}")
         else:
             raise StepFailed(f"{name} ({uuid}) is no longer in Omni: {USE_MEDIA}", "needs-you")
@@ -201,7 +250,8 @@ class Inspected(Waiting):
             machine = known_as(to_be_had(context, omni), self.settings, "")
             if machine is None:
                 raise StepFailed(f"Omni has no machine at {self.settings['address']}: {USE_MEDIA}", "retry")
-            found = "" if machine.spec.cluster else inspect(context, omni, machine, self.settings["disks"])
+            needs, talos = self.settings["disks"], self.settings.get("talos", "")
+            found = "" if machine.spec.cluster else inspect(context, omni, machine, needs, talos)
         return {"uuid": machine.id, "said": found}
 
 

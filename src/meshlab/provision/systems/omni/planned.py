@@ -109,6 +109,7 @@ def token_steps(draft: Draft, *, media: bool = False) -> None:
             "talos": topology.versions.talos,
             "kubernetes": topology.versions.kubernetes,
             "joins": True,
+            "extensions": _wishes(topology.orchestrator).get("extensions", []),
             "backups": not media and "backup_every" in _wishes(topology.orchestrator),
         },
     )
@@ -138,7 +139,11 @@ def _inspected(draft: Draft, machine: Machine, joined: str) -> str:
         CALL,
         joined,
         reads=(joined,),
-        settings={"address": machine.address, "disks": disk_needs(draft, machine)},
+        settings={
+            "address": machine.address,
+            "disks": disk_needs(draft, machine),
+            "talos": draft.topology.versions.talos,
+        },
     )
 
 

@@ -15,7 +15,7 @@ _STAGE_RUNNING = 4
 def etcd_quorum(context: Context, subject: Subject) -> Iterator[Claim]:
     """etcd has a leader and the voters in the spec."""
     wanted = sorted(m["name"] for m in subject.masters)
-    members = etcd_members(context, subject.masters[0]["address"])
+    members = etcd_members(context, subject.masters[0]["address"], insist=True)
     voters = sorted(m.hostname for m in members if not m.is_learner)
     places = subject.places(wanted)
     spread = ", one per zone" if len(set(places)) == len(places) else " in their specified zones"

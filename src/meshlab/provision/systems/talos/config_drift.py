@@ -37,11 +37,25 @@ def applies_in_place(edits: Sequence[Edit]) -> bool:
     )
 
 
+def patch_applies_in_place(wanted: str, live: str) -> bool:
+    """Return whether replacing one config patch with another interrupts nothing. Either may be empty."""
+    if not all(isinstance(one or {}, Mapping) for one in yaml_text.load_all(live)):  # an RFC 6902 patch
+        return False
+    ours, theirs = (_documents(_hidden(text)) for text in (wanted, live))
+    for documents in (ours, theirs):  # report settings, not the sections that only one patch has
+        main = documents.setdefault("v1alpha1", {})
+        for section, inner in (("machine", "kubelet"), ("cluster", "etcd")):
+            main[section] = {inner: {}} | (main.get(section) or {})
+    edits = _compare(ours, theirs)
+    return not edits or applies_in_place(edits)
+
+
 def config_drift(wanted: Secret[str], live: Secret[str]) -> tuple[Edit, ...]:
     """Gives the differences, by document and dotted path; nothing where both mean the same."""
-    if wanted == live:
-        return ()
-    ours, theirs = _documents(wanted), _documents(live)
+    return () if wanted == live else _compare(_documents(wanted), _documents(live))
+
+
+def _compare(ours: Mapping[str, Any], theirs: Mapping[str, Any]) -> tuple[Edit, ...]:
     found: list[Edit] = []
     for name in sorted(ours.keys() | theirs.keys()):
         if name not in theirs:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import fields
+from dataclasses import fields, replace
 from typing import Any
 
 from meshlab.live.registry_auth import with_registry_auth
@@ -112,11 +112,12 @@ class ApplyConfiguration(Operation):
         )
         return back | said
 
-    def disruptive(self, context: Context) -> bool:
-        """Whether the quorum guard must admit the change. If not, Talos is told to refuse it rather than reboot."""
+    def pending_edits(self, context: Context) -> tuple[Edit, ...]:
+        """If the edits interrupt nothing, Talos is later told to refuse them rather than reboot."""
         probe = self.probe(context) if "cluster" in self.settings else Absent()
-        self._in_place = isinstance(probe, Found) and applies_in_place(probe.differs)
-        return not self._in_place
+        edits = probe.differs if isinstance(probe, Found) else ()
+        self._in_place = applies_in_place(edits)
+        return edits
 
     def unmet(self, context: Context) -> tuple[str, ...]:
         if context.connections.talosconfig is None or "cluster" not in self.settings:
@@ -210,7 +211,8 @@ def config_differences(context: Context, settings: Any) -> tuple[Edit, ...]:
     address = str(settings["address"])
     with talos_errors("reading the machine config"), context.connections.talos(address) as client:
         live = client.machine_configuration()
-    return config_drift(wanted_config(context, settings), live)
+    edits = config_drift(wanted_config(context, settings), live)
+    return tuple(replace(edit, interrupts=()) for edit in edits) if applies_in_place(edits) else edits
 
 
 def cluster_settings(settings: Any) -> Any:

@@ -105,7 +105,7 @@ def preview_html(plan: Plan, step: Step, consequences: Consequences, topology: T
         ("Simulated impact", _said(consequences, step, topology)),
         ("Pods", [str(drain) for drain in consequences.drains if step.id in drain.steps]),
         ("Quorum", consequences.margins(step)),
-        ("Components affected", effects(_resolved(step, topology)) or ["none"]),
+        ("Components affected", effects(_resolved(plan.effective(step), topology)) or ["none"]),
         ("Identified by", [step.natural_key] if step.natural_key else []),
         ("Depends on", [plan[need].title for need in step.needs] or ["no other step"]),
         ("Preconditions", list(step.preconditions) or ["none"]),

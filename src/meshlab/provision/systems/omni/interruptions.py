@@ -1,0 +1,47 @@
+"""Find the running machines that a change to Omni's config patches can interrupt."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING
+
+from meshlab.live.omni import install_disks
+from meshlab.live.omni import resources as types
+from meshlab.provision.systems.talos.config_drift import patch_applies_in_place
+
+if TYPE_CHECKING:
+    from meshlab.live.omni.client import OmniClient
+    from meshlab.live.omni.clusters import Change
+    from meshlab.live.talos.resources import Resource
+
+
+def running_nodes(omni: OmniClient, cluster: str, uuids: Mapping[str, str]) -> dict[str, Resource]:
+    """Return the ``MachineSetNode`` of each configured machine. Both `uuids` and the result are keyed by name."""
+    nodes = {one.id: one for one in omni.resources(types.MACHINE_SET_NODE, {types.LABEL_CLUSTER: cluster})}
+    configured = nodes.keys() & {one.id for one in omni.machines() if not one.spec.maintenance}
+    return {name: nodes[uuid] for name, uuid in uuids.items() if uuid in configured}
+
+
+def interrupted(change: Change, nodes: Mapping[str, Resource]) -> tuple[str, ...]:
+    """Return the names of the `nodes` that a change can reboot or disconnect."""
+    if change.kind is not types.CONFIG_PATCH:
+        return ()
+
+    def texts(node: Resource) -> tuple[str | None, ...]:
+        """Return the patch as it applies to a node after and before the change; None if it is compressed."""
+        return tuple(
+            (None if patch.spec.compressed_data else str(patch.spec.data))
+            if patch is not None
+            and install_disks.machine_of(patch) in ("", node.id)
+            and patch.labels.get(types.LABEL_MACHINE_SET) in (None, node.labels[types.LABEL_MACHINE_SET])
+            else ""
+            for patch in (change.wanted, change.there)
+        )
+
+    by_node = {name: texts(node) for name, node in nodes.items()}
+    disruptive = {
+        (new, old)
+        for new, old in set(by_node.values())
+        if new is None or old is None or not patch_applies_in_place(new, old)
+    }
+    return tuple(name for name, pair in by_node.items() if pair in disruptive)
