@@ -272,7 +272,7 @@ def test_with_a_master_dark_another_is_not_rebooted_and_silence_is_not_absence(
     plan = plan_reboot(moved, embedded, ["master-2"])
     refused = meshlab(embedded, "apply", spec, *reboot, "--approve", phrase(plan))
     assert refused.returncode == 2
-    assert "master-2 down while master-1 is already down" in refused.stderr
+    assert "master-2 down while master-1 is already down" in " ".join(refused.stderr.split())
     assert f"override {plan.short}" in refused.stderr
     control.call("/fault", {"fault": "heal", "component": "master-1"})
 
