@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import replace
 
 from meshlab.live.target import Target
@@ -12,7 +13,10 @@ from meshlab.provision.compare import compare, waits
 from meshlab.provision.plan.draft import Draft, Mode
 from meshlab.provision.plan.plan import Action, Plan, Purpose, in_order
 from meshlab.provision.run.attach import begun
+from meshlab.provision.run.keepers import reaches_a_cloud, works_on_aws
 from meshlab.provision.situation import Situation, situation_of
+from meshlab.provision.systems.aws.account import require_same_account
+from meshlab.provision.systems.outcome import StepFailed
 
 TO_A_STATE: tuple[Purpose, ...] = ("bring-up", "destroy")
 """Plans that say how things are to be, and do what is missing. The others say what is to be done, and do all of it."""
@@ -61,6 +65,9 @@ def planned(
         write(draft, situation)
         steps = in_order(tuple(draft.steps)) if purpose in TO_A_STATE else tuple(draft.steps)
         plan = Plan(name, purpose, topology.name, target.name, draft.mode, steps)
+        if looked and works_on_aws(plan) and reaches_a_cloud(target):
+            with suppress(StepFailed):  # the steps report an unreachable AWS, and the runner checks again
+                require_same_account(situation.context)
         if not (same or fresh):
             open_plan = begun(
                 target,

@@ -25,8 +25,9 @@ from meshlab.provision.cluster.strongbox import Strongbox, StrongboxError
 from meshlab.provision.cluster.workspace import ClientsRequired, RunDirectory, Workspace
 from meshlab.provision.compare import only_checks
 from meshlab.provision.guard.observed import guard_of
+from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
-from meshlab.provision.run.attempt import Boundary
+from meshlab.provision.run.attempt import Attempt, Boundary
 from meshlab.provision.run.executor import Executor, nowhere
 from meshlab.provision.run.keepers import (
     InAccount,
@@ -39,7 +40,14 @@ from meshlab.provision.run.keepers import (
 from meshlab.provision.run.standing import for_others
 from meshlab.provision.run.stops import Stops
 from meshlab.provision.run.turn import Turn
+from meshlab.provision.systems.aws.account import (
+    PREFLIGHT,
+    Location,
+    recorded_locations,
+    require_same_account,
+)
 from meshlab.provision.systems.context import Context
+from meshlab.provision.systems.outcome import StepFailed
 
 EXIT = {Outcome.DONE: 0, Outcome.CHECK_FAILED: CheckFailed.exit_code, Outcome.REFUSED: 2}
 """The runner's exit codes; every other outcome is 3: the live side failed, and the run can be resumed."""
@@ -132,6 +140,10 @@ def carry(
                 on_pause=seal_journal,
             )
             try:
+                if problem := _account_problem(plan, context, journal):
+                    journal.set_outcome(plan.run, Outcome.FAILED, problem)
+                    seal_journal()
+                    return Outcome.FAILED
                 with ExitStack() as held:
                     for turn in turns:
                         held.enter_context(turn)
@@ -146,6 +158,29 @@ def carry(
                 if not lease.lost.is_set():
                     journal.set_outcome(plan.run, Outcome.FAILED, "the runner stopped; resume the run")
                 raise
+
+
+def _account_problem(plan: Plan, context: Context, journal: Journal) -> str:
+    """Return why the run must not use these AWS credentials, or "".
+
+    A run that has created nothing may continue in another account, after repeating its preflight there.
+    """
+    if not (works_on_aws(plan) and reaches_a_cloud(context.target)):
+        return ""
+    checked, moved = journal.settled(plan.run).get(PREFLIGHT, {}), False
+    try:
+        require_same_account(context)
+        if "account" in checked and not recorded_locations(journal):
+            moved = not Location.of_preflight(checked).matches(Location.of_caller(context))
+        if moved:
+            Attempt(plan.run, plan[PREFLIGHT], context, journal, nowhere).settle()
+    except CannotPlan as error:
+        return str(error)
+    except StepFailed as error:
+        # An AWS outage must not block repairs on premises, but a destroy wipes machines before it calls AWS.
+        if moved or plan.purpose == "destroy":
+            return str(error)
+    return ""
 
 
 def _turns(
