@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from meshlab.live.aws.errors import AwsError, ErrorKind
@@ -24,12 +24,18 @@ def principal(aws: AwsSession, identity: Identity) -> str:
 
 
 def simulate(
-    aws: AwsSession, who: str, actions: Sequence[str], resources: Sequence[str], context: Mapping[str, str]
+    aws: AwsSession,
+    who: str,
+    actions: Sequence[str],
+    resources: Sequence[str],
+    context: Mapping[str, str],
+    unrelated: Collection[str] = (),
 ) -> dict[str, bool | None]:
     """Return whether each action is allowed on any of the resources, given these condition keys.
 
     The answer is None if a policy needs a key that is not given, or if the organization denies the action: the
     simulator does not evaluate the conditions of service control policies (IAM user guide, on the policy simulator).
+    IAM also reports the missing keys of statements about other actions, so those in `unrelated` are ignored.
 
     Raises
     ------
@@ -44,13 +50,15 @@ def simulate(
     for resource in resources:
         if pending := [action for action, allowed in answers.items() if not allowed]:
             found = _decisions(
-                aws, pending, PolicySourceArn=who, ResourceArns=[resource], ContextEntries=entries
+                aws, pending, unrelated, PolicySourceArn=who, ResourceArns=[resource], ContextEntries=entries
             )
             answers |= {action: found.get(action) for action in pending if found.get(action) is not False}
     return answers
 
 
-def _decisions(aws: AwsSession, actions: list[str], **params: Any) -> dict[str, bool]:
+def _decisions(
+    aws: AwsSession, actions: list[str], unrelated: Collection[str], **params: Any
+) -> dict[str, bool]:
     try:
         rows = aws.rows(
             "iam", "simulate_principal_policy", "EvaluationResults", ActionNames=actions, **params
@@ -61,16 +69,17 @@ def _decisions(aws: AwsSession, actions: list[str], **params: Any) -> dict[str, 
         # IAM rejects a batch whose actions "require different authorization information".
         if not (half := len(actions) // 2):
             return {}
-        return _decisions(aws, actions[:half], **params) | _decisions(aws, actions[half:], **params)
-    return {
-        row["EvalActionName"]: row["EvalDecision"] == "allowed"
-        for row in rows
-        if row["EvalDecision"] == "allowed"
-        or (
-            not row.get("MissingContextValues")
-            and row.get("OrganizationsDecisionDetail", {}).get("AllowedByOrganizations", True)
-        )
-    }
+        first = _decisions(aws, actions[:half], unrelated, **params)
+        return first | _decisions(aws, actions[half:], unrelated, **params)
+    ignored, decided = {key.lower() for key in unrelated}, {}
+    for row in rows:
+        specific = row.get("ResourceSpecificResults", ())
+        missing = {key.lower() for one in (row, *specific) for key in one.get("MissingContextValues", ())}
+        allowed = "allowed" in (row["EvalDecision"], *(one.get("EvalResourceDecision") for one in specific))
+        by_organization = row.get("OrganizationsDecisionDetail", {}).get("AllowedByOrganizations", True)
+        if by_organization and (allowed or missing <= ignored):
+            decided[row["EvalActionName"]] = allowed
+    return decided
 
 
 def may_not_ask(error: AwsError) -> bool:

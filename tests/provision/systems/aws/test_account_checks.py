@@ -69,6 +69,7 @@ def test_missing_permissions_are_named_even_if_the_simulator_rejects_batches(
 ) -> None:
     cluster, caller = grouped(whole(cluster)), instant.cloud.caller
     missing = {"ec2:CreateRoute", "kms:CreateGrant", "ssm:PutParameter", "autoscaling:AttachInstances"}
+    missing |= {"iam:PassRole", "route53:ChangeResourceRecordSets"}
     caller.policy = least_privilege(instant, cluster)
     caller.policy["Statement"].append({"Effect": "Deny", "Action": sorted(missing), "Resource": "*"})
     simulate = caller.simulate
@@ -93,6 +94,25 @@ def test_without_the_simulator_rights_are_unknown_but_a_denied_launch_fails(
     assert {status for _, status in found} == {"unknown"}
     instant.cloud.caller.organisation = organisation("ec2:RunInstances", Condition=in_region("us-east-1"))
     assert "ec2:RunInstances" in problems(instant, cluster)["aws.rights", "fail"].detail
+
+
+def test_a_denial_fails_only_the_skippable_check(instant: Account, cluster: Topology) -> None:
+    instant.cloud.caller.organisation = organisation("ec2:CreateVpc", Condition=in_region("us-east-1"))
+    assert "ec2:CreateVpc" in problems(instant, cluster)["aws.rights", "fail"].detail
+    assert instant.carry(instant.compared(instant.plan(cluster, only="aws/preflight"))) is Outcome.DONE
+
+
+@pytest.mark.parametrize("case", ["linked role", "required tag"])
+def test_a_policy_that_may_suffice_does_not_fail(instant: Account, cluster: Topology, case: str) -> None:
+    cluster, caller = grouped(cluster), instant.cloud.caller
+    caller.policy = least_privilege(instant, cluster)
+    if case == "linked role":
+        caller.policy = without(caller.policy, "ScalingRole")
+    else:
+        for statement in caller.policy["Statement"]:
+            if statement["Sid"] in ("MakeVpc", "MakeWithOurTag"):
+                statement["Condition"]["StringLike"] = {"aws:RequestTag/Name": "hybrid-*"}
+    assert list(problems(instant, cluster)) == [("aws.rights", "unknown")]
 
 
 def test_rejected_credentials_are_the_only_result(instant: Account, cluster: Topology) -> None:

@@ -117,9 +117,7 @@ def test_without_any_one_statement_the_run_fails(
         assert account.carry(account.plan(whole(cluster))) is Outcome.DONE
     account.cloud.caller.policy = without(policy_of(purpose), name)
     assert account.carry(account.plan(whole(cluster), purpose, serial=1)) is Outcome.FAILED
-    assert (
-        "not authorized" in account.said or "missing IAM" in account.said or "error on launch" in account.said
-    )
+    assert "not authorized" in account.said or "error on launch" in account.said
 
 
 def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) -> None:
@@ -161,19 +159,6 @@ def test_they_give_nothing_that_is_somebody_elses(account: Account, loop: Loop) 
     assert codes == {"UnauthorizedOperation", "AccessDeniedException", "AccessDenied"}
 
 
-def test_rights_without_a_dry_run_are_asked_of_iam_before_anything_is_made(
-    account: Account, cluster: Topology
-) -> None:
-    asking = {"Effect": "Allow", "Action": "iam:SimulatePrincipalPolicy", "Resource": "*"}
-    lacking = without(without(policy_of("bring-up"), "EndpointRecord"), "PassVaultRole")
-    account.cloud.caller.policy = {"Statement": [*lacking["Statement"], asking]}
-
-    assert account.carry(account.plan(whole(cluster))) is Outcome.FAILED
-
-    assert "missing IAM permissions: iam:PassRole, route53:ChangeResourceRecordSets (" in account.said
-    assert not any(entry.committed for entry in account.cloud.log)
-
-
 @pytest.mark.vendor
 def test_another_evaluator_of_policies_says_the_same_of_all_that_was_asked(
     account: Account, cluster: Topology
@@ -212,15 +197,6 @@ def organisation(action: str, **condition: Any) -> list[dict[str, Any]]:
 
 def in_region(name: str) -> dict[str, Any]:
     return {"StringEquals": {"aws:RequestedRegion": name}}
-
-
-def test_what_an_organisation_forbids_of_ec2_is_met_before_anything_is_made(
-    account: Account, cluster: Topology
-) -> None:
-    account.cloud.caller.organisation = organisation("ec2:CreateVpc", Condition=in_region(REGION))
-    assert account.carry(account.plan(cluster)) is Outcome.FAILED
-    assert "missing IAM permissions: ec2:CreateVpc" in account.said
-    assert not any(entry.committed for entry in account.cloud.log)
 
 
 def test_what_an_organisation_forbids_elsewhere_stops_nothing_whatever_the_simulator_says(

@@ -503,17 +503,14 @@ def test_zone_id_mismatch_does_not_block_a_zone_already_in_use(account: Account,
     assert "us-east-1b has zone ID use1-az2" in account.said
 
 
-def test_an_account_is_looked_at_before_anything_is_made_and_all_that_is_wrong_is_said(
+def test_a_zone_id_mismatch_stops_the_run_before_anything_is_created(
     account: Account, cluster: Topology
 ) -> None:
-    """The zone's name is another place here, and who may only read learns that first."""
+    """The zone's name is another zone ID in this account."""
     moved = cluster.with_component(replace(cluster.zones[0], zone_id="use1-az6"))
-    for call in ("CreateVpc", "CreateInternetGateway"):
-        account.cloud.faults.deny(call)
     assert account.carry(account.plan(moved)) is Outcome.FAILED
     text = account.said
     assert "us-east-1a use1-az1 use1-az6 us-east-1c" in " ".join(values(text))
-    assert "missing IAM permissions: ec2:CreateVpc, ec2:CreateInternetGateway" in text
     assert account.ours("vpc") == []
 
 

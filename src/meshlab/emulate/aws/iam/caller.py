@@ -93,4 +93,11 @@ class Caller:
             allowed = allows(bare, request)
             row["OrganizationsDecisionDetail"] = {"AllowedByOrganizations": allowed}
             row |= {} if allowed else {"EvalDecision": "explicitDeny"}
-        return row
+        # IAM lists the missing keys of all statements, including those about other actions.
+        conditions = [one.get("Condition", {}) for one in (self.policy["Statement"] if self.policy else ())]
+        used = {key for condition in conditions for keys in condition.values() for key in keys}
+        missing = {"MissingContextValues": sorted(used - set(request.context))}
+        if request.resource == "*":
+            return row | missing
+        specific = {"EvalResourceName": request.resource, "EvalResourceDecision": row["EvalDecision"]}
+        return row | {"ResourceSpecificResults": [specific | missing]}

@@ -75,6 +75,11 @@ def aws_errors(what: str) -> Iterator[None]:
         raise StepFailed(f"{what}: {error}", reaction, error.request_id, spent=spent, silent=silent) from None
 
 
+def resource_tags(cluster: str, part: str) -> dict[str, str]:
+    """Return the tags that every resource is created with."""
+    return {TAG: cluster, PART: part, "Name": f"{cluster}-{part}"}
+
+
 def ours(context: Context, kind: str) -> list[Any]:
     """Gives the objects of one of EC2's kinds that have the cluster's tag: one question serves all steps of a look."""
     from meshlab.live.aws.sweep import find_by_tag
@@ -153,8 +158,7 @@ class AwsOperation(Operation):
 
     def tags(self, context: Context) -> dict[str, str]:
         """Gives the tags that make the object ours and findable: cluster and part are unique together."""
-        part = str(self.settings["part"])
-        return {TAG: context.cluster, PART: part, "Name": f"{context.cluster}-{part}"}
+        return resource_tags(context.cluster, str(self.settings["part"]))
 
     def find_all(self, context: Context) -> list[Any]:
         """Gives every object with our tags."""

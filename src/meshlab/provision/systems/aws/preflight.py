@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any
@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING, Any
 from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.checks import CheckResult
 from meshlab.provision.cluster.records import SETTLED
-from meshlab.provision.plan.draft import Draft
-from meshlab.provision.systems.aws.access.permissions import check_permissions
-from meshlab.provision.systems.aws.access.policy import Statement, lease_statement, statements
+from meshlab.provision.plan.draft import CannotPlan, Draft
+from meshlab.provision.systems.aws.access.permissions import ATTACH_POLICY, check_permissions
+from meshlab.provision.systems.aws.access.policy import lease_statement, statements
+from meshlab.provision.systems.aws.account import require_same_account
 from meshlab.provision.systems.aws.calls import SIGN_IN, TAG, AwsLook, aws_errors, ours
 from meshlab.provision.systems.aws.volume import volume_of
 from meshlab.provision.systems.context import Context
@@ -43,6 +44,11 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
     account = _Account(context, settings[Preflight.name])
     try:
         who = account.identity
+        require_same_account(context)
+    except CannotPlan as error:
+        problem, _, fix = str(error).rpartition(": ")
+        yield CheckResult("aws.identity", "fail", problem, fix)
+        return
     except AwsError as error:
         if error.code in SIGN_IN:
             problem, _, fix = SIGN_IN[error.code].partition(": ")
@@ -53,23 +59,25 @@ def aws_checks(context: Context, draft: Draft) -> Iterator[CheckResult]:
             yield CheckResult("aws.identity", "fail" if sure else "unknown", str(error), fix)
         return
     yield CheckResult("aws.identity", "pass", f"{who.arn} in {account.aws.region}")
-    lease = lease_statement(context.cluster, account.aws.region)
     checks = account.checks() | {
         "aws.quota.rules": partial(account.rules, settings["aws.security-group"]),
-        "aws.rights": partial(account.rights, [lease], settings["aws.launch-template"]),
+        "aws.rights": partial(account.rights, settings["aws.launch-template"]),
     }
     for name, check in checks.items():
         try:
             yield check()
         except AwsError as error:
             if error.kind is ErrorKind.DENIED:
-                yield CheckResult(name, "fail", str(error), "attach the policy from `meshlab plan --policy`")
+                yield CheckResult(name, "fail", str(error), ATTACH_POLICY)
             else:
                 yield CheckResult(name, "unknown", str(error), "run the check again")
 
 
 class Preflight(AwsLook):
-    """Stop a bring-up before it creates anything if an account check fails, and resolve the AMI."""
+    """Stop a bring-up before it creates anything if an account check fails, and resolve the AMI.
+
+    Permissions are left to `aws_checks`, where the user can skip a false denial.
+    """
 
     name = "aws.preflight"
     looks = (
@@ -96,11 +104,10 @@ class Preflight(AwsLook):
         with aws_errors(self.step.title):
             number = account.identity.account
             results = [check() for check in account.checks().values()]
-            if not _completed(context, "aws/vpc"):  # afterwards, read-only credentials can plan
-                results.append(account.rights())
         if failed := [f"{one.detail} ({one.fix})" for one in results if one.status == "fail"]:
             raise StepFailed(f"AWS account {number}: {'; '.join(failed)}")
-        return Found({"account": number, "image": account.ami.id, "image_name": account.ami.name})
+        image = {"image": account.ami.id, "image_name": account.ami.name}
+        return Found({"account": number, "region": account.aws.region, **image})
 
 
 @dataclass
@@ -242,18 +249,17 @@ class _Account:
         otherwise = ", or set `elastic-ip: false` in the spec" if name == "addresses" else ""
         return CheckResult(check, "fail", detail, f"raise the quota {code}{otherwise}")
 
-    def rights(
-        self, more: Sequence[Statement] = (), template: Mapping[str, Any] | None = None
-    ) -> CheckResult:
-        """Check the plan's permissions; a launch is dry-run only with the `template` step's settings."""
+    def rights(self, template: Mapping[str, Any]) -> CheckResult:
+        """Check the plan's permissions; a launch is dry-run with the `template` step's settings."""
         from meshlab.live.aws.compute import LaunchSpec
 
         cluster, settings, launch = self.context.cluster, self.settings, None
         needed = statements(settings.get("rights", ()), cluster, self.aws.region, settings.get("name", ""))
-        if template and self.image().status == "pass":
+        needed.append(lease_statement(cluster, self.aws.region))
+        if self.image().status == "pass":
             kind, hops = template["instance_type"], template["hop_limit"]
             launch = LaunchSpec(self.ami.id, kind, (), volume_of(template), hop_limit=hops)
-        return check_permissions(self.aws, self.identity, cluster, [*needed, *more], launch)
+        return check_permissions(self.aws, self.identity, cluster, needed, launch)
 
 
 def _completed(context: Context, step: str) -> bool:

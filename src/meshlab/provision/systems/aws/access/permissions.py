@@ -7,13 +7,14 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from meshlab.live.checks import CheckResult
-from meshlab.provision.systems.aws.access.policy import Statement
-from meshlab.provision.systems.aws.calls import TAG
+from meshlab.provision.systems.aws.access.policy import LINKED_ROLE, Statement, condition_keys
+from meshlab.provision.systems.aws.calls import resource_tags
 
 if TYPE_CHECKING:
     from meshlab.live.aws.compute import LaunchSpec
     from meshlab.live.aws.session import AwsSession, Identity
 
+ATTACH_POLICY = "attach the policies from `meshlab plan --policy` and `meshlab plan --destroy --policy`"
 _DRY_RUNS = {
     "ec2:CreateVpc": ("create_vpc", "vpc", {"CidrBlock": "10.0.0.0/16"}),
     "ec2:CreateInternetGateway": ("create_internet_gateway", "internet-gateway", {}),
@@ -33,7 +34,9 @@ def check_permissions(
 
     actions = {action for statement in needed for action in statement.actions}
     decided = {
-        action: aws.allowed("ec2", call, TagSpecifications=tagged(kind, {TAG: cluster}), **params)
+        action: aws.allowed(
+            "ec2", call, TagSpecifications=tagged(kind, resource_tags(cluster, kind)), **params
+        )
         for action, (call, kind, params) in _DRY_RUNS.items()
         if action in actions
     }
@@ -41,9 +44,15 @@ def check_permissions(
         decided[_LAUNCH] = allowed
     simulated = _simulate(aws, identity, needed)
     decided |= {action: allowed for action, allowed in (simulated or {}).items() if action not in decided}
-    if denied := [action for action, allowed in decided.items() if not allowed]:
+    if denied := [action for action, allowed in decided.items() if not allowed and action != LINKED_ROLE]:
         detail = f"missing IAM permissions: {', '.join(denied)}"
-        return CheckResult("aws.rights", "fail", detail, "attach the policy from `meshlab plan --policy`")
+        fix = f"{ATTACH_POLICY}; if your policy does allow them, apply with `--skip-check aws.rights`"
+        return CheckResult("aws.rights", "fail", detail, fix)
+    if decided.get(LINKED_ROLE) is False:
+        detail = f"{LINKED_ROLE} is denied, which only the account's first Auto Scaling group needs"
+        return CheckResult(
+            "aws.rights", "unknown", detail, "check that the role AWSServiceRoleForAutoScaling exists"
+        )
     if undecided := sorted(actions - set(decided)):
         named = ", ".join(undecided[:_MAX_NAMED]) + (", ..." if len(undecided) > _MAX_NAMED else "")
         fix = (
@@ -63,7 +72,7 @@ def _may_launch(aws: AwsSession, cluster: str, launch: LaunchSpec) -> bool | Non
     from meshlab.live.aws.compute import launch_tags
     from meshlab.live.aws.errors import AwsError
 
-    params = launch.data() | {"TagSpecifications": launch_tags({TAG: cluster})}
+    params = launch.data() | {"TagSpecifications": launch_tags(resource_tags(cluster, "instance"))}
     try:
         aws.call("ec2", "run_instances", DryRun=True, MinCount=1, MaxCount=1, **params)
     except AwsError as error:
@@ -88,7 +97,8 @@ def _simulate(aws: AwsSession, identity: Identity, needed: Sequence[Statement]) 
             is_global = statement.actions[0].startswith(("iam:", "route53:"))
             keys = {key: values[0] for key, values in statement.conditions.items()}
             keys["aws:RequestedRegion"] = aws.global_region if is_global else aws.region
-            for action, allowed in rights.simulate(aws, who, statement.actions, resources, keys).items():
+            found = rights.simulate(aws, who, statement.actions, resources, keys, condition_keys())
+            for action, allowed in found.items():
                 answers.setdefault(action, []).append(allowed)
     except AwsError as error:
         if rights.may_not_ask(error):

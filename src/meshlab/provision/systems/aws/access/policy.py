@@ -44,7 +44,7 @@ _LISTINGS = [
     "kms:ListAliases",
     "servicequotas:*",
 ]
-_LINKED_ROLE = "iam:CreateServiceLinkedRole"
+LINKED_ROLE = "iam:CreateServiceLinkedRole"
 _THROUGH_EC2 = ["kms:CreateGrant", "kms:GenerateDataKeyWithoutPlaintext", "kms:Decrypt", "kms:ReEncrypt*"]
 
 
@@ -124,13 +124,21 @@ def statements(actions: Collection[str], cluster: str, region: str, name: str = 
     name
         The endpoint's name, where a record of it is made.
     """
-    every = (
+    return [one for one in _all_statements(actions, cluster, region, name) if one.actions]
+
+
+def condition_keys() -> set[str]:
+    """Return the condition keys that the policy of any plan may use."""
+    return {key for one in _all_statements((), "", "", "") for key in one.conditions}
+
+
+def _all_statements(actions: Collection[str], cluster: str, region: str, name: str) -> tuple[Statement, ...]:
+    return (
         *_of_ec2(actions, cluster, region),
         *_of_keys(actions, cluster, region),
         *_of_groups(actions, cluster, region),
         *_global(actions, cluster, name),
     )
-    return [one for one in every if one.actions]
 
 
 def _among(actions: Collection[str], *patterns: str) -> tuple[str, ...]:
@@ -184,14 +192,14 @@ def _of_groups(actions: Collection[str], cluster: str, region: str) -> Iterator[
     changes = tuple(one for one in _among(actions, "autoscaling:*") if ":Describe" not in one)
     yield Statement("ScalingGroups", changes, (groups,))
     role = f"arn:aws:iam::*:role/aws-service-role/{service}/AWSServiceRoleForAutoScaling"
-    yield Statement("ScalingRole", _among(actions, _LINKED_ROLE), (role,), {"iam:AWSServiceName": (service,)})
+    yield Statement("ScalingRole", _among(actions, LINKED_ROLE), (role,), {"iam:AWSServiceName": (service,)})
 
 
 def _global(actions: Collection[str], cluster: str, name: str) -> Iterator[Statement]:
     role, profile = (f"arn:aws:iam::*:{kind}/{cluster}-vault" for kind in ("role", "instance-profile"))
     of_profile, passing = _among(actions, "iam:*InstanceProfile"), _among(actions, "iam:PassRole")
     of_role = tuple(
-        one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing, _LINKED_ROLE)
+        one for one in _among(actions, "iam:*") if one not in (*of_profile, *passing, LINKED_ROLE)
     )
     yield Statement("VaultRole", of_role, (role,))
     yield Statement("VaultProfile", of_profile, (profile,))
