@@ -50,6 +50,8 @@ class _Group:
     settings: dict[str, Any] = field(default_factory=dict)
     members: list[str] = field(default_factory=list)
     suspended: set[str] = field(default_factory=set)
+    in_service_at: dict[str, float] = field(default_factory=dict)
+    deleted_at: float | None = None
 
     def configure(self, changes: dict[str, Any]) -> None:
         new = self.settings | changes
@@ -71,6 +73,10 @@ class ScalingGroups:
 
     async def answer(self, call: Call) -> Reply:
         """Carry out one of `OPERATIONS`."""
+        now = self._world.clock()
+        self._groups = {
+            name: one for name, one in self._groups.items() if one.deleted_at is None or one.deleted_at > now
+        }
         if call.operation == "DescribeAutoScalingGroups":
             return wire.write_result(call, {"AutoScalingGroups": self._describe(call.params)})
         name = call.params["AutoScalingGroupName"]
@@ -92,6 +98,8 @@ class ScalingGroups:
                 "NewInstancesProtectedFromScaleIn"
             ):
                 kept = kept[:desired]
+            # Neither a suspended Terminate nor scale-in protection covers a Pending member.
+            kept = kept[:desired] + [one for one in kept[desired:] if self._state(group, one) != "Pending"]
             await self._terminate([one for one in group.members if one not in kept])
             group.members = kept
             for _ in range(0 if "Launch" in group.suspended else desired - len(kept)):
@@ -99,6 +107,9 @@ class ScalingGroups:
                 await launch.merge_template(call, self._world)
                 result = wire.parse_reply(call, await launch.launch(call, self._world))
                 await self._add(name, [row["InstanceId"] for row in result["Instances"]])
+
+    def _state(self, group: _Group, member: str) -> str:
+        return "Pending" if self._world.clock() < group.in_service_at[member] else "InService"
 
     def _create(self, name: str, params: dict[str, Any]) -> None:
         if name in self._groups:
@@ -112,6 +123,10 @@ class ScalingGroups:
     async def _change(self, operation: str, name: str, params: dict[str, Any]) -> None:
         group, ids = self._groups[name], params.get("InstanceIds", [])
         processes = set(params.get("ScalingProcesses") or (*SUSPENDED, "AddToLoadBalancer"))
+        refused = (
+            "Processes may not be suspended" if operation == "SuspendProcesses" else "No change is allowed"
+        )
+        _require(group.deleted_at is None, f"{refused} while the AutoScaling group is pending delete")
         match operation:
             case "UpdateAutoScalingGroup":
                 group.configure(params)
@@ -131,16 +146,26 @@ class ScalingGroups:
                 await self._add(name, ids)
             case "DetachInstances":
                 _require(set(ids) <= set(group.members), f"The instance is not part of the group {name}.")
+                for one in ids:
+                    _require(
+                        self._state(group, one) == "InService",
+                        f"The instance {one} is not in InService or Standby.",
+                    )
                 group.resize(-len(ids) if params["ShouldDecrementDesiredCapacity"] else 0)
                 group.members = [one for one in group.members if one not in ids]
                 await self._world.backend.ask("ec2", "DeleteTags", Resources=ids, Tags=[{"Key": GROUP_TAG}])
             case "DeleteAutoScalingGroup":
                 if group.members and not params.get("ForceDelete"):
                     raise AwsFault("ResourceInUse", "You cannot delete a group that still has instances.")
-                await self._terminate(self._groups.pop(name).members)
+                members, group.members = group.members, []
+                group.configure({"MinSize": 0, "DesiredCapacity": 0, "Status": "Delete in progress"})
+                group.deleted_at = self._world.clock() + self._world.settings.timings.shutting_down_s
+                await self._terminate(members)
 
     async def _add(self, name: str, ids: list[str]) -> None:
         self._groups[name].members += ids
+        ready = self._world.clock() + self._world.settings.timings.pending_s
+        self._groups[name].in_service_at |= dict.fromkeys(ids, ready)
         await self._world.backend.ask(
             "ec2", "CreateTags", Resources=ids, Tags=[{"Key": GROUP_TAG, "Value": name}]
         )
@@ -158,7 +183,9 @@ class ScalingGroups:
             tags = {f"tag:{tag['Key']}": tag.get("Value") for tag in group.settings.get("Tags", ())}
             selected = all(tags.get(one["Name"]) in one["Values"] for one in params.get("Filters") or ())
             if selected and name in (params.get("AutoScalingGroupNames") or [name]):
-                members = [{"InstanceId": one, "LifecycleState": "InService"} for one in group.members]
+                members = [
+                    {"InstanceId": one, "LifecycleState": self._state(group, one)} for one in group.members
+                ]
                 suspended = [{"ProcessName": one} for one in sorted(group.suspended)]
                 rows.append(group.settings | {"Instances": members, "SuspendedProcesses": suspended})
         return rows

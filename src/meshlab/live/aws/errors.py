@@ -109,6 +109,8 @@ _BY_CODE: dict[str, ErrorKind] = {
 _PROFILE_UNKNOWN = re.compile(r"Invalid IAM Instance Profile name|has no associated IAM Roles")
 _SCALING_UNKNOWN = re.compile(r"not found|does not exist|Invalid Instance ID", re.IGNORECASE)
 """Auto Scaling has no error code of its own for a missing group, launch template or instance."""
+_SCALING_BUSY = re.compile(r"pending delete|not in InService or Standby|when attempting to assume role")
+"""Transient states. The role is the service-linked one that an account's first group has just created."""
 
 
 def classify(code: str, message: str, status: int) -> ErrorKind:
@@ -122,6 +124,8 @@ def classify(code: str, message: str, status: int) -> ErrorKind:
         return _BY_CODE[code]
     if "NotFound" in code:
         return ErrorKind.NOT_FOUND
+    if code == "ValidationError" and _SCALING_BUSY.search(message):
+        return ErrorKind.NOT_READY
     if code == "ValidationError" and _SCALING_UNKNOWN.search(message):
         return ErrorKind.NOT_FOUND
     if code in ("InvalidParameterValue", "ValidationError") and _PROFILE_UNKNOWN.search(message):

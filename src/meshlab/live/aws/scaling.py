@@ -43,6 +43,11 @@ class ScalingGroup:
         """The processes of `SUSPENDED` that are running."""
         return [process for process in SUSPENDED if process not in self.suspended]
 
+    @property
+    def pending(self) -> set[str]:
+        """The members that are still being attached or launched."""
+        return {one for one, state in self.members.items() if state.startswith("Pending")}
+
 
 def groups_tagged(aws: AwsSession, key: str, value: str) -> list[ScalingGroup]:
     """Return the groups that have a tag."""
@@ -72,19 +77,22 @@ def create(aws: AwsSession, name: str, template: str, subnet: str, tags: Mapping
     aws.call("autoscaling", "create_auto_scaling_group", Tags=own, **_settings(name, template, subnet, 0))
 
 
-def update(aws: AwsSession, name: str, template: str, subnet: str, desired: int) -> None:
-    """Restore a group's settings and set its desired capacity."""
+def update(aws: AwsSession, name: str, template: str, subnet: str, desired: int | None) -> None:
+    """Restore a group's settings, and set its desired capacity unless that is None.
+
+    Lowering the capacity can terminate a Pending member despite suspended processes and scale-in protection.
+    """
     aws.call("autoscaling", "update_auto_scaling_group", **_settings(name, template, subnet, desired))
 
 
-def _settings(name: str, template: str, subnet: str, desired: int) -> dict[str, Any]:
+def _settings(name: str, template: str, subnet: str, desired: int | None) -> dict[str, Any]:
     return {
         "AutoScalingGroupName": name,
         "LaunchTemplate": {"LaunchTemplateId": template, "Version": "$Default"},
         "VPCZoneIdentifier": subnet,
         "MinSize": 0,
         "MaxSize": 1,
-        "DesiredCapacity": desired,
+        **({} if desired is None else {"DesiredCapacity": desired}),
         "NewInstancesProtectedFromScaleIn": True,
     }
 
@@ -94,9 +102,13 @@ def suspend(aws: AwsSession, name: str, processes: Iterable[str] = SUSPENDED) ->
     aws.call("autoscaling", "suspend_processes", AutoScalingGroupName=name, ScalingProcesses=list(processes))
 
 
-def attach(aws: AwsSession, name: str, instance: str) -> None:
-    """Attach a running instance. AWS requires the Launch process for this, so the desired capacity must be 0."""
+def resume_launch(aws: AwsSession, name: str) -> None:
+    """Resume the Launch process. The desired capacity must not exceed the number of members."""
     aws.call("autoscaling", "resume_processes", AutoScalingGroupName=name, ScalingProcesses=["Launch"])
+
+
+def attach(aws: AwsSession, name: str, instance: str) -> None:
+    """Attach a running instance. AWS requires the Launch process for this."""
     aws.call("autoscaling", "attach_instances", AutoScalingGroupName=name, InstanceIds=[instance])
 
 

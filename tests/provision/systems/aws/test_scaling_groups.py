@@ -12,6 +12,7 @@ from test_rights import grouped
 from test_steps_aws import Account, instant
 
 from meshlab.live.aws import compute, scaling
+from meshlab.live.aws.errors import AwsError, ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.review.quorum import asg_around_etcd
@@ -24,6 +25,8 @@ from meshlab.provision.plan.plan import Plan
 from meshlab.provision.systems.aws import claims
 from meshlab.provision.systems.aws.calls import MACHINE, TAG
 from meshlab.provision.systems.aws.planned import remove_instance
+from meshlab.provision.systems.aws.scaling import AutoScalingGroup
+from meshlab.provision.systems.outcome import StepFailed
 from own_time import until
 
 __all__ = ["instant"]
@@ -96,6 +99,47 @@ def test_exported_groups_are_empty_and_suspended(cluster: Topology, target: Targ
     for group in resources["aws_autoscaling_group"].values():
         assert (group["min_size"], group["max_size"], "desired_capacity" in group) == (0, 1, False)
         assert {"Launch", "Terminate", "ReplaceUnhealthy", "AZRebalance"} <= set(group["suspended_processes"])
+
+
+def test_voters_are_attached_one_at_a_time(cluster: Topology, target: Target) -> None:
+    plan = plan_bringup(grouped(cluster), target, looked=False)
+    assert {STEP, "aws/group/master-2"} <= set(plan.ancestors("aws/group/master-3"))
+
+
+def test_a_pending_voter_survives_a_lost_reply_a_stale_listing_and_removal(
+    instant: Account, cluster: Topology
+) -> None:
+    plan = instant.plan(grouped(cluster), only="aws/master-1")
+    assert instant.carry(plan) is Outcome.DONE
+    (voter,), world, now = instances(instant)[GROUP], instant.cloud._world, [0.0]
+    slow = replace(world.settings.timings, pending_s=1, shutting_down_s=1)
+    world.settings, world.clock = replace(world.settings, timings=slow), lambda: now[-1]
+    operation = AutoScalingGroup(instant.plan(grouped(cluster))[STEP])
+    with instant.at_work() as (journal, context):
+        context, aws = context.within(results=journal.settled(plan.run)), context.connections.aws
+        instant.cloud.faults.lose_reply("AttachInstances")
+        with pytest.raises(StepFailed):
+            operation.perform(context)
+        (group,) = operation.find_all(context)
+        assert (group.members, group.active) == ({voter: "Pending"}, [])
+
+        operation.find = lambda _: replace(group, members={}, desired=0)
+        with pytest.raises(StepFailed):
+            operation.perform(context)
+        assert operation.find_all(context) == [group]
+
+        rejected = []
+
+        def waiting(_: str) -> None:
+            """Detaching is rejected while the member is Pending and while the group is being deleted."""
+            with pytest.raises(AwsError) as caught:
+                scaling.detach(aws, group, [voter])
+            rejected.append(caught.value.kind)
+            now.append(now[-1] + 1)
+
+        operation.undo(context.within(say=waiting))
+    assert rejected == [ErrorKind.NOT_READY] * 2
+    assert (members(instant), instant.cloud.instances.state(voter)) == ({}, "running")
 
 
 @pytest.mark.long

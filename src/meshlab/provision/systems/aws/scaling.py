@@ -63,6 +63,7 @@ def _recorded_groups(draft: Draft) -> dict[str, bool]:
 def group_steps(draft: Draft) -> None:
     """Add a group for each machine that requests one, and remove the groups that the spec no longer requests."""
     wanted = grouped_machines(draft.topology)
+    previous: tuple[str, ...] = ()  # one at a time: at most one voter is Pending
     for machine in (one for one in draft.cloud if one.name in wanted):
         subnet = f"aws/subnet-{machine.zone}"
         used = (f"aws/{machine.name}", _TEMPLATE, subnet)
@@ -75,10 +76,12 @@ def group_steps(draft: Draft) -> None:
             CALL,
             *draft.started(machine),
             *used,
+            *previous,
             reads=used,
             settings={**_settings(draft, machine.name), "subnet": subnet},
             natural_key="group name",
         )
+        previous = (_STEP + machine.name,)
     for name, exists in _recorded_groups(draft).items():
         if exists and name not in wanted:
             _removal(draft, name, "aws/preflight")
@@ -161,26 +164,49 @@ class AutoScalingGroup(AwsOperation):
         name = self.settings["name"]
         steps = (f"aws/{self.settings['machine']}", _TEMPLATE, self.settings["subnet"])
         instance, template, subnet = (context.result(step)["id"] for step in steps)
+        attempts = context.journal.ever(self.step.id) if context.journal else []
+        if len(attempts) > 1 and attempts[-2].kind not in SETTLED:
+            self._wait(context, context.target.patience.read_lag)  # an earlier attach may not be listed yet
         group = self.find(context)
         if group is None:
             scaling.create(aws, name, template, subnet, self.tags(context))
         members = group.members if group else {}
-        attaching = members.get(instance, "").startswith("Pending")
+        attaching = group is not None and instance in group.pending
         scaling.suspend(aws, name, (one for one in scaling.SUSPENDED if one != "Launch" or not attaching))
         if others := set(members) - {instance}:
             self._refuse_unknown(context, others)
             self._detach(context, group, others)
-        scaling.update(aws, name, template, subnet, desired=int(instance in members))
-        if instance not in members:
-            with self._retry_if_stale():
-                scaling.attach(aws, name, instance)
-        self._until(
-            context,
-            lambda groups: any(not g.members.get(instance, "Pending").startswith("Pending") for g in groups),
-            f"{instance} is not attached yet",
-        )
-        scaling.suspend(aws, name)
+        desired = int(instance in members)
+        matches = not others and desired == (group.desired if group else 0)
+        with self._suspended_afterwards(aws):
+            scaling.update(aws, name, template, subnet, None if matches else desired)
+            if attaching or instance not in members:
+                scaling.resume_launch(aws, name)
+            if instance not in members:
+                with self._retry_if_stale():
+                    scaling.attach(aws, name, instance)
+            self._until(
+                context,
+                lambda groups: any(instance in one.members and instance not in one.pending for one in groups),
+                f"{instance} is not attached yet",
+            )
         return {"id": name}
+
+    @contextmanager
+    def _suspended_afterwards(self, aws: AwsSession) -> Iterator[None]:
+        """Suspend all processes even if the block fails or is stopped, or say in the error that this failed too."""
+        name = self.settings["name"]
+        try:
+            with aws_errors(self.step.title):
+                yield
+                scaling.suspend(aws, name)
+        except StepFailed as error:
+            try:
+                gone(lambda: scaling.suspend(aws, name))
+            except AwsError:
+                text = f"{error}; the Launch process of {name} may stay active until the run is resumed"
+                raise StepFailed(text, error.reaction, error.request_id, silent=error.silent) from None
+            raise
 
     def remove(self, thing: Any, aws: AwsSession, context: Context) -> None:
         from meshlab.live.aws.sweep import existing
@@ -207,6 +233,12 @@ class AutoScalingGroup(AwsOperation):
             )
 
     def _detach(self, context: Context, group: scaling.ScalingGroup, ids: Collection[str]) -> None:
+        if pending := group.pending.intersection(ids):
+            self._until(
+                context,
+                lambda groups: all(pending.isdisjoint(one.pending) for one in groups),
+                f"{', '.join(sorted(pending))} cannot be detached while Pending",
+            )
         if attached := [one for one in ids if not group.members[one].startswith(("Detach", "Terminat"))]:
             with self._retry_if_stale():
                 scaling.detach(context.connections.aws, group, attached)
