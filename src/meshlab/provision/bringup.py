@@ -5,6 +5,7 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
+from meshlab.live.aws.errors import ErrorKind
 from meshlab.live.target import Target
 from meshlab.model import Topology
 from meshlab.model.meeting import stranded
@@ -17,6 +18,7 @@ from meshlab.provision.plan.draft import CannotPlan, Draft, Mode
 from meshlab.provision.plan.plan import CHANGING, Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.planner import planned
+from meshlab.provision.run.billing import DESTROY_POLICY_HINT
 from meshlab.provision.situation import Situation, situation_of
 from meshlab.provision.systems import verify
 from meshlab.provision.systems.aws.authors import last_change
@@ -167,7 +169,9 @@ def destroy(
             topology, target, name, write, purpose="destroy", mode=mode, fresh=fresh, looked=looked
         )
     except StepFailed as error:
-        if not aws_only and topology.orchestrator and Draft(topology, target).cloud:
+        if str(error).endswith(f"[{ErrorKind.DENIED}]"):
+            error.add_note(DESTROY_POLICY_HINT)
+        elif not aws_only and topology.orchestrator and Draft(topology, target).cloud:
             error.add_note(f"The AWS resources were not deleted; {AWS_ONLY_HINT}")
         raise
 

@@ -13,6 +13,7 @@ from meshlab.provision.plan.preview import money
 from meshlab.provision.plan.step import Cost, Step
 
 _HOURS_PER_MONTH = Cost(per_hour=1.0).monthly
+DESTROY_POLICY_HINT = "A destroy needs its own IAM policy, which `meshlab plan --destroy --policy` prints."
 _RESOURCES = {
     "aws.instance": "instance {machine} ({instance_type}, with volume and public IP)",
     "aws.address": "Elastic IP of {machine}",
@@ -24,7 +25,10 @@ _RESOURCES = {
 
 @dataclass(frozen=True)
 class Charge:
-    """One billed resource. It is not `confirmed` if its creation or removal started and has no recorded result."""
+    """One billed resource.
+
+    It is not `confirmed` if its creation or removal has no recorded result, or if its launch may have failed.
+    """
 
     step: str
     resource: str
@@ -80,7 +84,7 @@ def billing_of(
     """Return what is billed after the journal `records` of all runs; `plan_of` loads the plan of a run."""
     history = _history(records)
     steps = {step.id.removeprefix("remove/"): step for step in plan}
-    charges = {}
+    charges, failed_launch = {}, _failed_launch(history.get("aws/running", []))
     for name in dict.fromkeys([*steps, *history]):
         rows = history.get(name, [])
         last = next((row for row in reversed(rows) if row.kind in SETTLED), None)
@@ -98,10 +102,28 @@ def billing_of(
             resource = _RESOURCES[step.operation].format(**step.settings)
             known = str(last.data.get("id", "")) if last and exists else ""
             confirmed = exists and (pending is None or pending.step == name)
+            if step.operation == "aws.instance" and last and last.seq < failed_launch:
+                confirmed = False
             charges[name] = Charge(name, resource, known, cost.monthly, confirmed, cost.missing)
     included = {name.replace("aws/", "aws/address-", 1) for name in charges}  # priced with their instances
     billed = tuple(charge for name, charge in charges.items() if name not in included)
-    return Billing(billed, plan.target == "embedded", _how_to_stop(plan, runner_alive))
+    emulated = plan.target == "embedded"
+    return Billing(
+        billed, emulated, _how_to_stop(plan, runner_alive) + ("" if emulated else f" {DESTROY_POLICY_HINT}")
+    )
+
+
+def _failed_launch(waits: list[Record]) -> int:
+    """Return the sequence number at which the wait for the instances last found one terminated, or 0.
+
+    The wait reports only the first such instance, so the state of the others is unknown too.
+    """
+    for row in reversed(waits):
+        if row.kind in SETTLED:
+            break
+        if row.kind is Kind.FAILED and ("is terminated" in row.text or "is shutting-down" in row.text):
+            return row.seq
+    return 0
 
 
 def _history(records: Iterable[Record]) -> dict[str, list[Record]]:

@@ -112,6 +112,35 @@ def test_charges_span_runs_and_end_with_each_removal(cluster: Topology, target: 
     assert billed(stopped(cluster, target, {}, Outcome.FAILED)) == {}
 
 
+def test_instances_are_unconfirmed_after_a_terminated_launch(cluster: Topology, target: Target) -> None:
+    made = dict.fromkeys(("aws/disk-key", "aws/master-1", "aws/master-2"), Kind.RESULT)
+    run = stopped(cluster, target, made, Outcome.FAILED)
+    for step, kind, text, unconfirmed in (
+        ("aws/running", Kind.FAILED, "the run was stopped", []),
+        ("aws/running", Kind.FAILED, "i-1 is terminated: KMS", ["aws/master-1", "aws/master-2"]),
+        ("aws/master-1", Kind.RESULT, "", ["aws/master-2"]),
+        ("aws/running", Kind.RESULT, "", []),
+    ):
+        with Lease(Workspace.of(target, "hybrid")) as journal:
+            journal.add(run.plan.run, step, kind, text)
+        assert [name for name, (_, confirmed) in billed(run).items() if not confirmed] == unconfirmed
+    assert "--destroy --policy" in Run(run).billing["how_to_stop"]
+
+
+def test_the_destroy_policy_is_available_without_permissions(
+    instant: Account, cluster: Topology, tmp_path: Path
+) -> None:
+    assert instant.carry(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
+    instant.cloud.caller.policy = {"Statement": []}
+    with pytest.raises(StepFailed, match="--destroy --policy"):
+        destroy(cluster, instant.target, aws_only=True)
+    instant.target.save(tmp_path / "target.json")
+    files = ["--target", str(tmp_path / "target.json"), "-o", str(tmp_path / "policies")]
+    cli.app(["plan", "reference", "--destroy", "--policy", *files], standalone_mode=False)
+    instant.cloud.caller.policy = json.loads((tmp_path / "policies/iam.json").read_text())
+    assert instant.carry(destroy(cluster, instant.target, aws_only=True)) is Outcome.DONE, instant.said
+
+
 def test_an_unreachable_omni_suggests_an_aws_only_destroy(instant: Account, cluster: Topology) -> None:
     assert instant.carry(instant.plan(cluster, only="aws/vpc")) is Outcome.DONE
     with socket.socket() as closed:
