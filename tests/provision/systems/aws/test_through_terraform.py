@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from test_steps_aws import Account, account, steps
+from test_rights import grouped
+from test_scaling_groups import applied, instances, members
+from test_steps_aws import Account, account, instant, steps
 from test_what_leaves import kept_in
 
 from awslab import Lab, Loop, refused
@@ -22,7 +24,7 @@ from meshlab.provision.export.files import AWS, OMNI, exported
 from meshlab.provision.plan.draft import Mode
 from opentofu import Tofu, needs_provider, needs_tofu
 
-__all__ = ["account"]
+__all__ = ["account", "instant"]
 pytestmark = [pytest.mark.vendor, needs_tofu, needs_provider]
 
 GIB, MIB = 2**30, 2**20
@@ -220,3 +222,17 @@ def test_plan_and_state_of_the_export_are_read_back_as_the_same_design(
         back = import_design(tmp_path / OMNI, tofu.folder / file).topology
         assert planned(back) == planned(cluster), file
         assert "canary" not in repr(back)
+
+
+def test_apply_fills_exported_groups_and_terraform_sees_no_drift(instant, cluster, tmp_path):
+    """Without emulated read lag: the provider does not retry calls on a new group."""
+    cluster, tofu = grouped(cluster), Tofu(tmp_path / "terraform", instant.cloud)
+    written(tofu.folder, cluster, "direct")
+    tofu("apply", "-auto-approve")
+    before = instances(instant)
+    assert members(instant) == {group: [] for group in before}
+
+    assert applied(instant, cluster, 0) == {f"aws/group/{one.name}" for one in cluster.control_plane}
+
+    assert members(instant) == instances(instant) == before
+    tofu("plan", "-detailed-exitcode")
