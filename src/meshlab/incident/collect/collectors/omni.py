@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 CLUSTER = "omni.sidero.dev/cluster"
 """The label with the cluster that something belongs to."""
 # Masking cannot find the end of an unquoted YAML password inside a JSON string, so the whole patch is omitted.
-_PATCH_TEXT = re.compile(rb'"data":\s*"(?:[^"\\]|\\.)*+"')
+_PATCH_TEXT = re.compile(rb'"data":\s*"(?>[^"\\]|\\.)*+"')
 _CLUSTERS = "ClusterStatuses.omni.sidero.dev"
 
 
