@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 sys.dont_write_bytecode = False
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 look_seldom()
+# Before any test imports gRPC: its fork handlers crash or hang the child processes of in-process emulators.
+os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 # Tests run side by side already; threads of linear algebra would only spin beside them.
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # pytest-xdist sets it for its workers; what is piped goes to a file, not to a terminal of some width.
