@@ -23,6 +23,7 @@ from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.draft import CannotPlan
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.run.attach import start_or_attach
+from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
 from own_time import until
 from racks import DATA, HOSTS, SYSTEM, racks
@@ -69,6 +70,20 @@ def retiring_a_machine_with_data(cluster: Topology, target: Target, folder: Path
 def leaving_out_a_billed_instance(cluster: Topology, target: Target, folder: Path) -> None:
     with pytest.raises(CannotPlan, match="master-1"):
         destroy(cluster, target, leave_out=("master-1",), looked=False)
+
+
+def destroying_an_unreachable_cluster(cluster: Topology, target: Target, folder: Path) -> None:
+    def unreachable(*_):
+        raise StepFailed("no response", "retry", silent=True)
+
+    def rulings(spec):
+        plan = destroy(spec, target, aws_only=True, looked=False)
+        return {one.ruling for one in Guard(spec, unreachable, unreachable).verdicts(plan)} - {"untouched"}
+
+    assert rulings(cluster) == {"declared"}
+    assert not Guard(cluster, unreachable, unreachable).refusals(destroy(cluster, target, looked=False))
+    stretched = replace(cluster["vault"], voters=("master-1", "worker-1", "worker-2"))
+    assert rulings(cluster.with_component(stretched)) == {"declared", "refused"}
 
 
 def missing_install_disk(cluster: Topology, target: Target, folder: Path) -> None:
@@ -173,6 +188,7 @@ def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) 
         quorum_of_undeclared_voters,
         retiring_a_machine_with_data,
         leaving_out_a_billed_instance,
+        destroying_an_unreachable_cluster,
         missing_install_disk,
         occupied_install_disk,
         unusable_data_disk,

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.case import Case
-from meshlab.provision.guard.membership import Membership, after, disturbed, raft_groups, resealed
+from meshlab.provision.guard.membership import Members, Membership, after, disturbed, raft_groups, resealed
 from meshlab.provision.guard.risk import margin
 from meshlab.provision.guard.rule import Ruling, Verdict, joined, refusal
 from meshlab.provision.plan.plan import Action, Plan
@@ -142,7 +142,7 @@ class Course:
             return Verdict(step.id, "not-founded", f"not bootstrapped yet: {names} cannot lose quorum")
         down = self._down(step).union(*(disturbed(other) for other in self._beside(step)))
         turns = self._turns(step)
-        judged = [self._by_then(step, self._case(turn, down, group)) for group in there for turn in turns]
+        judged = [self._by_then(step, self._case_of(turn, down, group)) for group in there for turn in turns]
         guarded = [case for case in judged if case.group.name not in self._declared]
         refused = next((found for case in guarded if (found := refusal(case))), None)
         cases = [min((c for c in judged if c.group == group), key=lambda c: len(c.left)) for group in there]
@@ -152,6 +152,12 @@ class Course:
         told = [_count(case) for case in cases]
         word: Ruling = "safe" if guarded else "declared"
         return Verdict(step.id, word, f"{word}: {'; '.join(told)}", there[0].name, margins)
+
+    def _case_of(self, step: Step, down: Collection[str], group: RaftGroup) -> Case:
+        """A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing."""
+        if self._plan.purpose == "destroy" and group.name in self._declared:
+            return Case(self._membership, group, Members.as_planned(group), step, down)
+        return self._case(step, down, group)
 
     def _by_then(self, step: Step, case: Case) -> Case:
         """Gives a case without the sealed voters that steps before this one open."""

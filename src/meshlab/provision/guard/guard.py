@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterable
+from dataclasses import replace
 
 from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.case import Case
@@ -11,6 +12,7 @@ from meshlab.provision.guard.membership import Members, Membership, disturbed
 from meshlab.provision.guard.rule import Refusal, Refused, Verdict, refusal
 from meshlab.provision.plan.plan import Plan
 from meshlab.provision.plan.step import Step
+from meshlab.provision.systems.outcome import StepFailed
 
 
 def _nobody() -> Iterable[str]:
@@ -74,7 +76,18 @@ class Guard:
         In a bring-up the runner takes steps that together would endanger a group one after the other; the steps
         of other plans are judged with all that may be in flight beside them.
         """
-        return Course(plan, self._case, self.membership, self._down).verdicts()
+        try:
+            return Course(plan, self._case, self.membership, self._down).verdicts()
+        except StepFailed as error:
+            if not (plan.aws_only and error.silent):
+                raise
+            # Unlike an error, a refusal can be overridden, so the charges can always be stopped.
+            return tuple(
+                replace(one, ruling="refused", text=f"refused: {error}", margins=())
+                if one.ruling == "safe"
+                else one
+                for one in Guard(self.membership.topology).verdicts(plan)
+            )
 
     def refusals(self, plan: Plan) -> tuple[Refusal, ...]:
         """Gives the steps of a plan that must not run."""
