@@ -5,11 +5,13 @@ from __future__ import annotations
 import os
 import resource
 import ssl
+from contextlib import suppress
 
 import pytest
 
 import pki
 from meshlab.live.key_pair import load_pair
+from meshlab.live.talos.pki import issue, new_authority
 
 
 def test_a_pair_longer_than_any_pipe_is_taken_whole() -> None:
@@ -39,3 +41,19 @@ def test_too_many_open_files_are_not_blamed_on_the_pair(free: int) -> None:
             load_pair(context, pair.certificate + longer_than_a_pipe, longer_than_a_pipe + pair.key)
     finally:
         resource.setrlimit(resource.RLIMIT_NOFILE, (soft, hard))
+
+
+@pytest.mark.parametrize("name", ["", "server"])
+def test_issued_certificates_pass_the_strict_verification_of_python_3_13(name):
+    authority = new_authority("ecdsa", common_name="ca")
+    pair = issue(authority, usage="server", common_name=name, names=("localhost",))
+    serving = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    load_pair(serving, pair.certificate.encode(), pair.key.reveal_bytes())
+    strict = ssl.create_default_context(cadata=authority.certificate)
+    strict.verify_flags |= ssl.VERIFY_X509_STRICT
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = strict.wrap_bio(down, up, server_hostname="localhost")
+    for side in (client, serving.wrap_bio(up, down, server_side=True)) * 2:
+        with suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    assert client.getpeercert()["subjectAltName"] == (("DNS", "localhost"),)

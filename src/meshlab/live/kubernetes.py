@@ -20,6 +20,7 @@ from meshlab.live.kubernetes_transport import (
     Objects,
     Timeouts,
     Transport,
+    error_text,
     refusal,
 )
 from meshlab.live.secret import Secret
@@ -76,6 +77,9 @@ def connect(
 
 class KubernetesApi(Transport):
     """The Kubernetes API of one cluster. A context manager: connections live until :meth:`close`."""
+
+    readiness_error = ""
+    """Why the last failed `ready` call got no usable response, such as a rejected certificate."""
 
     # --- paths -------------------------------------------------------------------------------------------------
 
@@ -258,12 +262,17 @@ class KubernetesApi(Transport):
             url, pool = self._url(number), self._servers[number][1]
             limit = urllib3.Timeout(connect=self._timeouts.connect_s, read=self._timeouts.answer_s)
             answer = pool.request("GET", url + "/readyz", headers=self._headers, timeout=limit, retries=False)
-            return int(answer.status) == 200
+            if answer.status != 200:
+                raise KubernetesError(f"HTTP {answer.status}", answer.status)
+            return True
         except ValueError:
             known = ", ".join(self._hosts)
             raise KubernetesError(f"{host} is not one of this cluster's API servers ({known})") from None
-        except (LiveError, urllib3.exceptions.HTTPError):
-            return False
+        except LiveError as error:
+            self.readiness_error = "" if getattr(error, "status", 0) == 500 else str(error)[:300]
+        except urllib3.exceptions.HTTPError as error:
+            self.readiness_error = error_text(error)
+        return False
 
     # --- by manifest -------------------------------------------------------------------------------------------
 

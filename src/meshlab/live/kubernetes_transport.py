@@ -183,7 +183,7 @@ class Transport:
                 )
                 return int(response.status), response
             except (urllib3.exceptions.HTTPError, LiveError) as error:
-                failures.append(f"{url}: {_plain(error)}")
+                failures.append(f"{url}: {error_text(error)}")
                 if self._current == number:  # concurrent failures must not rotate back to this server
                     self.turn()
         raise KubernetesError("no Kubernetes API server answers: " + "; ".join(failures))
@@ -261,7 +261,7 @@ def refusal(status: int, text: str) -> KubernetesError:
     return KubernetesError(f"Kubernetes: {message}", status, body.get("reason", ""))
 
 
-def _plain(error: Exception) -> str:
+def error_text(error: Exception) -> str:
     """An urllib3 error without its chain of object representations."""
     text = str(getattr(error, "reason", None) or error)
     return re.sub(r"^HTTPS?Connection\w*\(.*?\): ", "", text.rpartition(">: ")[2] or text)

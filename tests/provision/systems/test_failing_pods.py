@@ -111,11 +111,13 @@ def test_a_crashing_api_server_is_read_through_talos(cluster: Topology, target: 
     clients = {cluster.machine("master-1").address: crashing}
     connections = SimpleNamespace(
         api_ready=lambda _: False,
+        kubernetes=SimpleNamespace(readiness_error="CERTIFICATE_VERIFY_FAILED"),
         talos=lambda address, **_: nullcontext(clients.get(address, SimpleNamespace(list=lambda _: []))),
     )
     plan = plan_bringup(cluster, target, looked=False)
     assert "decisive line" in failure(plan["kubernetes/api-servers"], impatient(target, connections))
-    assert "decisive line" not in failure(plan["kubernetes/api"], impatient(target, connections, 0.1))
+    timed_out = failure(plan["kubernetes/api"], impatient(target, connections, 0.1))
+    assert "decisive line" not in timed_out and "CERTIFICATE_VERIFY_FAILED" in timed_out
 
 
 CRASH, PULL = "CrashLoopBackOff", "ImagePullBackOff"

@@ -286,7 +286,9 @@ def issue(
         .add_extension(_authority_key_identifier(ca), critical=False)
     )
     if alternative:
-        builder = builder.add_extension(x509.SubjectAlternativeName(alternative), critical=False)
+        # RFC 5280, 4.2.1.6, which Python enforces from 3.13: without a subject, the extension is critical.
+        critical = not (organizations or common_name)
+        builder = builder.add_extension(x509.SubjectAlternativeName(alternative), critical=critical)
     certificate = builder.sign(ca_key, _signature_hash(ca_key))
     return CertificateAndKey(
         _pem(certificate), key_pem(key, name=f"key of {common_name or ','.join(organizations)}")

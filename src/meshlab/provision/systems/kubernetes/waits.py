@@ -37,7 +37,8 @@ class ApiReady(Waiting):
         late = [a for a in masters if not context.connections.api_ready(a)]
         if len(masters) - len(late) >= enough:
             return Found()
-        return Absent(f"the API server is not ready (/readyz) on {', '.join(late)}")
+        why = context.connections.kubernetes.readiness_error
+        return Absent(f"the API server is not ready (/readyz) on {', '.join(late)}" + (why and f" ({why})"))
 
     def wait_until(self, context: Context, look: Callable[[], Probe], deadline_s: float) -> Result:
         masters = list(self.settings["control_plane"])
