@@ -21,7 +21,8 @@ from meshlab.provision.maintenance.reboot import plan_reboot
 from meshlab.provision.maintenance.retire import plan_retirement
 from meshlab.provision.maintenance.upgrade import plan_upgrade
 from meshlab.provision.plan.draft import CannotPlan
-from meshlab.provision.plan.plan import Plan
+from meshlab.provision.plan.edit import Edit
+from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.run.attach import start_or_attach
 from meshlab.provision.systems.outcome import StepFailed
 from meshlab.provision.systems.session import opened
@@ -163,6 +164,18 @@ def quorum_during_config_edits(cluster: Topology, target: Target, folder: Path) 
         assert run(plan, guard) is Outcome.DONE, site.text
 
 
+def config_edits_with_an_unready_node(cluster: Topology, target: Target, folder: Path) -> None:
+    plan = plan_bringup(cluster, target, looked=False)
+    goal = "omni/cluster" if target.mode == "omni" else "talos/master-2-config"
+    actions = {step.id: Action.UNCHANGED for step in plan} | {
+        goal: Action.CHANGE,
+        "omni/running": Action.WAIT,
+    }
+    plan = replace(plan, actions=actions, edits={goal: (Edit("network", interrupts=("master-2",)),)})
+    assert not Guard(cluster, lambda: ["worker-1"]).refusals(plan)
+    assert [one.step for one in Guard(cluster, lambda: ["master-1"]).refusals(plan)] == [goal]
+
+
 def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) -> None:
     """Another version in the spec starts no upgrade, and a machine deleted from the spec is not wiped."""
     with racks(folder, target.mode) as site:
@@ -193,6 +206,7 @@ def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) 
         occupied_install_disk,
         unusable_data_disk,
         wrong_machine,
+        config_edits_with_an_unready_node,
         quorum_during_config_edits,
         pytest.param(edits_to_a_running_cluster, marks=(pytest.mark.long, pytest.mark.nightly)),
     ],

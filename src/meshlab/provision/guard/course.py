@@ -72,6 +72,9 @@ def not_there_yet(plan: Plan) -> frozenset[str]:
         return frozenset()
     makes = (Action.CREATE, Action.WAIT)
     made = [step for step in plan if plan.actions.get(step.id, Action.CREATE) in makes]
+    if not any(step.operation == "omni.cluster" for step in made):
+        # The wait names every machine, although only one of them may be unready.
+        made = [step for step in made if step.operation != "omni.running"]
     return frozenset(effect.component for step in made for effect in step.effects)
 
 
