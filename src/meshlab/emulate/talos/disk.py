@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.emulate.talos.hardware import Hardware
+from meshlab.live import private_file
 
 BASE62 = string.digits + string.ascii_letters
 
@@ -104,11 +105,11 @@ class Disk:
     def install(self, version: str, schematic: str = "", device: str = "") -> None:
         """Write the first image, to the first disk unless ``device`` is the path of another."""
         (self._directory / "DEVICE").write_text(device.removeprefix("/dev/"))
-        self._record.write_text(json.dumps({"version": version, "schematic": schematic}))
+        private_file.write(self._record, json.dumps({"version": version, "schematic": schematic}))
 
     def stage(self, version: str, schematic: str = "") -> None:
         """Write another image beside the booted one, for the next boot."""
-        self._record.write_text(json.dumps(self._image() | {"next": [version, schematic]}))
+        private_file.write(self._record, json.dumps(self._image() | {"next": [version, schematic]}))
 
     def revert(self) -> bool:
         """Let the next boot be of the image before the last upgrade; False when there is none."""
@@ -123,6 +124,6 @@ class Disk:
         if "next" in image:
             version, schematic = image["next"]
             before = [self.version, self.schematic]
-            self._record.write_text(
-                json.dumps({"version": version, "schematic": schematic, "previous": before})
+            private_file.write(
+                self._record, json.dumps({"version": version, "schematic": schematic, "previous": before})
             )
