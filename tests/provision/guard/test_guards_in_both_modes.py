@@ -117,6 +117,18 @@ def unusable_data_disk(cluster: Topology, target: Target, folder: Path) -> None:
         assert site.run(site.plan(gate)) is Outcome.NEEDS_YOU and "lvm2-pv" in site.text
 
 
+def mbr_disk_of_a_member(cluster: Topology, target: Target, folder: Path) -> None:
+    """Talos would overwrite the disk when a new volume selects it."""
+    with racks(folder, target.mode) as site:
+        site.boot("master-1")
+        site.boot("worker-1", replace(DATA, mbr_partitions=1), SYSTEM)
+        first = site.plan("omni/running") if target.mode == "omni" else site.installation()
+        assert site.run(first) is Outcome.DONE, site.text
+        chain = replace(cluster["tron"], machines=("worker-1",), storage=100e9)
+        site.topology = site.topology.with_component(chain)
+        assert site.run(site.installation()) is Outcome.NEEDS_YOU and "nvme0n1p1" in site.text
+
+
 def wrong_machine(cluster: Topology, target: Target, folder: Path) -> None:
     with racks(folder, target.mode) as site:
         _, worker = (site.boot(name) for name in HOSTS)
@@ -208,6 +220,7 @@ def edits_to_a_running_cluster(cluster: Topology, target: Target, folder: Path) 
         wrong_machine,
         config_edits_with_an_unready_node,
         quorum_during_config_edits,
+        pytest.param(mbr_disk_of_a_member, marks=(pytest.mark.long, pytest.mark.nightly)),
         pytest.param(edits_to_a_running_cluster, marks=(pytest.mark.long, pytest.mark.nightly)),
     ],
 )
