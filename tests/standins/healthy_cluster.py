@@ -139,6 +139,8 @@ class HealthyCluster:
 
     through_omni = False
 
+    readiness_error = ""
+
     def api_ready(self, master: str) -> bool:
         return bool(self.kubernetes.ready(master))
 

@@ -102,8 +102,7 @@ def test_the_last_who_changed_something_is_known_where_the_log_may_be_read() -> 
         "b": "Omni itself changed it at 2027-01-15 08:01 UTC",
     }
     assert authors(Remembering(refuses="PERMISSION_DENIED")) == {}  # type: ignore[arg-type]
-    with pytest.raises(OmniError):
-        authors(Remembering(refuses="UNAVAILABLE"))  # type: ignore[arg-type]
+    assert authors(Remembering(refuses="UNAVAILABLE")) == {}  # type: ignore[arg-type]
 
 
 def test_a_template_becomes_resources_with_omnis_ids() -> None:

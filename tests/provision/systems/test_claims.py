@@ -19,7 +19,7 @@ from message_values import values
 def etcd_claim(monkeypatch: pytest.MonkeyPatch, places: list[str], voters: int) -> Any:
     """The claim on etcd's voters, for masters in these places, of whom so many vote."""
     members = [SimpleNamespace(hostname=f"m{n}", is_learner=n >= voters) for n in range(len(places))]
-    monkeypatch.setattr(claims, "etcd_members", lambda context, address: members)
+    monkeypatch.setattr(claims, "etcd_members", lambda context, address, insist: members)
     status = SimpleNamespace(etcd_status=lambda: SimpleNamespace(leader=1))
     context = SimpleNamespace(
         connections=SimpleNamespace(talos=lambda address, timeout_s: nullcontext(status))
