@@ -60,6 +60,7 @@ def test_a_command_that_fails_says_why(api: KubernetesApi) -> None:
 def test_the_certificate_that_a_pod_shows_is_seen_through_the_api(api: KubernetesApi, lab: Lab) -> None:
     pair = pki.issue(pki.new_authority("ecdsa", common_name="own"), usage="server", common_name="pod")
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.num_tickets = 0  # the client may have closed before a session ticket is written
     load_pair(context, pair.certificate.encode(), pair.key.reveal_bytes())
     host = loopback(lab.get("pod", POD)["status"]["podIP"])
     with socket.create_server((host, 0)) as door:
@@ -80,9 +81,19 @@ def test_the_certificate_that_a_pod_shows_is_seen_through_the_api(api: Kubernete
         certificate(api, "default", POD, port)
 
 
+def kubectl_exec(lab, *command):
+    """Repeat only if kubectl reports that it discarded the reply: a client race in 1.32 (kubernetes#131189)."""
+    for _ in range(5):
+        done = lab.try_kubectl("exec", POD, "--", *command)
+        if "Unknown stream id" not in done.stderr:
+            return done
+    pytest.fail(done.stderr)
+
+
 def test_kubectl_runs_a_command_and_tells_how_it_ended(api: KubernetesApi, lab: Lab) -> None:
-    assert lab.kubectl("exec", POD, "--", "cat", "a") == "main: cat a"
-    failed = lab.try_kubectl("exec", POD, "--", "false")
+    done = kubectl_exec(lab, "cat", "a")
+    assert (done.returncode, done.stdout) == (0, "main: cat a"), done.stderr
+    failed = kubectl_exec(lab, "false")
     assert (failed.returncode, failed.stderr.splitlines()[0]) == (3, "no")
 
 
