@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 import manifests
+import pki
 from api_servers import PATIENT, QUICK, Servers
 from meshlab.emulate.kubernetes.storage.store import MemoryStorage
 from meshlab.emulate.network.addresses import loopback
@@ -355,3 +356,17 @@ def test_concurrent_calls_fail_over_to_the_same_server(servers: Servers) -> None
     ):
         assert list(pool.map(api.ready, ["", ""])) == [True, True]
         assert api.host == "127.0.0.1"
+
+
+def test_a_ca_without_key_usage_is_trusted_only_for_its_own_servers(servers):
+    other = servers.urls()[0]
+    servers.authority = pki.Authority(key_usage=False)
+    for url, trusted in ((servers.add(), True), (other, False)):
+        config = servers.kubeconfig()
+        config["clusters"][0]["cluster"]["server"] = url
+        with connect(Secret(json.dumps(config)), timeouts=PATIENT) as api:
+            if trusted:
+                assert api.ready()
+            else:
+                with pytest.raises(KubernetesError, match="CERTIFICATE_VERIFY_FAILED"):
+                    api.read(manifests.config_map("one"))

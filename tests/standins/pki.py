@@ -32,12 +32,16 @@ def _pem(key: ec.EllipticCurvePrivateKey) -> bytes:
 
 
 class Authority:
-    def __init__(self) -> None:
+    def __init__(self, key_usage: bool = True) -> None:
         self._key = ec.generate_private_key(ec.SECP256R1())
         self._name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "test-ca")])
         self.key = _pem(self._key)
         self.service_account_key = _pem(ec.generate_private_key(ec.SECP256R1()))
-        certificate = self._builder(self._name, self._key, True, []).sign(self._key, hashes.SHA256())
+        builder = self._builder(self._name, self._key, True, [])
+        if key_usage:
+            signs_certificates = x509.KeyUsage(True, False, False, False, False, True, False, False, False)
+            builder = builder.add_extension(signs_certificates, critical=True)
+        certificate = builder.sign(self._key, hashes.SHA256())
         self.certificate = certificate.public_bytes(serialization.Encoding.PEM)
 
     def _builder(

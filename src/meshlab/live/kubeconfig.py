@@ -84,6 +84,8 @@ class Kubeconfig:
             context = ssl.create_default_context(cadata=self.authority or None)
         except ssl.SSLError:
             raise ValueError("the kubeconfig has an invalid CA certificate") from None
+        # From Python 3.13 the default rejects CAs that kubectl accepts, such as one without a key usage extension.
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
         if self.certificate:
             load_pair(context, self.certificate.encode(), self.key.reveal_bytes())
         return context
