@@ -63,7 +63,8 @@ class Control:
                 found: dict[str, Any] = json.load(answer)
                 return found
         except urllib.error.HTTPError as error:
-            text = error.read().decode(errors="replace")
+            with error:
+                text = error.read().decode(errors="replace")
             if error.code == 400:
                 raise MeshlabError(text) from None
             raise LiveError(f"the request to the emulator failed: {text}") from None

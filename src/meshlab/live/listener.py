@@ -97,6 +97,8 @@ class SocketListener:
         self.close()
         self.drop()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+        # From Python 3.12, `gather` of finished tasks returns before their callbacks have closed the sockets.
+        await asyncio.sleep(0)
 
 
 def _close(accepted: socket.socket, _: object) -> None:

@@ -6,6 +6,7 @@ import os
 import sqlite3
 from pathlib import Path
 
+import psutil
 import pytest
 
 from meshlab.live.secret import Secret
@@ -67,3 +68,12 @@ def test_a_state_folder_that_cannot_be_made_is_named(tmp_path: Path) -> None:
     for directory in (Path("/dev/null/state"), tmp_path / ("x" * 300)):
         with pytest.raises(InputError, match="cannot be made"):
             Workspace.of(Target.for_loopback(directory), "small")
+
+
+def test_a_journal_that_cannot_be_opened_is_closed(tmp_path):
+    path = tmp_path / "journal.sqlite"
+    path.write_bytes(b"not a database" * 100)
+    with pytest.raises(JournalDamaged) as caught:
+        Journal(path)
+    assert caught.value.__traceback__  # keeps the half-built journal alive, as a notebook does
+    assert str(path) not in [file.path for file in psutil.Process().open_files()]

@@ -8,13 +8,13 @@ import sqlite3
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
 from meshlab.model import LiveError
-from meshlab.model.formats import VERSIONS, NewerFormat, check_format
+from meshlab.model.formats import VERSIONS, check_format
 from meshlab.provision.cluster import chain
 from meshlab.provision.cluster.records import SETTLED, Kind, Outcome, Record, checksum, dumps
 from meshlab.provision.cluster.stuck import end_who_blocks
@@ -97,6 +97,7 @@ class Journal:
         self.fence = fence
         self._clock = clock
         self._lock = threading.RLock()
+        on_failure = ExitStack()
         try:
             if read_only and not path.exists():
                 raise JournalError(f"the journal {path.name} does not exist: no plan has been applied yet")
@@ -105,7 +106,9 @@ class Journal:
             self._db = sqlite3.connect(
                 path, timeout=PATIENCE_S, isolation_level=None, check_same_thread=False
             )
-            version = self._stored_version()
+            on_failure.callback(self._db.close)
+            # A newer format is refused before any write.
+            version = check_format("journal", self._db.execute("PRAGMA user_version").fetchone()[0], path)
             _write_ahead(self._db)
             self._db.execute("PRAGMA synchronous=FULL")
             self._db.execute("PRAGMA fullfsync=ON")  # what it takes on macOS; elsewhere it means nothing
@@ -119,9 +122,12 @@ class Journal:
                 if version != VERSIONS["journal"]:
                     with self._transaction() as db:
                         db.execute(f"PRAGMA user_version={VERSIONS['journal']}")
+            on_failure.pop_all()
         except (sqlite3.Error, OSError) as error:
             kind = JournalDamaged if type(error) is sqlite3.DatabaseError else JournalError
             raise kind(f"the journal {path.name} cannot be opened: {error}") from error
+        finally:
+            on_failure.close()
 
     def close(self) -> None:
         with self._lock:
@@ -395,14 +401,6 @@ class Journal:
         return head
 
     # -- inside
-
-    def _stored_version(self) -> int | None:
-        """Return the file's format, or None if it is unmarked. A newer format is refused before any write."""
-        try:
-            return check_format("journal", self._db.execute("PRAGMA user_version").fetchone()[0], self.path)
-        except NewerFormat:
-            self._db.close()
-            raise
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
