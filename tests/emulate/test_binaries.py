@@ -25,6 +25,11 @@ def _etcd(folder: Path, version: str) -> Path:
     return _program(folder / "etcd", version.encode())
 
 
+@pytest.fixture(autouse=True)
+def outside_conda(monkeypatch, tmp_path):
+    monkeypatch.setattr("sys.prefix", str(tmp_path))
+
+
 @pytest.fixture
 def sayings(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> Iterator[Path]:
     """Programs whose version is what is written in their file; a cache with nothing built in it."""

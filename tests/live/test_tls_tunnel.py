@@ -229,7 +229,8 @@ def test_a_connection_of_tls_that_was_closed_twice_can_be_aborted() -> None:
 
     async def story() -> None:
         loop, context = asyncio.get_running_loop(), ssl.create_default_context()
-        transport = sslproto.SSLProtocol(loop, asyncio.Protocol(), context, None)._get_app_transport()
+        protocol = sslproto.SSLProtocol(loop, asyncio.Protocol(), context, None, server_hostname="localhost")
+        transport = protocol._get_app_transport()
         transport.close()
         transport.close()
         abort(transport)

@@ -87,8 +87,9 @@ def test_the_mesh_without_go_says_how_to_get_it(monkeypatch: pytest.MonkeyPatch,
     assert CannotValidate.exit_code == 2
 
 
-def test_the_real_api_server_is_asked_for_by_name(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_real_api_server_is_asked_for_by_name(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setenv("PATH", "")
+    monkeypatch.setattr("sys.prefix", str(tmp_path))  # a conda environment is searched too
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
     with pytest.raises(binaries.MissingBinary, match="kubernetes-server"):
         setting_of("api", server="kube-apiserver")

@@ -67,7 +67,8 @@ def tamper(db: sqlite3.Connection, chance: random.Random) -> str:
             db.execute(f"UPDATE {part} SET {key} = ? WHERE {key} = ?", (name, row))
     else:
         column = chance.choice([name for name in columns if name != key])
-        db.execute(f"UPDATE {part} SET {column} = ifnull({column}, 0) || '7' WHERE {key} = ?", (one,))
+        # A digit appended to a float can round to the same value.
+        db.execute(f"UPDATE {part} SET {column} = '7' || ifnull({column}, 0) WHERE {key} = ?", (one,))
     return f"{deed} {part} {one} {other}"
 
 
