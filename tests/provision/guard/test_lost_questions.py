@@ -13,6 +13,7 @@ from meshlab.live.kubernetes import KubernetesError
 from meshlab.live.talos.errors import TalosError
 from meshlab.model import Topology
 from meshlab.provision.cluster.connections import Connections
+from meshlab.provision.guard.membership import Members
 from meshlab.provision.guard.observed import Observed
 
 
@@ -60,3 +61,31 @@ def test_a_sealed_pod_is_seen_although_the_first_list_of_pods_is_lost(cluster: T
     asking.target = SimpleNamespace(clients=None)
     (group,) = [one for one in cluster.raft_groups if one.name == "vault"]
     assert Observed(cluster, asking).members(group).idle == {"master-2"}
+
+
+@pytest.mark.parametrize(
+    ("down", "idle", "ready", "lists"),
+    [
+        (["master-1"], [], False, 1),
+        (["master-1", "master-2"], [], False, 0),
+        (["master-1"], ["master-2"], False, 0),
+        (["master-1", "master-2"], [], True, 1),
+    ],
+)
+def test_pods_are_listed_only_if_etcd_has_quorum_or_the_api_is_ready(
+    cluster, monkeypatch, down, idle, ready, lists
+):
+    calls = []
+    connections = SimpleNamespace(
+        machines_down=lambda _: down,
+        kubernetes=SimpleNamespace(ready=lambda: ready, list=lambda *call: calls.append(call) or []),
+        target=SimpleNamespace(clients=None),
+        strongbox=(),
+    )
+    observed = Observed(cluster, connections)
+    monkeypatch.setattr(observed, "_etcd", lambda group: Members(frozenset(group.voters), frozenset(idle)))
+    groups = {group.name: group for group in cluster.raft_groups}
+    observed.down()
+    observed.members(groups["etcd"])
+    observed.members(groups["vault"])
+    assert len(calls) == lists
