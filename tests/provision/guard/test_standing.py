@@ -317,3 +317,21 @@ def test_destroy_can_be_looked_at_beforehand(
         f'meshlab destroy {data_file("reference.yaml")} --target {where} --approve "destroy {made.short}"'
         in " ".join(said.split())
     )
+
+
+def test_a_run_that_finishes_while_it_is_read_is_not_done_with_steps_left(begun, target, monkeypatch):
+    read = Journal.records
+
+    def finish_after_reading(journal, *arguments):
+        monkeypatch.setattr(Journal, "records", read)
+        records = read(journal, *arguments)
+        with Journal(journal.path) as runner:
+            for one in begun:
+                runner.add(begun.run, one.id, Kind.RESULT)
+            runner.set_outcome(begun.run, Outcome.DONE)
+        return records
+
+    monkeypatch.setattr(Journal, "records", finish_after_reading)
+    during, after = standing(target, "hybrid"), standing(target, "hybrid")
+    assert (during.outcome, len(during.settled)) == (Outcome.RUNNING, 2)
+    assert (after.outcome, len(after.settled)) == (Outcome.DONE, len(begun))

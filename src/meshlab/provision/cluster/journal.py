@@ -403,6 +403,16 @@ class Journal:
     # -- inside
 
     @contextmanager
+    def snapshot(self) -> Iterator[None]:
+        """Let all reads in a `with` block see the same state. Writers are not blocked."""
+        with self._lock:
+            self._rows("BEGIN", ())
+            try:
+                yield
+            finally:
+                self._db.rollback()
+
+    @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
             try:

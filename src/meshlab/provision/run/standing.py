@@ -8,7 +8,7 @@ from functools import cache, cached_property
 from typing import Any
 
 from meshlab.live.target import Target
-from meshlab.provision.cluster.journal import Journal
+from meshlab.provision.cluster.journal import Journal, Run
 from meshlab.provision.cluster.lease import runner_alive
 from meshlab.provision.cluster.records import Kind, Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
@@ -69,8 +69,7 @@ class Standing:
         directory, alive = workspace.run(plan.run), runner_alive(workspace)
         with Journal(workspace.journal) as journal:
             held, held_by, stops = journal.held, journal.held_by, Stops.load(directory, plan)
-            steps = stands(plan, journal.records(plan.run))
-            run = journal.run(plan.run)
+            steps, run = _progress(plan, journal)
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
         return cls(
             plan, outcome, steps, text, alive, held, held_by, stops, directory.in_process.exists(), workspace
@@ -210,9 +209,14 @@ def stands(plan: Plan, records: Iterable[Record]) -> dict[str, str]:
     return found
 
 
+def _progress(plan: Plan, journal: Journal) -> tuple[dict[str, str], Run | None]:
+    with journal.snapshot():
+        return stands(plan, journal.records(plan.run)), journal.run(plan.run)
+
+
 def for_others(plan: Plan, journal: Journal) -> str:
     """Says how a run stands to those who have neither its plan nor its journal; of a failure only where it was."""
-    steps, run = stands(plan, journal.records(plan.run)), journal.run(plan.run)
+    steps, run = _progress(plan, journal)
     told = f"{plan.name} ({sum(word in SETTLED_WORDS for word in steps.values())} of {len(plan)} steps)"
     titles = [plan[step].title for step, word in steps.items() if word not in (*SETTLED_WORDS, "waiting")]
     more = f" and {len(titles) - MOST_TOLD} more" if len(titles) > MOST_TOLD else ""
