@@ -86,17 +86,24 @@ def _dollars(row: dict[str, Any]) -> str:
 
 
 def _mind(row: dict[str, Any]) -> str:
-    ruling = row.get("guard", {}).get("ruling", UNTOUCHED)
+    from meshlab.provision.guard.rule import ruling_label
+
+    ruling = ruling_label(row.get("guard", {}).get("ruling", UNTOUCHED))
     risks = {"irreversible": row["irreversible"], f"guard: {ruling}": ruling != UNTOUCHED}
     return ", ".join(risk for risk, applies in risks.items() if applies)
 
 
 def _explained(rows: Sequence[dict[str, Any]]) -> list[str]:
     """What the guard's words in the table mean."""
+    from meshlab.provision.guard.rule import ruling_label
     from meshlab.provision.run.brief import GUARD_WORDS
 
     said = {row.get("guard", {}).get("ruling", UNTOUCHED) for row in rows}
-    lines = [f"quorum guard: {word} - the step {GUARD_WORDS[word]}" for word in GUARD_WORDS if word in said]
+    lines = [
+        f"quorum guard: {ruling_label(word)} - the step {GUARD_WORDS[word]}"
+        for word in GUARD_WORDS
+        if word in said
+    ]
     if any(row["irreversible"] for row in rows):
         lines.insert(0, "irreversible: cannot be undone, and is never retried without checking its result")
     return lines

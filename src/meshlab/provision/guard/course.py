@@ -9,7 +9,7 @@ from meshlab.model import RaftGroup, Topology
 from meshlab.provision.guard.case import Case
 from meshlab.provision.guard.membership import Members, Membership, after, disturbed, raft_groups, resealed
 from meshlab.provision.guard.risk import margin
-from meshlab.provision.guard.rule import Ruling, Verdict, joined, refusal
+from meshlab.provision.guard.rule import Ruling, Verdict, joined, refusal, ruling_label
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.step import Step
 from meshlab.provision.systems.operations import OPERATIONS
@@ -154,7 +154,7 @@ class Course:
             return Verdict(step.id, "refused", f"refused: {refused.reason}", refused.group, margins)
         told = [_count(case) for case in cases]
         word: Ruling = "safe" if guarded else "declared"
-        return Verdict(step.id, word, f"{word}: {'; '.join(told)}", there[0].name, margins)
+        return Verdict(step.id, word, f"{ruling_label(word)}: {'; '.join(told)}", there[0].name, margins)
 
     def _case_of(self, step: Step, down: Collection[str], group: RaftGroup) -> Case:
         """A group that is being destroyed is not contacted: it may be unreachable, and its state decides nothing."""

@@ -14,6 +14,11 @@ from meshlab.provision.guard.risk import Margin
 Ruling = Literal["untouched", "not-founded", "safe", "declared", "refused"]
 
 
+def ruling_label(ruling: str) -> str:
+    """Return the display name of a ruling. JSON and data frames keep the released values."""
+    return {"not-founded": "pre-bootstrap", "declared": "teardown"}.get(ruling, ruling)
+
+
 class Refused(MeshlabError):
     """The guard refuses a plan; the text says which step, why, and what to type to override it."""
 

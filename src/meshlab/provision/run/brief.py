@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping
 
-from meshlab.provision.guard.rule import Verdict
+from meshlab.provision.guard.rule import Verdict, ruling_label
 from meshlab.provision.plan.plan import Action, Plan
 from meshlab.provision.plan.preview import money, seconds
 from meshlab.provision.plan.step import Step
@@ -45,7 +45,7 @@ def brief(plan: Plan, verdicts: Mapping[str, Verdict] | None = None) -> str:
 def cautions(plan: Plan) -> list[str]:
     """Gives what can still go wrong while the plan runs, and for how long, where its steps know."""
     told = [*plan.changes, *(step for step in plan if step.intent == "check")]
-    return [f"careful: {step.caution}" for step in told if step.caution]
+    return [f"caution: {step.caution}" for step in told if step.caution]
 
 
 def counted(plan: Plan) -> str:
@@ -60,7 +60,8 @@ def objections(verdicts: Mapping[str, Verdict]) -> list[str]:
     """Gives what the guard says of the steps that touch a voter; what it refuses one by one."""
     rulings = Counter(verdict.ruling for verdict in verdicts.values() if verdict.ruling in GUARD_WORDS)
     lines = [
-        f"the quorum guard rates {count} step{'' if count == 1 else 's'} {ruling}: each {GUARD_WORDS[ruling]}"
+        f"the quorum guard rates {count} step{'' if count == 1 else 's'} {ruling_label(ruling)}:"
+        f" each {GUARD_WORDS[ruling]}"
         for ruling, count in sorted(rulings.items())
     ]
     refused = [verdict for verdict in verdicts.values() if verdict.ruling == "refused"]

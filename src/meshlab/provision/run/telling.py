@@ -62,7 +62,8 @@ class Telling:
             self._say(f"{self.place}  {titled(title, event.text)}{self._rest()}")
         elif event.kind in _LOUD:
             self.flush()
-            self._say(f"{self.place}  {_LOUD[event.kind]}: {titled(title, event.text)}")
+            reason = event.text.removeprefix(f"{title}: refused: ")
+            self._say(f"{self.place}  {_LOUD[event.kind]}: {titled(title, reason)}")
         elif self._is_news(event):
             self.flush()
             self._say(f"{' ' * len(self.place)}  {titled(title, event.text)}")
