@@ -37,9 +37,9 @@ optional = $(PIP) --no-deps --no-build-isolation -r locks/$(1).txt 2>$(VENV)/$(1
 demo: $(READY)
 	@$(BIN)/meshlab demo
 
-# Most tests wait for real processes, so three files at a time suit two cores; the longest come first (tests/conftest.py).
+# Most tests wait for real processes, so it takes four files at a time to keep two cores busy; the longest come first (tests/conftest.py).
 # ONLY is handed on: make test ONLY="tests/live -k tunnel".
-PYTEST = $(BIN)/python -m pytest -q -n 3 --dist loadfile --no-loadscope-reorder $(ONLY)
+PYTEST = $(BIN)/python -m pytest -q -n 4 --dist loadfile --no-loadscope-reorder $(ONLY)
 
 # What each worker of the first run would compile for itself, a minute of each: the tests' imports, and the largest kernel.
 compiled: $(READY)
