@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 import talos_site
 from awslab import Loop
@@ -118,6 +119,25 @@ def test_the_wait_for_a_volume_quotes_talos(
     probe = operation_for(moved(plan["talos/master-1-volumes"], machine.hardware.address)).probe(context)
     assert isinstance(probe, Absent) and "1 have not enough space" in probe.reason
     assert "talos/worker-1-volumes" in plan.ancestors("chains/solana")
+
+
+def test_a_larger_ephemeral_limit_does_not_displace_user_volumes(cluster, context, configured, loop):
+    machine = configured(
+        planned(cluster, context.target, "master-1"), "master-1", disks=(DiskSpec("sda", 200 * GIB),)
+    )
+    loop.run(machine.power_on())
+    until(lambda: machine.services.get("etcd"), "the boot")
+    before = volumes(machine)
+    assert "u-vault" in [one.id for one in before if one.mounted_at]
+    documents = list(yaml.safe_load_all(machine.config_text.reveal_text()))
+    (ephemeral,) = [one for one in documents if one.get("name") == "EPHEMERAL"]
+    ephemeral["provisioning"]["maxSize"] = "400GiB"
+
+    async def apply():
+        machine.configure(yaml.safe_dump_all(documents))
+
+    loop.run(apply())
+    assert volumes(machine) == before
 
 
 def test_the_plan_names_the_volumes_that_stay_unencrypted(cluster: Topology, target: Target) -> None:

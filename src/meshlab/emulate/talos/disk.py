@@ -52,6 +52,7 @@ class Disk:
                 shutil.rmtree(partition, ignore_errors=True)
         self.format()
         if not partitions:
+            self.user_partitions = [one for one in self.user_partitions if one.disk != self.device]
             self._record.unlink(missing_ok=True)
 
     @property

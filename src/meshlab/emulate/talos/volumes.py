@@ -53,6 +53,8 @@ def volumes(machine: Host) -> list[Volume]:
     def settings(kind: str) -> dict[str, Mapping[str, Any]]:
         return {str(one.get("name")): one.get("provisioning") or {} for one in config.documents_of(kind)}
 
+    if offsets := [one.offset for one in machine.disk.user_partitions if one.disk == table.system]:
+        table.fill_up_to("EPHEMERAL", min(offsets))
     table.provision("EPHEMERAL", "/var", {"minSize": "2GiB", **settings("VolumeConfig").get("EPHEMERAL", {})})
     wanted = settings("UserVolumeConfig")
     for name in sorted(wanted, key=lambda name: (_size(wanted[name].get("maxSize"), 0) or 2**64, name)):
@@ -82,6 +84,12 @@ class _Partitions:
     def _add(self, disk: DiskSpec, label: str, size: int, path: str = "") -> None:
         number = 1 + sum(one.disk == disk.name for one in self.found)
         self.found.append(Volume(label, disk.name, number, disk.size - MIB - self._free(disk), size, path))
+
+    def fill_up_to(self, label: str, offset: int) -> None:
+        """Add a system disk partition that ends where an existing one begins: Talos never moves a partition."""
+        disk = next(disk for disk in self.disks if disk.name == self.system)
+        if (gap := offset - (disk.size - MIB - self._free(disk))) > 0:
+            self._add(disk, label, gap)
 
     def provision(self, label: str, path: str, wanted: Mapping[str, Any]) -> None:
         """Mount the partition with this label, or create it on the first matching disk that has space."""
