@@ -38,6 +38,7 @@ __all__ = [
     "is_ready",
 ]
 
+PAGE_SIZE = 500
 _APPLY = "application/apply-patch+yaml"
 _MERGE = "application/strategic-merge-patch+json"
 _RETRYABLE = {429, 500, 502, 503, 504}
@@ -172,19 +173,36 @@ class KubernetesApi(Transport):
     def _listed(
         self, api_version: str, kind: str, namespace: str | None, labels: str, fields: str
     ) -> tuple[Objects, str]:
-        query = {"limit": "500"}
+        query = {}
         if labels:
             query["labelSelector"] = labels
         if fields:
             query["fieldSelector"] = fields
         items: Objects = []
-        while True:
-            page = self.request("GET", self.path(api_version, kind, namespace), query=query)
+        for page in self.pages(self.path(api_version, kind, namespace), query):
             items += [{"apiVersion": api_version, "kind": kind, **i} for i in page["items"]]
-            token = page["metadata"].get("continue")
-            if not token:
-                return items, str(page["metadata"]["resourceVersion"])
-            query["continue"] = token
+        return items, str(page["metadata"]["resourceVersion"])
+
+    def pages(self, path: str, selectors: Mapping[str, str] | None = None) -> Iterator[Object]:
+        """Yield the pages of a collection, with up to `PAGE_SIZE` objects each.
+
+        Raises
+        ------
+        KubernetesError
+            A request failed, or its response is not a list.
+        """
+        query = {"limit": str(PAGE_SIZE), **(selectors or {})}
+        while True:
+            try:
+                page = self.request("GET", path, query=query)
+            except ValueError:  # for example the login page of a proxy
+                page = {}
+            if not isinstance(page, dict) or "items" not in page:
+                raise KubernetesError(f"the response to {path} is not a Kubernetes list")
+            yield page
+            query["continue"] = page.get("metadata", {}).get("continue")
+            if not query["continue"]:
+                return
 
     def delete(
         self,

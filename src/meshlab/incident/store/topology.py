@@ -20,11 +20,11 @@ from meshlab.model import InputError, Topology
 from meshlab.model.components import Machine, Orchestrator, Overlay, RaftGroup, Workload
 from meshlab.model.exchange.complete import complete
 from meshlab.model.exchange.files.places import PLATFORMS, place
-from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
 from meshlab.model.exchange.files.texts import address_of, name_of, version_of
 from meshlab.model.exchange.possible import possible
 from meshlab.model.exchange.stated import Part, Stated, few_enough, merge
 from meshlab.model.reading import parse_yaml_documents
+from meshlab.model.reading.shapes import mapping, mappings, text, texts
 from meshlab.model.spec import reference
 
 if TYPE_CHECKING:

@@ -16,10 +16,10 @@ from meshlab.model.exchange.complete.places import DATACENTRE
 from meshlab.model.exchange.files.aws.resources import Resource, Resources
 from meshlab.model.exchange.files.places import place
 from meshlab.model.exchange.files.roles import EACH, beside_the_cluster, role_by_names, role_by_tags
-from meshlab.model.exchange.files.shapes import mapping, number, text
 from meshlab.model.exchange.files.texts import address_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
 from meshlab.model.instances import GIB, instance_type
+from meshlab.model.reading.shapes import mapping, number, text
 
 _MIB = 2.0**20
 _ADDRESS_KEY = re.compile(

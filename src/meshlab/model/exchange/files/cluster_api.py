@@ -17,7 +17,6 @@ from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.aws.machines import EBS_TYPES
 from meshlab.model.exchange.files.document import Document, Keys, documents
 from meshlab.model.exchange.files.places import place
-from meshlab.model.exchange.files.shapes import number
 from meshlab.model.exchange.files.talos.documents import Config
 from meshlab.model.exchange.files.talos.nodes import Node, stated
 from meshlab.model.exchange.files.talos.patches import Patches
@@ -25,6 +24,7 @@ from meshlab.model.exchange.files.texts import name_of, range_of, version_of
 from meshlab.model.exchange.stated import Part, Stated
 from meshlab.model.reading import YAML, beyond, read_text
 from meshlab.model.reading.limits import told
+from meshlab.model.reading.shapes import number
 
 _API = re.compile(r"^apiVersion:\s*[\"']?[\w.]*\bcluster\.x-k8s\.io/", re.MULTILINE)
 _VARIABLE = re.compile(r"\$\{(\w+)(?::?[=-]([^{}]*))?\}")

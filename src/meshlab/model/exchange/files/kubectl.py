@@ -15,10 +15,10 @@ from meshlab.model.exchange.files.kubernetes.objects import BUILT_IN, Index, Kub
 from meshlab.model.exchange.files.kubernetes.parse import has_objects, parse_objects
 from meshlab.model.exchange.files.kubernetes.software import cni_of, ranges_of
 from meshlab.model.exchange.files.kubernetes.workloads import workloads
-from meshlab.model.exchange.files.shapes import mapping, mappings, texts
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.looks import HELM_HINT
 from meshlab.model.exchange.stated import Stated
+from meshlab.model.reading.shapes import mapping, mappings, texts
 
 _ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
 _UNRENDERED = {

@@ -8,12 +8,12 @@ from typing import Any
 
 from meshlab.model.components import Disk, MachineGroup
 from meshlab.model.exchange.files.document import documents
-from meshlab.model.exchange.files.shapes import mapping, mappings, number, texts
-from meshlab.model.exchange.files.shapes import text as text_of
 from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.stated import Part, Stated
 from meshlab.model.instances import GIB
 from meshlab.model.reading import parse_json_documents
+from meshlab.model.reading.shapes import mapping, mappings, number, texts
+from meshlab.model.reading.shapes import text as text_of
 
 _TYPE = "MachineClasses.omni.sidero.dev"
 _RESOURCE = re.compile(rf"""\btype"?:\s*["']?{re.escape(_TYPE)}""")

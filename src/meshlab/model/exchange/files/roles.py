@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
+from meshlab.model.reading.shapes import mapping, mappings, text, texts
 
 EACH = "each.value"
 """The pseudo-attribute for the ``for_each`` entry of a Terraform resource or of its module."""

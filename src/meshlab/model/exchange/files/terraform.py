@@ -17,10 +17,10 @@ from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.aws.machines import stated
 from meshlab.model.exchange.files.aws.resources import INDEX_OF, OWN_INDEX, Resource, Resources
 from meshlab.model.exchange.files.clouds import elsewhere
-from meshlab.model.exchange.files.shapes import mapping, mappings
 from meshlab.model.exchange.files.talos.provider import with_talos
 from meshlab.model.exchange.stated import Stated, merge
 from meshlab.model.reading import parse_json
+from meshlab.model.reading.shapes import mapping, mappings
 
 _HINT = "create the file with `terraform show -json PLAN > plan.json`"
 _INDEX = re.compile(r"\[[^\]]*\]")

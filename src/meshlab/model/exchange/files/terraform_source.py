@@ -20,10 +20,10 @@ from meshlab.model.exchange.files.aws.resources import Resources
 from meshlab.model.exchange.files.clouds import elsewhere, image_version
 from meshlab.model.exchange.files.hcl.configuration import Worked, overlay, worked_out
 from meshlab.model.exchange.files.hcl.syntax import Attribute, Body, parse
-from meshlab.model.exchange.files.shapes import mapping, mappings, text
 from meshlab.model.exchange.files.talos.provider import with_talos
 from meshlab.model.exchange.stated import Part, Stated, merge
 from meshlab.model.reading import parse_json, read_text
+from meshlab.model.reading.shapes import mapping, mappings, text
 from meshlab.model.spec.load import data_file
 
 _AUTOMATIC = (".tfvars", ".tfvars.json")

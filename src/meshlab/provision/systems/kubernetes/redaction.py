@@ -18,17 +18,12 @@ _SHORTEST_STORED = 16
 
 def redacted(context: Context, text: str) -> str:
     """Return a text without control characters, the cluster's own secrets, or anything shaped like a secret."""
-    from meshlab.live.masking.forms import places
+    from meshlab.model.masking.text import mask_text
 
     text = _CONTROL.sub("", text)
     for secret in sorted(set(_known_secrets(context)), key=len, reverse=True):
         text = text.replace(secret, MASK)
-    data = text.encode(errors="replace")
-    hidden = bytearray(data)
-    for at, form in places(data.lower()):
-        for first, last in form.spans(data, at, False):
-            hidden[first:last] = bytes(last - first)
-    return re.sub("\0+", MASK, hidden.decode(errors="replace"))
+    return mask_text(text)
 
 
 def _known_secrets(context: Context) -> Iterator[str]:

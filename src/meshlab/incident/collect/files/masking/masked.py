@@ -12,7 +12,7 @@ from functools import cache
 from typing import Any
 
 from meshlab.incident.collect.files.streams import matching_lines
-from meshlab.live.masking.forms import LINES, MORE, Form, Span, places
+from meshlab.model.masking.forms import LINES, MORE, Form, Span, places
 
 MASK = b"x"
 LONGEST = 2 << 20

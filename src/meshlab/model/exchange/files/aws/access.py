@@ -7,9 +7,9 @@ from typing import Any
 
 from meshlab.model.components import EgressRule, Firewall, FirewallRule, LoadBalancer
 from meshlab.model.exchange.files.aws.resources import INSTANCES, Resource, Resources
-from meshlab.model.exchange.files.shapes import number, text, texts
 from meshlab.model.exchange.files.texts import name_of, range_of
 from meshlab.model.exchange.stated import Part
+from meshlab.model.reading.shapes import number, text, texts
 
 Names = Callable[[Iterable[Resource]], tuple[str, ...]]
 """Gives what the machines of some resources are called."""

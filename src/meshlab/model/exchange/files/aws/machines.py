@@ -16,9 +16,9 @@ from meshlab.model.exchange.files.aws.access import balancers, behind_classic, f
 from meshlab.model.exchange.files.aws.resources import INSTANCES, Resource, Resources
 from meshlab.model.exchange.files.places import place
 from meshlab.model.exchange.files.roles import beside_the_cluster, role_by_names, role_by_tags
-from meshlab.model.exchange.files.shapes import mappings, number, text, texts
 from meshlab.model.exchange.files.texts import address_of, name_of, range_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.reading.shapes import mappings, number, text, texts
 
 GIB = 2.0**30
 _MOST = 10_000

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Any
 
-from meshlab.model.exchange.files.shapes import mapping, mappings, number, text
+from meshlab.model.reading.shapes import mapping, mappings, number, text
 
 INSTANCES = ("aws_instance", "aws_spot_instance_request")
 """What makes one machine each."""

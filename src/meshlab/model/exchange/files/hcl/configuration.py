@@ -14,7 +14,6 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from meshlab.model.exchange.files import shapes
 from meshlab.model.exchange.files.aws.resources import Resource
 from meshlab.model.exchange.files.hcl.functions import PLAIN_TYPES, converted
 from meshlab.model.exchange.files.hcl.syntax import FUNCTIONS, Attribute, Block, Body, Scope, keyed
@@ -32,6 +31,7 @@ from meshlab.model.exchange.files.hcl.values import (
 )
 from meshlab.model.exchange.files.roles import EACH
 from meshlab.model.exchange.files.texts import version_of
+from meshlab.model.reading import shapes
 
 Labels = tuple[str, str]
 """Type and name of a resource."""

@@ -9,7 +9,7 @@ from typing import Any
 from meshlab.model.components import Controller
 from meshlab.model.exchange.files.kubernetes.objects import Detail, Index, KubeObject, dig
 from meshlab.model.exchange.files.kubernetes.pod_spec import PREFERRED, REQUIRED
-from meshlab.model.exchange.files.shapes import mapping, mappings, text
+from meshlab.model.reading.shapes import mapping, mappings, text
 
 Key = tuple[str, str, str]
 CONTROLLERS: dict[str, Controller] = {

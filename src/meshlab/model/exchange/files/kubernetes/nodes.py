@@ -10,9 +10,9 @@ from typing import Any
 from meshlab.model import components as c
 from meshlab.model.exchange.files.kubernetes.objects import Detail, Index, KubeObject, quantity
 from meshlab.model.exchange.files.places import REGION, ZONE, place_by_labels
-from meshlab.model.exchange.files.shapes import mapping, mappings, text
 from meshlab.model.exchange.files.texts import address_of, labels_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
+from meshlab.model.reading.shapes import mapping, mappings, text
 
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _ROLES = {_CONTROL_PLANE, "node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"}

@@ -13,8 +13,8 @@ from typing import Any
 
 from meshlab.model import units
 from meshlab.model.errors import InputError
-from meshlab.model.exchange.files.shapes import mapping, mappings, text
 from meshlab.model.exchange.files.texts import name_of
+from meshlab.model.reading.shapes import mapping, mappings, text
 
 BUILT_IN = {
     "Node": "v1",

@@ -11,9 +11,9 @@ from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.document import without_values
 from meshlab.model.exchange.files.kubernetes.objects import IRRELEVANT, KubeObject
 from meshlab.model.exchange.files.kubernetes.printed import is_printed, printed_objects
-from meshlab.model.exchange.files.shapes import text
 from meshlab.model.exchange.looks import HELM_HINT
 from meshlab.model.reading import JSON, parse_json, parse_yaml
+from meshlab.model.reading.shapes import text
 
 EXPORT_HINT = "create the file with `kubectl get nodes,pods,deploy,sts,ds,pdb,hpa,pv,pvc,sc -A -o json`"
 _API_VERSION = re.compile(r"""^(?:- |\{)?["']?apiVersion["']?: +["']?(?:v1\b|[\w.-]+/v\d)""", re.MULTILINE)

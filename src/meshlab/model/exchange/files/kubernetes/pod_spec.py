@@ -14,7 +14,7 @@ from meshlab.model.constraints import (
     tolerates,
 )
 from meshlab.model.exchange.files.kubernetes.objects import Index, count, dig, quantity, resolved
-from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
+from meshlab.model.reading.shapes import mapping, mappings, text, texts
 from meshlab.model.scheduling.requests import pod_requests
 
 Spec = dict[str, Any]

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import Any
 
 from meshlab.model.exchange.files.kubernetes.objects import Index
-from meshlab.model.exchange.files.shapes import mappings, text, texts
 from meshlab.model.exchange.files.texts import range_of
 from meshlab.model.profiles import PROFILES
+from meshlab.model.reading.shapes import mappings, text, texts
 
 _CNIS = {"cilium": "cilium", "calico-node": "calico", "kube-flannel": "flannel", "kube-flannel-ds": "flannel"}
 _KEEPER = re.compile(r"/keeper\.sh \w+ 1 \d+ \d+ (\d{1,9}) ")

@@ -9,8 +9,8 @@ from typing import Any, Literal
 
 from meshlab.model.exchange.files.kubernetes.objects import Index, KubeObject, Unresolved, dig, quantity
 from meshlab.model.exchange.files.kubernetes.pod_spec import selector
-from meshlab.model.exchange.files.shapes import mapping, mappings, text, texts
 from meshlab.model.exchange.files.texts import name_of
+from meshlab.model.reading.shapes import mapping, mappings, text, texts
 
 VolumeType = Literal["local", "zonal", "network"]
 _REPLICATED = r"longhorn|rook|mayastor|linstor|piraeus|cstor|jiva|portworx"

@@ -25,9 +25,9 @@ from meshlab.model.exchange.files.kubernetes.objects import (
 )
 from meshlab.model.exchange.files.kubernetes.software import profile_of, snapshot_interval
 from meshlab.model.exchange.files.kubernetes.storage import Claim, Storage
-from meshlab.model.exchange.files.shapes import mapping, mappings, text
 from meshlab.model.exchange.files.texts import labels_of, name_of
 from meshlab.model.exchange.stated import Part
+from meshlab.model.reading.shapes import mapping, mappings, text
 
 _HOSTNAME = "kubernetes.io/hostname"
 _BOOKKEEPING = re.compile(

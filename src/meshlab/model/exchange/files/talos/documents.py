@@ -14,8 +14,8 @@ from typing import Any
 
 from meshlab.model.components import FirewallRule
 from meshlab.model.exchange.files.document import Document
-from meshlab.model.exchange.files.shapes import number
 from meshlab.model.exchange.files.texts import address_of, host_of, range_around, range_of, url_of
+from meshlab.model.reading.shapes import number
 
 _VERSION = re.compile(r":v?(\d{1,4}\.\d{1,4}\.\d{1,4}(?:-[0-9A-Za-z.-]{1,40})?)(?:@|$)")
 _PLATFORM = re.compile(r"/([a-z][a-z-]*?)-installer(?:-secureboot)?/")

@@ -32,3 +32,12 @@ def number(value: Any) -> float:
         return float(value)
     finite = isinstance(value, (int, float)) and not isinstance(value, bool) and abs(value) < 1e30
     return float(value) if finite else 0.0
+
+
+def dig(value: Any, *keys: str) -> Any:
+    """Return a value in nested mappings, or None."""
+    for key in keys:
+        if not isinstance(value, dict):
+            return None
+        value = value.get(key)
+    return value

@@ -15,7 +15,7 @@ import re
 from collections.abc import Callable
 from typing import NamedTuple
 
-from meshlab.live.masking.kubernetes import BLOCK, MORE, Span, secret_values
+from meshlab.model.masking.kubernetes import BLOCK, MORE, Span, secret_values
 
 __all__ = ["LINES", "MORE", "Form", "Span", "places"]
 

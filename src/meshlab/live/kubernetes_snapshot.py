@@ -1,0 +1,81 @@
+"""Fill a snapshot from the Kubernetes API. Only list requests are made, and never for Secrets or ConfigMaps."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from meshlab.live.kubernetes import KubernetesApi, KubernetesError
+from meshlab.model.snapshot import Coverage, Outcome, Record, Snapshot, kubernetes_record
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS
+
+SOURCE = "Kubernetes"
+ROLE_NAME = "meshlab-reader"
+
+Progress = Callable[[str, int], None]
+"""Called after each page with the kind and the number of its objects read so far."""
+
+
+def read_kubernetes(api: KubernetesApi, kinds: Iterable[str] = KUBERNETES_KINDS) -> Snapshot:
+    """List some of `KUBERNETES_KINDS`, one after the other. A failed list is recorded in the coverage, not raised."""
+    parts = [list_kind(api, kind) for kind in kinds]
+    return Snapshot(
+        (record for part in parts for record in part), (read for part in parts for read in part.reads)
+    )
+
+
+def list_kind(
+    api: KubernetesApi, kind: str, namespace: str = "", progress: Progress | None = None
+) -> Snapshot:
+    """List one kind, in one namespace or in all. A list that fails on a later page yields no records."""
+    scope = namespace or KUBERNETES_KINDS[kind].only_in
+    try:
+        try:
+            records = _list_records(api, kind, scope, progress)
+        except KubernetesError as error:
+            if error.code != 410:
+                raise
+            # etcd compacted the revision of the continue token.
+            records = _list_records(api, kind, scope, progress)
+    except KubernetesError as error:
+        detail = str(error).removeprefix(f"{SOURCE}: ")[:400]
+        return Snapshot((), [Coverage(kind, _outcome(kind, error), scope, time.time(), SOURCE, detail)])
+    return Snapshot(records, [Coverage(kind, Outcome.READ, scope, time.time(), SOURCE)])
+
+
+def _list_records(api: KubernetesApi, kind: str, namespace: str, progress: Progress | None) -> list[Record]:
+    resource = KUBERNETES_KINDS[kind]
+    path = f"/apis/{resource.api_version}" if resource.group else f"/api/{resource.api_version}"
+    if namespace:
+        path += f"/namespaces/{namespace}"
+    records: list[Record] = []
+    for page in api.pages(f"{path}/{resource.plural}"):
+        records += [kubernetes_record(kind, item, SOURCE) for item in page["items"] or ()]
+        if progress is not None:
+            progress(kind, len(records))
+    return records
+
+
+def _outcome(kind: str, error: KubernetesError) -> Outcome:
+    if error.code in (401, 403):
+        return Outcome.DENIED
+    if error.code == 404 and kind not in ("Node", "Pod"):
+        return Outcome.NOT_SERVED
+    return Outcome.FAILED
+
+
+def reader_role() -> dict[str, Any]:
+    """Return the ClusterRole that a complete snapshot needs."""
+    resources: dict[str, list[str]] = {}
+    for resource in KUBERNETES_KINDS.values():
+        resources.setdefault(resource.group, []).append(resource.plural)
+    return {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRole",
+        "metadata": {"name": ROLE_NAME},
+        "rules": [
+            {"apiGroups": [group], "resources": sorted(names), "verbs": ["list"]}
+            for group, names in resources.items()
+        ],
+    }

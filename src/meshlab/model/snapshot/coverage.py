@@ -1,0 +1,55 @@
+"""The outcome of reading one kind of object."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from enum import StrEnum
+
+from meshlab.model.snapshot.kinds import system_of
+
+
+class Outcome(StrEnum):
+    """How a read ended."""
+
+    READ = "read"
+    NOT_SERVED = "not-served"
+    """The cluster has no such API, so it has no such objects."""
+    DENIED = "denied"
+    FAILED = "failed"
+    """The request failed or timed out, or the file is damaged."""
+    ABSENT = "absent"
+    """The files do not contain the kind, or its system is not bound."""
+
+
+@dataclass(frozen=True)
+class Coverage:
+    """One read.
+
+    Attributes
+    ----------
+    scope
+        The namespace, machine or region that was read; empty for the whole cluster.
+    at
+        Unix time of the read; None if the source does not record it.
+    source
+        The system or file.
+    detail
+        Why the read failed, or what was assumed about it.
+    """
+
+    kind: str
+    outcome: Outcome = Outcome.READ
+    scope: str = ""
+    at: float | None = None
+    source: str = ""
+    detail: str = ""
+
+    @property
+    def system(self) -> str:
+        """The system that reports this kind."""
+        return system_of(self.kind)
+
+    @property
+    def complete(self) -> bool:
+        """Whether an object without a record in this scope is known not to exist."""
+        return self.outcome in (Outcome.READ, Outcome.NOT_SERVED)

@@ -1,0 +1,174 @@
+"""Derive the state of an object from its own status. A missing status is ``unknown``, never ``up``."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from meshlab.model.reading.shapes import dig, mapping, mappings, number, text
+from meshlab.model.snapshot.kinds import SYSTEM_KINDS
+
+Object = dict[str, Any]
+
+
+class Health(NamedTuple):
+    """The state of one object.
+
+    Attributes
+    ----------
+    state
+        ``up``, ``degraded``, ``down``, ``finished`` (a pod or Job that will not run again), ``unknown``, or
+        ``present`` for a kind that has no state.
+    reason, message
+        The object's own short and long explanation.
+    since
+        Unix time of the last transition, if known.
+    """
+
+    state: str
+    reason: str = ""
+    message: str = ""
+    since: float | None = None
+
+
+_NO_STATUS = Health("unknown", "no status")
+
+
+def health_of(kind: str, data: Object) -> Health:
+    """Return the state of an object in the shape of the Kubernetes API."""
+    if kind in SYSTEM_KINDS:
+        return _reported_health(data)
+    return _RULES.get(kind, _generic_health)(data)
+
+
+def condition_of(data: Object, name: str) -> Object:
+    """Return the condition of this type; empty if the object has none."""
+    conditions = mappings(dig(data, "status", "conditions"))
+    return next((one for one in conditions if one.get("type") == name), {})
+
+
+def unix_time(value: Any) -> float | None:
+    """Parse an RFC 3339 timestamp; None if it is missing or invalid."""
+    try:
+        parsed = datetime.fromisoformat(text(value))
+    except ValueError:
+        return None
+    return parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()
+
+
+def replica_counts(kind: str, data: Object) -> tuple[int, int]:
+    """Return the ready and the desired number of pods of a controller."""
+    status = mapping(data.get("status"))
+    if kind == "DaemonSet":
+        return int(number(status.get("numberReady"))), int(number(status.get("desiredNumberScheduled")))
+    desired = dig(data, "spec", "replicas")
+    return int(number(status.get("readyReplicas"))), 1 if desired is None else int(number(desired))
+
+
+def _status_of(condition: Object) -> str:
+    # YAML that was edited by hand can have a boolean here.
+    return str(condition.get("status", ""))
+
+
+def _explained_by(condition: Object, state: str, reason: str) -> Health:
+    since = unix_time(condition.get("lastTransitionTime"))
+    return Health(state, reason, text(condition.get("message")), since)
+
+
+def _reported_health(data: Object) -> Health:
+    status = mapping(data.get("status"))
+    return Health(
+        text(status.get("state")) or "unknown",
+        text(status.get("reason")),
+        text(status.get("message")),
+        number(status.get("since")) or None,
+    )
+
+
+def _node_health(data: Object) -> Health:
+    ready = condition_of(data, "Ready")
+    if not ready:
+        return _NO_STATUS
+    if _status_of(ready) == "True":
+        return _explained_by(ready, "up", "Ready")
+    return _explained_by(ready, "down", "NotReady" if _status_of(ready) == "False" else "Unknown")
+
+
+def _pod_health(data: Object) -> Health:
+    status = mapping(data.get("status"))
+    phase = text(status.get("phase"))
+    if not phase:
+        return _NO_STATUS
+    ready = condition_of(data, "Ready")
+    if phase in ("Succeeded", "Failed"):
+        return _explained_by(ready, "finished", text(status.get("reason")) or phase)
+    containers = mappings(status.get("containerStatuses"))
+    if phase == "Running" and not ready and not containers:
+        return Health("unknown", "Running, readiness not reported")
+    # On an unreachable node the container statuses are stale, but the Ready condition is not.
+    containers_ready = all(one.get("ready") is True for one in containers)
+    if phase == "Running" and containers_ready and _status_of(ready) in ("True", ""):
+        return _explained_by(ready, "up", phase)
+    health = _explained_by(ready or condition_of(data, "PodScheduled"), "down", _pod_failure(status))
+    return health._replace(since=health.since or unix_time(dig(data, "metadata", "creationTimestamp")))
+
+
+def _pod_failure(status: Object) -> str:
+    if reason := text(status.get("reason")):
+        return reason
+    for key in ("initContainerStatuses", "containerStatuses"):
+        for container in mappings(status.get(key)):
+            if reason := text(dig(container, "state", "waiting", "reason")):
+                return reason
+    return "NotReady" if status["phase"] == "Running" else text(status["phase"])
+
+
+def _replica_health(data: Object, kind: str = "") -> Health:
+    if not mapping(data.get("status")):
+        return _NO_STATUS
+    ready, desired = replica_counts(kind, data)
+    condition = condition_of(data, "ReplicaFailure") or condition_of(data, "Available")
+    reason = f"{ready} of {desired} pods Ready"
+    if ready >= desired:
+        return _explained_by(condition, "up", reason)
+    return _explained_by(condition, "degraded" if ready else "down", reason)
+
+
+def _job_health(data: Object) -> Health:
+    for name in ("Failed", "Complete"):
+        condition = condition_of(data, name)
+        if _status_of(condition) == "True":
+            return _explained_by(condition, "finished", text(condition.get("reason")) or name)
+    return Health("present")
+
+
+def _volume_health(data: Object) -> Health:
+    phase = text(dig(data, "status", "phase"))
+    if not phase:
+        return _NO_STATUS
+    # A claim that waits for its first consumer is Pending without any fault.
+    states = {"Bound": "up", "Lost": "down", "Failed": "down", "Pending": "unknown"}
+    return Health(states.get(phase, "present"), phase)
+
+
+def _generic_health(data: Object) -> Health:
+    ready = condition_of(data, "Ready")
+    if not ready:
+        return Health("present")
+    state = {"True": "up", "False": "down"}.get(_status_of(ready), "unknown")
+    return _explained_by(ready, state, text(ready.get("reason")))
+
+
+_RULES: dict[str, Callable[[Object], Health]] = {
+    "Node": _node_health,
+    "Pod": _pod_health,
+    "Deployment": _replica_health,
+    "ReplicaSet": _replica_health,
+    "ReplicationController": _replica_health,
+    "StatefulSet": _replica_health,
+    "DaemonSet": lambda data: _replica_health(data, "DaemonSet"),
+    "Job": _job_health,
+    "PersistentVolume": _volume_health,
+    "PersistentVolumeClaim": _volume_health,
+}

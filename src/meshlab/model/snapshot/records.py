@@ -1,0 +1,158 @@
+"""One object of a snapshot, with the place where it was read."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from enum import IntEnum
+from functools import cached_property
+from typing import Any
+
+from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.snapshot.health import Health, condition_of, health_of
+from meshlab.model.snapshot.kinds import KUBERNETES_KINDS, SYSTEM_KINDS
+from meshlab.model.snapshot.redaction import redact
+
+Key = tuple[str, str, str]
+"""Kind, namespace and name."""
+_ALTERNATIVE_GROUPS = ("", "extensions", "events.k8s.io")
+"""API groups that also serve built-in kinds, or once did."""
+
+
+class Detail(IntEnum):
+    """How much of an object its source shows."""
+
+    TABLE = 0
+    REQUESTS = 1
+    DESCRIBED = 2
+    FULL = 3
+
+
+@dataclass(frozen=True, eq=False)
+class Record:
+    """A Kubernetes object, Talos service, Raft member or instance. `data` has the shape of a Kubernetes object.
+
+    `file` is the file or the live system that it was read from. Build records with `kubernetes_record`, which masks
+    credentials, or with `system_record`.
+    """
+
+    kind: str
+    data: dict[str, Any] = field(repr=False)
+    file: str
+    line: int = 0
+    detail: Detail = Detail.FULL
+
+    def __repr__(self) -> str:
+        return f"<Record {'/'.join(filter(None, self.key))}: {self.health.state}>"
+
+    def get(self, *keys: str) -> Any:
+        """Return a nested value, or None."""
+        return dig(self.data, *keys)
+
+    @cached_property
+    def name(self) -> str:
+        """The object's name."""
+        return text(self.get("metadata", "name") or self.get("metadata", "generateName"))
+
+    @cached_property
+    def namespace(self) -> str:
+        """The namespace; empty for a cluster-scoped kind. For a Talos service or KubeSpan peer it is the machine."""
+        return namespace_of(self.kind, self.get("metadata", "namespace"))
+
+    @property
+    def key(self) -> Key:
+        """Kind, namespace and name."""
+        return self.kind, self.namespace, self.name
+
+    @property
+    def source(self) -> str:
+        """The live system, or the file and line."""
+        return f"{self.file}:{self.line}" if self.line else self.file
+
+    @property
+    def api_group(self) -> str:
+        """The API group; empty for the core group."""
+        return text(self.get("apiVersion")).rpartition("/")[0]
+
+    @property
+    def labels(self) -> dict[str, Any]:
+        """The object's labels."""
+        return mapping(self.get("metadata", "labels"))
+
+    @property
+    def status(self) -> dict[str, Any]:
+        """The object's status."""
+        return mapping(self.data.get("status"))
+
+    @property
+    def node(self) -> str:
+        """The node that the object runs on; empty if there is none."""
+        return text(self.get("spec", "nodeName"))
+
+    @property
+    def owners(self) -> list[Key]:
+        """The keys of the owners, with the controller first."""
+        references = mappings(self.get("metadata", "ownerReferences"))
+        references.sort(key=lambda reference: not reference.get("controller"))
+        named = ((text(one.get("kind")), text(one.get("name"))) for one in references)
+        return [(kind, namespace_of(kind, self.namespace), name) for kind, name in named]
+
+    @property
+    def owner(self) -> Key | None:
+        """The key of the controlling owner."""
+        return next(iter(self.owners), None)
+
+    @property
+    def live(self) -> bool:
+        """Whether the object comes from a running cluster rather than from a manifest."""
+        return bool(self.get("metadata", "uid") or self.get("status"))
+
+    @cached_property
+    def health(self) -> Health:
+        """The state that the object itself reports."""
+        return health_of(self.kind, self.data)
+
+    def condition(self, name: str) -> dict[str, Any]:
+        """Return the condition of this type; empty if the object has none."""
+        return condition_of(self.data, name)
+
+
+def namespace_of(kind: str, stated: Any) -> str:
+    """Return the namespace under which an object of this kind is filed."""
+    if kind in SYSTEM_KINDS:
+        return text(stated)
+    if kind in KUBERNETES_KINDS and not KUBERNETES_KINDS[kind].namespaced:
+        return ""
+    return text(stated) or "default"
+
+
+def kubernetes_record(
+    kind: str, data: dict[str, Any], file: str, line: int = 0, detail: Detail = Detail.FULL
+) -> Record:
+    """Return the record of a decoded Kubernetes object. It takes over `data`, and masks the credentials in it.
+
+    A custom resource that shares the name of a known kind is qualified by its group, as in ``Node.longhorn.io``.
+    """
+    redact(data)
+    data["kind"] = kind
+    group = text(data.get("apiVersion")).rpartition("/")[0]
+    if resource := KUBERNETES_KINDS.get(kind):
+        data.setdefault("apiVersion", resource.api_version)
+        if group not in (resource.group, *_ALTERNATIVE_GROUPS):
+            kind = f"{kind}.{group}"
+    elif kind in SYSTEM_KINDS:
+        kind = f"{kind}.{group}"
+    return Record(kind, data, file, line, detail)
+
+
+def system_record(
+    kind: str, name: str, health: Health, file: str, line: int = 0, *, node: str = "", **status: Any
+) -> Record:
+    """Return the record of one of `SYSTEM_KINDS`. `status` holds further JSON values, none of them secret."""
+    per_machine = kind in ("TalosService", "KubeSpanPeer")
+    data = {
+        "metadata": {"name": name, "namespace": node if per_machine else ""},
+        "spec": {"nodeName": node},
+        "status": {**status, **health._asdict()},
+    }
+    redact(data)
+    return Record(kind, data, file, line)

@@ -1,0 +1,147 @@
+"""The records of one cluster, indexed, with the coverage of the reads that produced them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from functools import cached_property
+
+from meshlab.model.reading.shapes import mapping, text
+from meshlab.model.snapshot.coverage import Coverage
+from meshlab.model.snapshot.health import Health
+from meshlab.model.snapshot.records import Detail, Key, Record, namespace_of
+
+
+class Snapshot:
+    """One record per object. A missing record proves that the object does not exist only where `covers` is true.
+
+    Parameters
+    ----------
+    records
+        Of several records of one object, the most detailed is kept, and then the first.
+    reads
+        What was read, denied or absent.
+    name
+        The cluster's name, if the source states it.
+    notes
+        Remarks on the source, such as files that were skipped.
+
+    Attributes
+    ----------
+    superseded
+        The other records of objects that were read more than once.
+
+    Examples
+    --------
+    >>> from meshlab.model.snapshot import Coverage
+    >>> snapshot = Snapshot([], [Coverage("Pod", scope="kube-system")])
+    >>> snapshot.covers("Pod", "kube-system"), snapshot.covers("Pod")
+    (True, False)
+    """
+
+    def __init__(
+        self,
+        records: Iterable[Record] = (),
+        reads: Iterable[Coverage] = (),
+        name: str = "",
+        notes: Iterable[str] = (),
+    ) -> None:
+        self.name = name
+        self.reads = tuple(reads)
+        self.source_notes = tuple(notes)
+        self.superseded: list[Record] = []
+        self._records: dict[Key, Record] = {}
+        for record in _with_namespaces(list(records)):
+            first = self._records.setdefault(record.key, record)
+            if record.detail > first.detail:
+                self._records[record.key] = record
+                self.superseded.append(first)
+            elif record is not first:
+                self.superseded.append(record)
+        self._by_kind: dict[tuple[str, str | None], list[Record]] = {}
+        for record in self:
+            for namespace in (None, record.namespace):
+                self._by_kind.setdefault((record.kind, namespace), []).append(record)
+        self._reads_by_kind: dict[str, list[Coverage]] = {}
+        for read in self.reads:
+            self._reads_by_kind.setdefault(read.kind, []).append(read)
+
+    def __iter__(self) -> Iterator[Record]:
+        return iter(self._records.values())
+
+    @cached_property
+    def at(self) -> float | None:
+        """Unix time of the last read; None if the source does not record it."""
+        return max((read.at for read in self.reads if read.at is not None), default=None)
+
+    def of(self, kind: str, namespace: str | None = None) -> list[Record]:
+        """Return the records of a kind, in one namespace or in all."""
+        return self._by_kind.get((kind, namespace), [])
+
+    def find(self, kind: str, namespace: str, name: str) -> Record | None:
+        """Return one record, or None."""
+        return self._records.get((kind, namespace, name))
+
+    def health(self, record: Record) -> Health:
+        """Return the state of an object. A pod that still reports Ready on a NotReady node is down."""
+        if record.kind == "Pod" and record.health.state in ("up", "unknown"):
+            node = self.find("Node", "", record.node)
+            if node is not None and node.health.state == "down":
+                return node.health._replace(reason="NodeNotReady")
+        return record.health
+
+    def events(self, record: Record) -> list[Record]:
+        """Return the Events of an object, without those of an earlier object of the same name."""
+        uid = record.get("metadata", "uid")
+        # The kubelet uses a Node's name, and a static pod's configuration hash, in place of the UID.
+        own = (None, uid, record.name, record.get("metadata", "annotations", "kubernetes.io/config.mirror"))
+        events = self._events.get(record.key, [])
+        return [event for event in events if not uid or _subject(event).get("uid") in own]
+
+    @cached_property
+    def _events(self) -> dict[Key, list[Record]]:
+        events: dict[Key, list[Record]] = {}
+        for event in self.of("Event"):
+            subject = _subject(event)
+            kind = text(subject.get("kind"))
+            namespace = namespace_of(kind, subject.get("namespace") or event.namespace)
+            events.setdefault((kind, namespace, text(subject.get("name"))), []).append(event)
+        return events
+
+    def covers(self, kind: str, scope: str = "") -> bool:
+        """Return whether all objects of a kind were read, in one namespace, machine or region, or everywhere."""
+        return not self.why_unread(kind, scope)
+
+    def why_unread(self, kind: str, scope: str = "") -> str:
+        """Return why `covers` is false; empty if it is true."""
+        reads = self._reads_by_kind.get(kind, [])
+        cluster_wide = [read for read in reads if not read.scope]
+        in_scope = [read for read in reads if read.scope == scope] or cluster_wide
+        for read in in_scope if scope else reads:
+            if not read.complete:
+                return read.detail or f"{kind} objects were not read ({read.outcome})"
+        if in_scope:
+            return ""
+        if scopes := sorted({read.scope for read in reads if read.complete}):
+            more = f" and {len(scopes) - 5} more" if len(scopes) > 5 else ""
+            return f"{kind} objects were read only in {', '.join(scopes[:5])}{more}"
+        return f"{kind} objects were not read"
+
+
+def _subject(event: Record) -> dict[str, object]:
+    return mapping(event.get("involvedObject") or event.get("regarding"))
+
+
+def _with_namespaces(records: list[Record]) -> Iterator[Record]:
+    """Give a table row the namespace of the only other object of its name. `kubectl get` prints it only with -A."""
+    namespaces: dict[tuple[str, str], set[str]] = {}
+    for record in records:
+        if record.get("metadata", "namespace"):
+            namespaces.setdefault((record.kind, record.name), set()).add(record.namespace)
+    for record in records:
+        if record.detail == Detail.TABLE and not record.get("metadata", "namespace"):
+            candidates = namespaces.get((record.kind, record.name), set())
+            if len(candidates) == 1:
+                metadata = {**mapping(record.get("metadata")), "namespace": next(iter(candidates))}
+                data = {**record.data, "metadata": metadata}
+                record = Record(record.kind, data, record.file, record.line, record.detail)
+        yield record
