@@ -9,7 +9,6 @@ import gc
 import os
 import signal
 import sys
-import tempfile
 from collections.abc import Iterator
 from dataclasses import replace
 from importlib import import_module
@@ -19,6 +18,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import Phase, settings
 
+from isolation import Isolation
 from meshlab.garbage import look_seldom
 from needs import counted
 
@@ -36,8 +36,8 @@ os.environ["GRPC_ENABLE_FORK_SUPPORT"] = "0"
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 # pytest-xdist sets it for its workers; what is piped goes to a file, not to a terminal of some width.
 os.environ.pop("COLUMNS", None)
-# A test that speaks of a real cluster puts no key into the folder of the person who runs it.
-os.environ["MESHLAB_KEYS"] = str(Path(tempfile.gettempdir()) / "meshlab-test-keys")
+# Before any test module is imported: some libraries read the home directory at import.
+ISOLATION = Isolation(Path(__file__).parent.parent)
 # The reference runs the newest Talos that is known, and an upgrade needs a later one.
 os.environ["MESHLAB_PUBLISHED"] = "ghcr.io/siderolabs/installer:v1.13.10"
 # Databases of chains grow: what is computed of them is that of one day (1 December 2026), whenever the tests run.
@@ -70,6 +70,11 @@ LONGEST_FIRST = (
     # Not beside the first cluster: a cluster uses CPU while it waits, so two that slow each other down cost more.
     "provision/roads/test_through_omni.py",
 )
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Fail the run if tests write outside their own folders."""
+    config.pluginmanager.register(ISOLATION, "isolation")
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
