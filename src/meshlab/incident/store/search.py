@@ -7,7 +7,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, BinaryIO
 
 from meshlab.incident.collect.files.store import SOURCES
-from meshlab.incident.collect.files.streams import matching_lines
 from meshlab.incident.store.events import LONGEST_RAW, SourceFiles
 from meshlab.incident.store.events import Candidate as Candidate
 from meshlab.incident.store.store import (
@@ -16,6 +15,7 @@ from meshlab.incident.store.store import (
     file_ranges,
     joined,
 )
+from meshlab.model.reading.streams import matching_lines
 
 if TYPE_CHECKING:
     import numpy as np

@@ -7,15 +7,15 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
-from meshlab.incident.collect.files.archives.compression import PACKINGS, Compression
-from meshlab.incident.collect.files.archives.members import BY_HAND, Members
-from meshlab.incident.collect.files.archives.tars import is_tar, tar_members
-from meshlab.incident.collect.files.archives.zips import BEGINNINGS, zip_members
 from meshlab.incident.collect.files.content_types import HEAD, past_zeros
 from meshlab.incident.collect.files.names import safe
 from meshlab.incident.collect.files.source import LimitExceeded, NotRead
 from meshlab.incident.collect.files.store import Store
-from meshlab.incident.collect.files.streams import Damaged, Stream
+from meshlab.model.reading.archives.compression import PACKINGS, Compression
+from meshlab.model.reading.archives.members import BY_HAND, Members
+from meshlab.model.reading.archives.tars import is_tar, tar_members
+from meshlab.model.reading.archives.zips import BEGINNINGS, zip_members
+from meshlab.model.reading.streams import Damaged, Stream
 
 MOST_GROWTH = 1_000
 """How much more than its packed size may come out of an archive, once it is more than `SMALL`.

@@ -7,10 +7,10 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from meshlab.incident.collect.files.archives.members import LINK
 from meshlab.incident.collect.files.places import node_prefix
 from meshlab.incident.collect.files.store import LOGS, OWN_FILES, SOURCES, WATCH, is_ours
 from meshlab.model.reading import STDIN, near_file
+from meshlab.model.reading.archives.members import LINK
 
 _OWN = "is an incident folder: pass it separately to read its files"
 

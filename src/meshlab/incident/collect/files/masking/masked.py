@@ -11,8 +11,8 @@ from collections.abc import Iterable, Iterator
 from functools import cache
 from typing import Any
 
-from meshlab.incident.collect.files.streams import matching_lines
 from meshlab.model.masking.forms import LINES, MORE, Form, Span, places
+from meshlab.model.reading.streams import matching_lines
 
 MASK = b"x"
 LONGEST = 2 << 20

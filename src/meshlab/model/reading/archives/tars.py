@@ -9,8 +9,8 @@ from __future__ import annotations
 import re
 import tarfile
 
-from meshlab.incident.collect.files.archives.members import BY_HAND, DEVICE, LINK, Member, Members
-from meshlab.incident.collect.files.streams import CUT, Damaged, Stream
+from meshlab.model.reading.archives.members import BY_HAND, DEVICE, LINK, Member, Members
+from meshlab.model.reading.streams import CUT, Damaged, Stream
 
 BLOCK = 512
 _MOST_HEADER = 1 << 20

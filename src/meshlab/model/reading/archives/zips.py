@@ -12,9 +12,9 @@ import zlib
 from collections.abc import Callable, Iterator
 from typing import BinaryIO
 
-from meshlab.incident.collect.files.archives.compression import IN_ZIP
-from meshlab.incident.collect.files.archives.members import BY_HAND, DEVICE, LINK, Member, Members
-from meshlab.incident.collect.files.streams import CUT, PART, Damaged, Stream
+from meshlab.model.reading.archives.compression import IN_ZIP
+from meshlab.model.reading.archives.members import BY_HAND, DEVICE, LINK, Member, Members
+from meshlab.model.reading.streams import CUT, PART, Damaged, Stream
 
 _MAGIC = b"PK\x03\x04"
 BEGINNINGS = (_MAGIC, b"PK\x05\x06")

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import NamedTuple
 
-from meshlab.incident.collect.files.streams import Stream
+from meshlab.model.reading.streams import Stream
 
 LINK = "is a link; its target is read separately"
 BY_HAND = "unpack it and pass the folder"

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, NamedTuple
 
-from meshlab.incident.collect.files.streams import CUT, PART, Damaged, Stream
+from meshlab.model.reading.streams import CUT, PART, Damaged, Stream
 
 Unpack = Callable[[Stream], Iterator[bytes]]
 _MOST_MEMORY = 256 << 20
