@@ -37,7 +37,7 @@ def test_nodes_are_machines_with_roles_sizes_and_places(found: Stated) -> None:
     )
     assert (first.get("cores"), first.get("memory")) == (2, 7936 * 2.0**20)
     assert machines["hall-1"].get("site") == "hall"
-    assert [(site.name, site.get("place")) for site in found.of(c.Site)][-1] == ("hall", "datacentre")
+    assert {site.name: site.get("place") for site in found.of(c.Site)}["hall"] == "datacentre"
 
 
 def test_versions_cni_and_ranges_are_those_that_run(found: Stated) -> None:
@@ -47,7 +47,7 @@ def test_versions_cni_and_ranges_are_those_that_run(found: Stated) -> None:
 
 
 def test_chains_and_vault_are_workloads_and_the_rest_applications(found: Stated) -> None:
-    vault, geth = found.of(c.Workload)
+    geth, vault = found.of(c.Workload)
     (shop,) = (one for one in found.of(c.Application) if one.name == "shop")
 
     assert (vault.name, vault.get("role"), vault.get("replicas")) == ("vault-server", "vault", 3)

@@ -11,7 +11,7 @@ from typing import Any
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.kubernetes.controllers import CONTROLLERS, OPERATORS
 from meshlab.model.exchange.files.kubernetes.nodes import stated_nodes
-from meshlab.model.exchange.files.kubernetes.objects import BUILT_IN, Index, KubeObject
+from meshlab.model.exchange.files.kubernetes.objects import Index, location_of
 from meshlab.model.exchange.files.kubernetes.parse import has_objects, parse_objects
 from meshlab.model.exchange.files.kubernetes.software import cni_of, ranges_of
 from meshlab.model.exchange.files.kubernetes.workloads import workloads
@@ -19,6 +19,8 @@ from meshlab.model.exchange.files.texts import name_of
 from meshlab.model.exchange.looks import HELM_HINT
 from meshlab.model.exchange.stated import Stated
 from meshlab.model.reading.shapes import mapping, mappings, texts
+from meshlab.model.snapshot import Record, Snapshot
+from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
 
 _ARGO_HINT = "render it with `argocd app manifests NAME` and import the output"
 _UNRENDERED = {
@@ -44,7 +46,12 @@ class Kubectl:
         return stated_objects(parse_objects(text, file))
 
 
-def stated_objects(objects: Sequence[KubeObject]) -> Stated:
+def stated_objects(objects: Sequence[Record]) -> Stated:
+    """Return what `stated_snapshot` does for a list of records."""
+    return stated_snapshot(Snapshot(objects))
+
+
+def stated_snapshot(snapshot: Snapshot) -> Stated:
     """Return the machines and workloads of Kubernetes objects, which may refer to each other across files.
 
     Raises
@@ -52,13 +59,14 @@ def stated_objects(objects: Sequence[KubeObject]) -> Stated:
     InputError
         An object is malformed, or all workloads still have to be rendered.
     """
+    objects = list(snapshot)
     known = [one for one in objects if _supported(one)]
-    index = Index(one for one in known if name_of(one.name))
+    index = Index(snapshot)
     nodes, parts = stated_nodes(index), workloads(index)
     notes = [
         *nodes.left_out,
         *index.notes,
-        *(f"{one.where}: has no name" for one in known if not name_of(one.name)),
+        *(f"{location_of(one)}: has no name" for one in known if not name_of(one.name)),
     ]
     running = [pod for pod in index.of("Pod") if pod.get("spec", "nodeName")]
     if running and not index.of("Pod", "kube-system"):
@@ -71,7 +79,7 @@ def stated_objects(objects: Sequence[KubeObject]) -> Stated:
         message = f"this {first.kind} has not been rendered, so its pods are unknown"
         raise InputError.single(first.file, message, _UNRENDERED[first.kind], first.line)
     for kind, count in Counter(one.kind for one in unrendered).items():
-        where = next(one.where for one in unrendered if one.kind == kind)
+        where = next(location_of(one) for one in unrendered if one.kind == kind)
         notes.append(f"{where}{f' and {count - 1} more' * (count > 1)}: {_UNRENDERED[kind]}")
     if others := Counter(
         name_of(one.kind) for one in objects if not _supported(one) and one.kind not in _UNRENDERED
@@ -90,10 +98,12 @@ def stated_objects(objects: Sequence[KubeObject]) -> Stated:
     )
 
 
-def _supported(one: KubeObject) -> bool:
+def _supported(one: Record) -> bool:
     if one.kind == "Node":  # Longhorn and others reuse this kind
         return not one.api_group
-    return one.kind in (*BUILT_IN, *CONTROLLERS, "ScaledObject") or (one.api_group, one.kind) in OPERATORS
+    return (
+        one.kind in (*WORKLOAD_KINDS, *CONTROLLERS, "ScaledObject") or (one.api_group, one.kind) in OPERATORS
+    )
 
 
 def nodes_of(spec: Mapping[str, Any]) -> set[str]:

@@ -7,11 +7,15 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from meshlab.model.components import Controller
-from meshlab.model.exchange.files.kubernetes.objects import Detail, Index, KubeObject, dig
+from meshlab.model.exchange.files.kubernetes.objects import (
+    Index,
+    location_of,
+)
 from meshlab.model.exchange.files.kubernetes.pod_spec import PREFERRED, REQUIRED
-from meshlab.model.reading.shapes import mapping, mappings, text
+from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record
+from meshlab.model.snapshot.records import Key
 
-Key = tuple[str, str, str]
 CONTROLLERS: dict[str, Controller] = {
     "Deployment": "deployment",
     "ReplicaSet": "deployment",
@@ -53,12 +57,12 @@ class PodSet:
     kind: str
     namespace: str
     name: str
-    owner: KubeObject | None = None
+    owner: Record | None = None
     spec: dict[str, Any] = field(default_factory=dict, repr=False)
-    pods: list[KubeObject] = field(default_factory=list)
+    pods: list[Record] = field(default_factory=list)
 
     @property
-    def source(self) -> KubeObject:
+    def source(self) -> Record:
         """The object that messages refer to."""
         return self.owner or self.pods[0]
 
@@ -97,24 +101,24 @@ def pod_sets(index: Index) -> list[PodSet]:
             continue
         if not mappings(dig(spec, "template", "spec", "containers")):
             index.notes.append(
-                f"{one.where}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
+                f"{location_of(one)}: no pod template; if it is a patch, import `kubectl kustomize DIR`"
             )
         elif key not in sets and _idle_job(one):
             if one.kind == "CronJob":
-                index.notes.append(f"{one.where}: suspended or not running now")
+                index.notes.append(f"{location_of(one)}: suspended or not running now")
         elif (found := sets.setdefault(key, PodSet(*key))).owner is None:
             found.owner, found.spec = one, spec
     return list(sets.values())
 
 
-def _skip_hook(one: KubeObject, index: Index) -> bool:
+def _skip_hook(one: Record, index: Index) -> bool:
     hook = {"helm.sh/hook", "argocd.argoproj.io/hook"} & mapping(one.get("metadata", "annotations")).keys()
     if skip := bool(hook) and one.kind in ("Job", "Pod") and not one.live:
-        index.notes.append(f"{one.where}: a hook that runs only during a release or test")
+        index.notes.append(f"{location_of(one)}: a hook that runs only during a release or test")
     return skip
 
 
-def _idle_job(one: KubeObject) -> bool:
+def _idle_job(one: Record) -> bool:
     idle = one.get("spec", "suspend") is True or (one.live and not one.get("status", "active"))
     return CONTROLLERS.get(one.kind) == "job" and idle
 
@@ -124,7 +128,7 @@ def _root(key: Key, index: Index) -> Key:
     return found.owner if found and found.owner and found.owner[0] in CONTROLLERS else key
 
 
-def _pod_owner(pod: KubeObject, index: Index) -> Key:
+def _pod_owner(pod: Record, index: Index) -> Key:
     namespace, suffix = pod.namespace, f"-{text(pod.get('spec', 'nodeName'))}"
     kind, _, name = pod.owner or pod.key
     guess = pod.detail < Detail.DESCRIBED
@@ -155,7 +159,7 @@ def _pod_owner(pod: KubeObject, index: Index) -> Key:
     return kind, namespace, name
 
 
-def _template(one: KubeObject) -> tuple[Key, dict[str, Any]]:
+def _template(one: Record) -> tuple[Key, dict[str, Any]]:
     spec = mapping(one.get("spec"))
     if one.kind in ("Job", "CronJob"):
         job = mapping(dig(spec, "jobTemplate", "spec")) or spec
@@ -221,7 +225,7 @@ def _cloudnative_pg(name: str, spec: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _monitoring(one: KubeObject, spec: dict[str, Any]) -> dict[str, Any]:
+def _monitoring(one: Record, spec: dict[str, Any]) -> dict[str, Any]:
     """Prometheus Operator resources have the scheduling fields of a pod spec at their top level."""
     app = one.kind.lower()
     labels = {"app.kubernetes.io/name": app, "app.kubernetes.io/instance": one.name, app: one.name}

@@ -8,11 +8,17 @@ from pathlib import Path
 from typing import Any
 
 from meshlab.model import components as c
-from meshlab.model.exchange.files.kubernetes.objects import Detail, Index, KubeObject, quantity
+from meshlab.model.exchange.files.kubernetes.objects import (
+    Index,
+    checked,
+    location_of,
+    quantity,
+)
 from meshlab.model.exchange.files.places import REGION, ZONE, place_by_labels
 from meshlab.model.exchange.files.texts import address_of, labels_of, name_of
 from meshlab.model.exchange.stated import Part, Stated
 from meshlab.model.reading.shapes import mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record
 
 _CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 _ROLES = {_CONTROL_PLANE, "node-role.kubernetes.io/master", "node-role.kubernetes.io/controlplane"}
@@ -42,7 +48,7 @@ def stated_nodes(index: Index) -> Stated:
     seen: dict[str, dict[str, None]] = {}
     other_os = []
     for node in nodes:
-        with node.checked():
+        with checked(node):
             parts += _machine(node, {_CORDON, _TAINT} if dedicated else {_CORDON})
         image = text(node.get("status", "nodeInfo", "osImage"))
         if kubelet := _VERSION.match(text(node.get("status", "nodeInfo", "kubeletVersion"))):
@@ -50,7 +56,7 @@ def stated_nodes(index: Index) -> Stated:
         if talos := _TALOS.search(image):
             seen.setdefault("talos", {})[talos[1]] = None
         elif image:
-            other_os.append(f"{node.where}: the OS is not Talos; modelled as a Talos node")
+            other_os.append(f"{location_of(node)}: the OS is not Talos; modelled as a Talos node")
     return Stated(
         tuple(parts),
         {key: next(iter(versions)) for key, versions in seen.items()},
@@ -64,12 +70,12 @@ def stated_nodes(index: Index) -> Stated:
     )
 
 
-def node_labels(node: KubeObject) -> dict[str, str]:
+def node_labels(node: Record) -> dict[str, str]:
     """Return the labels of a node."""
     return {"kubernetes.io/hostname": name_of(node.name), **dict(labels_of(node.get("metadata", "labels")))}
 
 
-def node_taints(node: KubeObject) -> list[str]:
+def node_taints(node: Record) -> list[str]:
     """Return the taints of a node as ``key=value:effect``."""
     return [
         f"{text(taint.get('key'))}={text(taint.get('value'))}".removesuffix("=")
@@ -78,12 +84,12 @@ def node_taints(node: KubeObject) -> list[str]:
     ]
 
 
-def _machine(node: KubeObject, implied_taints: set[str]) -> list[Part]:
+def _machine(node: Record, implied_taints: set[str]) -> list[Part]:
     own = node_labels(node)
     labels = {new: own[old] for old, new in _OLD_LABELS.items() if old in own} | own
     provider, _, instance = text(node.get("spec", "providerID")).partition("://")
     provider = "oci" if provider.startswith("ocid1.") else provider
-    location, places = place_by_labels(labels, node.where, provider)
+    location, places = place_by_labels(labels, location_of(node), provider)
     addresses: dict[str, list[str]] = {}
     for one in mappings(node.get("status", "addresses")):
         addresses.setdefault(text(one.get("type")), []).append(text(one.get("address")))
@@ -115,10 +121,10 @@ def _machine(node: KubeObject, implied_taints: set[str]) -> list[Part]:
     said = {key: value for key, value in fields.items() if value} | location | _resources(node)
     gaps = ("disks: Kubernetes reports only the size of the system partition",) if disk else ()
     known = {key: value for key, value in ids.items() if value}
-    return [*places, Part(c.Machine, name_of(node.name), said, node.where, gaps, known)]
+    return [*places, Part(c.Machine, name_of(node.name), said, location_of(node), gaps, known)]
 
 
-def _resources(node: KubeObject) -> dict[str, Any]:
+def _resources(node: Record) -> dict[str, Any]:
     capacity, allocatable = (
         {name: quantity(value) for name, value in mapping(node.get("status", key)).items()}
         for key in ("capacity", "allocatable")

@@ -1,12 +1,10 @@
-"""Kubernetes objects with the place where each was found, and an index over the objects of several files."""
+"""Look up the records of a snapshot by the rules for manifests, and parse their values."""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
-from enum import IntEnum
 from functools import cached_property
 from pathlib import Path
 from typing import Any
@@ -14,159 +12,99 @@ from typing import Any
 from meshlab.model import units
 from meshlab.model.errors import InputError
 from meshlab.model.exchange.files.texts import name_of
-from meshlab.model.reading.shapes import mapping, mappings, text
+from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record, Snapshot
+from meshlab.model.snapshot.kinds import WORKLOAD_KINDS
+from meshlab.model.snapshot.records import Key
 
-BUILT_IN = {
-    "Node": "v1",
-    "Pod": "v1",
-    "PersistentVolume": "v1",
-    "PersistentVolumeClaim": "v1",
-    "LimitRange": "v1",
-    "ReplicationController": "v1",
-    "Deployment": "apps/v1",
-    "ReplicaSet": "apps/v1",
-    "StatefulSet": "apps/v1",
-    "DaemonSet": "apps/v1",
-    "Job": "batch/v1",
-    "CronJob": "batch/v1",
-    "PodDisruptionBudget": "policy/v1",
-    "HorizontalPodAutoscaler": "autoscaling/v2",
-    "StorageClass": "storage.k8s.io/v1",
-    "PriorityClass": "scheduling.k8s.io/v1",
-    "RuntimeClass": "node.k8s.io/v1",
-}
-"""The API version of each built-in kind that affects capacity."""
+KubeObject = Record
+BUILT_IN = {kind: resource.api_version for kind, resource in WORKLOAD_KINDS.items()}
 IRRELEVANT = re.compile(
     r"\w*Secret(?:Store)?|ConfigMap|CustomResourceDefinition|Namespace|Service(?:Account)?|Endpoints|EndpointSlice"
     r"|Event|(?:Cluster)?Role(?:Binding)?|Ingress\w*|\w+Route|\w*NetworkPolicy|\w+WebhookConfiguration|APIService"
     r"|\w+Monitor|PrometheusRule|Certificate|\w*Issuer|Lease|ControllerRevision|\w+Repository|CSIDriver"
 )
 """Kinds that run no pods and constrain none. Their content is discarded."""
-_CLUSTER_SCOPED = {"Node", "PersistentVolume", "StorageClass", "PriorityClass", "RuntimeClass"}
+_ALPHANUMERIC = re.compile(r"[A-Za-z0-9]")
 _PLACEHOLDER = re.compile(r"\$[{(A-Za-z]|\{\{|^ENC\[")
-
-
-class Detail(IntEnum):
-    """How much of an object its source shows."""
-
-    TABLE = 0
-    REQUESTS = 1
-    DESCRIBED = 2
-    FULL = 3
 
 
 class Unresolved(ValueError):
     """A value is a variable that another tool, such as Flux or envsubst, substitutes."""
 
 
-@dataclass(frozen=True, eq=False)
-class KubeObject:
-    """One object. `data` may contain environment values, so it appears in no message or result."""
-
-    kind: str
-    data: dict[str, Any] = field(repr=False)
-    file: str
-    line: int = 0
-    detail: Detail = Detail.FULL
-
-    @cached_property
-    def name(self) -> str:
-        """The object's name."""
-        return text(self.get("metadata", "name") or self.get("metadata", "generateName"))
-
-    @cached_property
-    def namespace(self) -> str:
-        """The namespace; empty for a cluster-scoped kind."""
-        return "" if self.kind in _CLUSTER_SCOPED else text(self.get("metadata", "namespace")) or "default"
-
-    @property
-    def key(self) -> tuple[str, str, str]:
-        """Kind, namespace and name."""
-        return self.kind, self.namespace, self.name
-
-    @property
-    def api_group(self) -> str:
-        """The API group; empty for the core group."""
-        return text(self.get("apiVersion")).rpartition("/")[0]
-
-    @property
-    def owner(self) -> tuple[str, str, str] | None:
-        """The key of the controlling owner."""
-        owners = sorted(
-            mappings(self.get("metadata", "ownerReferences")), key=lambda o: not o.get("controller")
-        )
-        return (text(owners[0].get("kind")), self.namespace, text(owners[0].get("name"))) if owners else None
-
-    @property
-    def live(self) -> bool:
-        """Whether the object comes from a running cluster rather than from a manifest."""
-        return bool(self.get("metadata", "uid") or self.get("status"))
-
-    @property
-    def where(self) -> str:
-        """The location for messages: ``apps.yaml:12: Deployment web``."""
-        line = f":{self.line}" if self.line else ""
-        return f"{Path(self.file).name}{line}: {name_of(self.kind)} {name_of(self.name)}".rstrip()
-
-    def get(self, *keys: str) -> Any:
-        """Return a nested value, or None."""
-        return dig(self.data, *keys)
-
-    @contextmanager
-    def checked(self) -> Iterator[None]:
-        """Report a malformed field as an `InputError` at this object."""
-        try:
-            yield
-        except (ValueError, TypeError, AttributeError, ArithmeticError) as error:
-            reason = str(error) if isinstance(error, ValueError) else "a field has the wrong type"
-            message = f"{name_of(self.kind)} {name_of(self.name)}: {reason}"
-            hint = "check it with `kubectl apply --dry-run=server`"
-            raise InputError.single(self.file, message, hint, self.line) from None
-
-
 class Index:
-    """Objects by kind and key. Of duplicates, the most detailed one is kept, and then the first."""
+    """The importer's view of a snapshot.
 
-    def __init__(self, objects: Iterable[KubeObject]) -> None:
+    Attributes
+    ----------
+    notes
+        What was not imported, and why.
+    """
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self.snapshot = snapshot
         self.notes: list[str] = []
-        """What was not imported, and why."""
-        self._objects: dict[tuple[str, str, str], KubeObject] = {}
-        self._kinds: dict[tuple[str, str | None], list[KubeObject]] = {}
-        self.reported: dict[tuple[str, str, str], dict[str, Any]] = {}
-        """The effective requests of each pod that `kubectl describe nodes` lists."""
-        for one in objects:
-            if one.detail == Detail.REQUESTS:
-                self.reported.setdefault(one.key, one.get("spec", "containers")[0]["resources"]["requests"])
-            first = self._objects.setdefault(one.key, one)
-            if one.detail > first.detail:
-                self._objects[one.key] = one
-            elif one.detail == first.detail and one.get("spec") != first.get("spec"):
-                self.notes.append(f"{one.where}: also defined in {Path(first.file).name}; using the first")
-        self.position = {key: i for i, key in enumerate(self._objects)}
-        for one in self._objects.values():
-            for namespace in (None, one.namespace):
-                self._kinds.setdefault((one.kind, namespace), []).append(one)
 
-    def __iter__(self) -> Iterator[KubeObject]:
-        return iter(self._objects.values())
+    def __iter__(self) -> Iterator[Record]:
+        return iter(_in_import_order(self.snapshot))
 
-    def of(self, kind: str, namespace: str | None = None) -> list[KubeObject]:
-        """Return the objects of a kind, in one namespace or in all."""
-        return self._kinds.get((kind, namespace), [])
+    def of(self, kind: str, namespace: str | None = None) -> list[Record]:
+        """Return the named objects of a kind, in one namespace or in all."""
+        return _in_import_order(self.snapshot.of(kind, namespace))
 
-    def find(self, kind: str, namespace: str, name: Any) -> KubeObject | None:
+    def find(self, kind: str, namespace: str, name: Any) -> Record | None:
         """Return an object by name. A manifest without a namespace can be applied to any."""
-        if found := self._objects.get((kind, namespace, text(name))):
+        if not text(name):
+            return None
+        if found := self.snapshot.find(kind, namespace, text(name)):
             return found
-        found = self._objects.get((kind, "default", text(name)))
+        found = self.snapshot.find(kind, "default", text(name))
         return found if found and not found.get("metadata", "namespace") else None
 
+    @cached_property
+    def position(self) -> dict[Key, int]:
+        """The order in which the objects were read."""
+        return {record.key: position for position, record in enumerate(self.snapshot)}
 
-def dig(value: Any, *keys: str) -> Any:
-    """Return a value in nested mappings, or None."""
-    for key in keys:
-        value = mapping(value).get(key)
-    return value
+    @cached_property
+    def reported(self) -> dict[Key, dict[str, Any]]:
+        """The effective requests of each pod that `kubectl describe nodes` lists."""
+        requests: dict[Key, dict[str, Any]] = {}
+        for pod in (*self.snapshot.of("Pod"), *self.snapshot.superseded):
+            if pod.detail == Detail.REQUESTS:
+                for container in mappings(pod.get("spec", "containers")):
+                    requests.setdefault(pod.key, mapping(dig(container, "resources", "requests")))
+        return requests
+
+
+def _in_import_order(records: Iterable[Record]) -> list[Record]:
+    """Sort running objects, so that all exports of a cluster import alike. Manifests keep their order."""
+    named = (record for record in records if has_name(record))
+    return sorted(named, key=lambda record: record.key if record.live else ())
+
+
+def has_name(record: Record) -> bool:
+    """Return whether a component can be named after an object."""
+    return bool(_ALPHANUMERIC.search(record.name))
+
+
+def location_of(record: Record) -> str:
+    """Return the location for messages: ``apps.yaml:12: Deployment web``."""
+    line = f":{record.line}" if record.line else ""
+    return f"{Path(record.file).name}{line}: {name_of(record.kind)} {name_of(record.name)}".rstrip()
+
+
+@contextmanager
+def checked(record: Record) -> Iterator[None]:
+    """Report a malformed field as an `InputError` at this object."""
+    try:
+        yield
+    except (ValueError, TypeError, AttributeError, ArithmeticError) as error:
+        reason = str(error) if isinstance(error, ValueError) else "a field has the wrong type"
+        message = f"{name_of(record.kind)} {name_of(record.name)}: {reason}"
+        hint = "check it with `kubectl apply --dry-run=server`"
+        raise InputError.single(record.file, message, hint, record.line) from None
 
 
 def resolved(value: Any) -> Any:

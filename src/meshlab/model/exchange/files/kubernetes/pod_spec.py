@@ -13,8 +13,13 @@ from meshlab.model.constraints import (
     selector_text,
     tolerates,
 )
-from meshlab.model.exchange.files.kubernetes.objects import Index, count, dig, quantity, resolved
-from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.exchange.files.kubernetes.objects import (
+    Index,
+    count,
+    quantity,
+    resolved,
+)
+from meshlab.model.reading.shapes import dig, mapping, mappings, text, texts
 from meshlab.model.scheduling.requests import pod_requests
 
 Spec = dict[str, Any]

@@ -7,10 +7,15 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, Literal
 
-from meshlab.model.exchange.files.kubernetes.objects import Index, KubeObject, Unresolved, dig, quantity
+from meshlab.model.exchange.files.kubernetes.objects import (
+    Index,
+    Unresolved,
+    quantity,
+)
 from meshlab.model.exchange.files.kubernetes.pod_spec import selector
 from meshlab.model.exchange.files.texts import name_of
-from meshlab.model.reading.shapes import mapping, mappings, text, texts
+from meshlab.model.reading.shapes import dig, mapping, mappings, text, texts
+from meshlab.model.snapshot import Record
 
 VolumeType = Literal["local", "zonal", "network"]
 _REPLICATED = r"longhorn|rook|mayastor|linstor|piraeus|cstor|jiva|portworx"
@@ -84,7 +89,7 @@ class Storage:
         for name, template in unused.items():
             yield self._claim(name, "", template, None)
 
-    def _claim(self, name: str, claim: str, data: Any, volume: KubeObject | None) -> Claim:
+    def _claim(self, name: str, claim: str, data: Any, volume: Record | None) -> Claim:
         name = name_of(name) or "data"
         volume = self.index.find("PersistentVolume", "", dig(data, "spec", "volumeName")) or volume
         source = mapping(volume.get("spec")) if volume else {}

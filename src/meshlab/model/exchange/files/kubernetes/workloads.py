@@ -15,19 +15,19 @@ from meshlab.model.exchange.files.kubernetes import pod_spec
 from meshlab.model.exchange.files.kubernetes.controllers import PodSet, pod_sets
 from meshlab.model.exchange.files.kubernetes.nodes import node_labels, node_taints
 from meshlab.model.exchange.files.kubernetes.objects import (
-    Detail,
     Index,
-    KubeObject,
     Unresolved,
+    checked,
     count,
-    dig,
+    location_of,
     resolved,
 )
 from meshlab.model.exchange.files.kubernetes.software import profile_of, snapshot_interval
 from meshlab.model.exchange.files.kubernetes.storage import Claim, Storage
 from meshlab.model.exchange.files.texts import labels_of, name_of
 from meshlab.model.exchange.stated import Part
-from meshlab.model.reading.shapes import mapping, mappings, text
+from meshlab.model.reading.shapes import dig, mapping, mappings, text
+from meshlab.model.snapshot import Detail, Record
 
 _HOSTNAME = "kubernetes.io/hostname"
 _BOOKKEEPING = re.compile(
@@ -44,7 +44,7 @@ class _Draft:
     """The pods of one controller that have the same requests."""
 
     group: PodSet
-    pods: list[KubeObject]
+    pods: list[Record]
     spec: dict[str, Any] = field(repr=False)
     labels: dict[str, str]
     profile: str = ""
@@ -57,7 +57,7 @@ def workloads(index: Index) -> list[Part]:
     converter = _Converter(index)
     drafts: list[_Draft] = []
     for group in pod_sets(index):
-        with group.source.checked():
+        with checked(group.source):
             drafts += converter.drafts(group)
     _apply_budgets(index, drafts)
     terms = (
@@ -77,7 +77,9 @@ def workloads(index: Index) -> list[Part]:
         }
         kind = Workload if "role" in fields else Application
         ids = {"controller": name_of(draft.group.name), "profile": draft.profile}
-        parts.append(Part(kind, name, said, draft.group.source.where, tuple(dict.fromkeys(draft.gaps)), ids))
+        parts.append(
+            Part(kind, name, said, location_of(draft.group.source), tuple(dict.fromkeys(draft.gaps)), ids)
+        )
     return parts
 
 
@@ -163,7 +165,7 @@ class _Converter:
         earlier = not owner.live and owner.file != pod.file and position[owner.key] < position[pod.key]
         return owner.detail > pod.detail or (earlier and owner.detail == pod.detail == Detail.FULL)
 
-    def _as_reported(self, spec: dict[str, Any], pod: KubeObject) -> dict[str, Any]:
+    def _as_reported(self, spec: dict[str, Any], pod: Record) -> dict[str, Any]:
         """A pod's description omits overhead and restart policies; its node's description includes their effect."""
         requests = self.index.reported.get(pod.key, {}) | mapping(dig(spec, "resources", "requests"))
         return spec | {"resources": {"requests": requests}}
@@ -365,11 +367,11 @@ def _apply_budgets(index: Index, drafts: list[_Draft]) -> None:
     for draft in drafts:
         namespaces.setdefault(draft.group.namespace, []).append(draft)
     for one in index.of("PodDisruptionBudget"):
-        with one.checked():
+        with checked(one):
             try:
                 _apply_budget(one, namespaces.get(one.namespace, []), index.notes)
             except Unresolved:
-                index.notes.append(f"{one.where}: {_VARIABLE}")
+                index.notes.append(f"{location_of(one)}: {_VARIABLE}")
     for draft in drafts:
         owner = draft.group.owner
         if owner and owner.kind == "Cluster" and owner.get("spec", "enablePDB") is not False:
@@ -378,14 +380,16 @@ def _apply_budgets(index: Index, drafts: list[_Draft]) -> None:
             draft.fields.setdefault("disruption_budget", budget)
 
 
-def _apply_budget(one: KubeObject, drafts: list[_Draft], notes: list[str]) -> None:
+def _apply_budget(one: Record, drafts: list[_Draft], notes: list[str]) -> None:
     limits = [resolved(one.get("spec", key)) for key in ("minAvailable", "maxUnavailable")]
     if None not in limits:
         raise ValueError("`minAvailable` and `maxUnavailable` cannot both be set")
     selector = pod_spec.selector(one.get("spec", "selector"))
     matched = [draft for draft in drafts if selects(selector, draft.labels)]
     if not matched or one.get("spec", "selector") is None or limits == [None, None]:
-        notes.append(f"{one.where}: has no limit, or does not select all pods of any imported workload")
+        notes.append(
+            f"{location_of(one)}: has no limit, or does not select all pods of any imported workload"
+        )
         return
     budget = DisruptionBudget(
         *(v if v is None or re.fullmatch(r"\d{1,3}%", text(v)) else count(v, 0) for v in limits)
