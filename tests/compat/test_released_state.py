@@ -37,13 +37,15 @@ from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.plan.plan import BadPlan, Plan
 from meshlab.provision.run.attach import attach, begun, open_runs
+from meshlab.provision.run.stops import Stops
 from meshlab.simulate import load_scenario
 
 DATA = Path(__file__).parent / "data"
-FIRST, SECOND = "b71deb8", "440d48ed"
+FIRST, SECOND, THIRD = "b71deb8", "440d48ed", "eb32e012"
 
 every_release = pytest.mark.parametrize("release", sorted(path.parent.name for path in DATA.glob("*/*.xz")))
 first_release = pytest.mark.parametrize("release", [FIRST])
+later_releases = pytest.mark.parametrize("release", [SECOND, THIRD])
 
 
 @pytest.fixture
@@ -128,6 +130,18 @@ def test_interrupted_run_is_resumed_despite_new_wording(
     assert plan_bringup(cluster, target, looked=False).run == old.run != new.run
 
 
+@pytest.mark.parametrize("release", [THIRD])
+def test_paused_run_keeps_its_plan_and_stop_points(state: Path, plan_file: Path) -> None:
+    target, name = Target.embedded(state / "paused"), plan_file.parent.name
+    assert open_runs(target, "hybrid") == [name]
+    run = attach(target, "hybrid", name)
+    standing = run.standing()
+    assert standing.stops == Stops("aws/vpc", before_irreversible=True, requested=("aws/vpc",))
+    assert not standing.stops.allowed(run.plan, standing.settled)
+    assert run.next_step.id == "aws/vpc-dns"
+    assert plan_bringup(load(state / "reference.yaml"), target, looked=False).run == name
+
+
 @every_release
 def test_saving_a_released_plan_only_adds_the_marker(plan_file: Path) -> None:
     written, plan = json.loads(plan_file.read_text()), Plan.load(plan_file)
@@ -210,6 +224,7 @@ def test_journal_is_upgraded_and_then_detects_edits(release: str, workspace: Wor
         verify(journal, store)
 
 
+@later_releases
 def test_sealed_journal_cannot_be_edited_by_downgrading_it(workspace: Workspace) -> None:
     sql(workspace.journal, "DELETE FROM records WHERE step = 'talos/bootstrap'")
     sql(workspace.journal, "DROP TABLE chain")
@@ -218,6 +233,7 @@ def test_sealed_journal_cannot_be_edited_by_downgrading_it(workspace: Workspace)
         verify(journal, Strongbox.of(workspace))
 
 
+@later_releases
 def test_backup_and_snapshot_restore(state: Path, workspace: Workspace) -> None:
     original, restored = Strongbox.of(workspace), Strongbox(state / "new.bin", state / "new.key")
     passphrase = Secret("throwaway test passphrase", name="passphrase")
@@ -279,6 +295,7 @@ def test_newer_snapshot_and_secret_store_are_refused(workspace: Workspace) -> No
             use()
 
 
+@later_releases
 def test_evidence_table_opens_unless_it_is_newer(state: Path) -> None:
     from pyarrow import parquet
 
