@@ -72,7 +72,7 @@ def watch(
     CheckFailed
         The cluster was not brought up from here: there are no credentials of it.
     """
-    strongbox = Strongbox.of(Workspace.of(target, topology.name))
+    strongbox = Strongbox.of(Workspace.locate(target, topology.name))
     about = {"target": target.name, "profile": "live" if target.real else "embedded"}
     with (
         connect(topology, target, strongbox, omni=omni, anyway=anyway) as connections,

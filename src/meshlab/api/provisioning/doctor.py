@@ -69,5 +69,5 @@ class DoctorReport(Result):
 def doctor(topology: Topology, target: Target, mode: Mode | None = None) -> DoctorReport:
     """Run the checklist; see `Cluster.doctor`."""
     request_from(topology, {"mode": mode})  # rejects an unknown mode
-    protect_this_process(Workspace.of(target, topology.name).journal)
+    protect_this_process(Workspace.locate(target, topology.name).journal)
     return DoctorReport(checklist.doctor(topology, target, mode))

@@ -20,7 +20,6 @@ from meshlab.model import Topology
 from meshlab.provision import notices
 from meshlab.provision.cluster.approval import NotApproved, phrase, split_phrase
 from meshlab.provision.cluster.bound import missing_clients
-from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.stuck import protect_this_process
 from meshlab.provision.cluster.workspace import Workspace
@@ -100,7 +99,7 @@ def plan(
     if target is None:
         made = _offline(request, topology, mode)
         return ClusterPlan(made, topology, None, Guard(topology).verdicts(made), request.leave_out)
-    protect_this_process(Workspace.of(target, topology.name).journal)
+    protect_this_process(Workspace.locate(target, topology.name).journal)
     made = request.plan(topology, target, mode)
     return ClusterPlan(
         made, topology, target, tuple(verdicts(made, topology, target).values()), request.leave_out
@@ -113,9 +112,6 @@ def _offline(request: Asked, topology: Topology, mode: Mode | None) -> Plan:
     with TemporaryDirectory(prefix="meshlab-preview-") as folder:
         # A real target gives real durations; with no clients, nothing can be contacted.
         target = Target("offline", Path(folder), mode=mode or "", clients=Clients())
-        workspace = Workspace(target.cluster_directory(topology.name))
-        workspace.directory.mkdir(parents=True)
-        workspace.strongbox_key.touch()  # keeps the user's key directory untouched
         return request.plan(topology, target, mode, looked=False)
 
 
@@ -190,7 +186,7 @@ class ClusterPlan(Result):
         if attached.started:
             return Run(attached)
         if self.empty:
-            with Journal(Workspace.of(self.target, self.plan.cluster).journal) as journal:
+            with Workspace.locate(self.target, self.plan.cluster).open_journal() as journal:
                 done = [run.run for run in journal.runs() if run.outcome is Outcome.DONE]
             for name in reversed(done):
                 if name.startswith(f"{self.plan.purpose}-{self.plan.life}-"):

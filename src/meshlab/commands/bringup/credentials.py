@@ -177,7 +177,7 @@ def _box(target: Target, cluster: str) -> Strongbox:
     from meshlab.provision.cluster.strongbox import Strongbox
     from meshlab.provision.cluster.workspace import Workspace
 
-    return Strongbox.of(Workspace.of(target, cluster))
+    return Strongbox.of(Workspace.locate(target, cluster))
 
 
 def _addressed(kubeconfig: Secret[bytes], target: Target, cluster: str, machine: str) -> str:

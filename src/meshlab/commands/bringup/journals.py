@@ -28,7 +28,7 @@ def journal(
     from meshlab.provision.cluster.workspace import Workspace
 
     topology = topology_of(spec)
-    workspace = Workspace.of(target_of(target, topology), topology.name)
+    workspace = Workspace.locate(target_of(target, topology), topology.name)
     if not workspace.journal.exists():
         raise InputError.single(
             "journal", f"no run of {topology.name} is recorded for this target", "see `meshlab apply`"

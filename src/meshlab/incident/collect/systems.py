@@ -47,7 +47,7 @@ def reached(
     given: tuple[Path, ...] = (),
 ) -> Iterator[Sources]:
     """Gives the sources of evidence of a cluster on a target, for a `with` block; nobody is asked yet."""
-    workspace = Workspace.of(target, topology.name)
+    workspace = Workspace.locate(target, topology.name)
     hasty = replace(target, patience=replace(target.patience, call=CALL_S, read_lag=0.0, retries=RETRIES_S))
     with ExitStack() as opened:
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import fcntl
 import os
+import secrets
 from contextlib import suppress
 from pathlib import Path
 
@@ -25,6 +26,21 @@ def replace_durably(path: Path, data: bytes) -> None:
     scratch = path.with_name(path.name + ".new")
     write_durably(scratch, data)
     scratch.replace(path)
+    sync(path.parent)
+
+
+def create_durably(path: Path, data: bytes, *, replace: bool = False) -> None:
+    """Create a private file atomically, without needing a lock. An existing file is kept unless `replace`."""
+    scratch = path.with_name(f".{secrets.token_hex(4)}")
+    try:
+        write_durably(scratch, data)
+        if replace:
+            scratch.replace(path)
+        else:
+            with suppress(FileExistsError):
+                path.hardlink_to(scratch)
+    finally:
+        scratch.unlink(missing_ok=True)
     sync(path.parent)
 
 

@@ -17,7 +17,7 @@ from meshlab.model import LiveError
 from meshlab.model.formats import VERSIONS, check_format
 from meshlab.provision.cluster import chain
 from meshlab.provision.cluster.records import SETTLED, Kind, Outcome, Record, checksum, dumps
-from meshlab.provision.cluster.stuck import end_who_blocks
+from meshlab.provision.cluster.stuck import end_who_blocks, mark_if_protected
 
 PATIENCE_S = 10.0
 """How long another writer is waited for; no write of a healthy one takes a hundredth of that."""
@@ -88,21 +88,49 @@ class Journal:
         The fencing token of this writer (see `lease`); 0 for viewers, which write only approvals and the hold flag.
     clock
         Gives Unix time; replaced in tests.
+    prepare
+        Creates the file's directory. With it, a missing journal reads as empty and is created at the first write.
     """
 
     def __init__(
-        self, path: Path, *, fence: int = 0, clock: Callable[[], float] = time.time, read_only: bool = False
+        self,
+        path: Path,
+        *,
+        fence: int = 0,
+        clock: Callable[[], float] = time.time,
+        read_only: bool = False,
+        prepare: Callable[[], None] | None = None,
     ) -> None:
         self.path = path
         self.fence = fence
         self._clock = clock
         self._lock = threading.RLock()
+        self._prepare = None if prepare is None or path.exists() else prepare
+        if self._prepare is None:
+            self._open(read_only)
+        else:
+            self._db = sqlite3.connect(":memory:", isolation_level=None, check_same_thread=False)
+            self._db.executescript(_SCHEMA + chain.SCHEMA)
+
+    def _open_deferred(self, *, create: bool = False) -> None:
+        """Switch from the empty placeholder to the file, once it exists or is about to be written."""
+        if self._prepare is None:
+            return
+        if create:
+            self._prepare()
+        if create or (self.path.exists() and not self._db.in_transaction):
+            self.close()
+            self._open(read_only=False)
+
+    def _open(self, read_only: bool) -> None:
+        path = self.path
         on_failure = ExitStack()
         try:
             if read_only and not path.exists():
                 raise JournalError(f"the journal {path.name} does not exist: no plan has been applied yet")
             if path.exists() and not path.is_file():
                 raise JournalError(f"the journal {path.name} is not a regular file")
+            mark_if_protected(path)
             self._db = sqlite3.connect(
                 path, timeout=PATIENCE_S, isolation_level=None, check_same_thread=False
             )
@@ -131,6 +159,7 @@ class Journal:
 
     def close(self) -> None:
         with self._lock:
+            self._prepare = None
             self._db.close()
 
     def __enter__(self) -> Journal:
@@ -373,6 +402,7 @@ class Journal:
     def head(self) -> str:
         """Gives the head of the chain, for somebody who keeps it elsewhere."""
         with self._lock:
+            self._open_deferred()
             return chain.head(self._db)
 
     def check(self, sealed: str = "") -> str:
@@ -415,6 +445,7 @@ class Journal:
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
         with self._lock:
+            self._open_deferred(create=True)
             try:
                 self._begin()
                 try:
@@ -447,6 +478,7 @@ class Journal:
 
     def _rows(self, sql: str, values: tuple[Any, ...]) -> list[tuple[Any, ...]]:
         with self._lock:
+            self._open_deferred()
             try:
                 return self._db.execute(sql, values).fetchall()
             except sqlite3.DatabaseError as error:

@@ -8,7 +8,6 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from pathlib import Path
 from types import TracebackType
 
 from meshlab.model import LiveError
@@ -131,7 +130,7 @@ class Lease:
 
 def runner_alive(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
     """Says whether a runner is at work on the cluster now: it holds the lock, and its lease stands."""
-    return _locked(workspace.lock) and _lease_until(workspace) > clock()
+    return lock_held(workspace) and _lease_until(workspace) > clock()
 
 
 @contextmanager
@@ -154,7 +153,7 @@ def no_runner(workspace: Workspace) -> Iterator[None]:
 
 def runner_hangs(workspace: Workspace, clock: Callable[[], float] = time.monotonic) -> bool:
     """Says whether a runner holds the cluster's lock and has let its lease run out: another may take over."""
-    return _locked(workspace.lock) and _lease_until(workspace) <= clock()
+    return lock_held(workspace) and _lease_until(workspace) <= clock()
 
 
 def _lease_until(workspace: Workspace) -> float:
@@ -175,10 +174,11 @@ def _try_lock(descriptor: int, seconds: float) -> bool:
             return True
 
 
-def _locked(path: Path) -> bool:
+def lock_held(workspace: Workspace) -> bool:
+    """Return whether a runner holds the cluster's lock, even if its lease has expired."""
     try:
-        descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
-    except FileNotFoundError:
+        descriptor = os.open(workspace.lock, os.O_RDWR | os.O_CLOEXEC)
+    except (FileNotFoundError, NotADirectoryError):
         return False
     try:
         fcntl.flock(descriptor, fcntl.LOCK_SH | fcntl.LOCK_NB)

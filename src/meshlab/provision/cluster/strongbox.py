@@ -18,6 +18,7 @@ from meshlab.model.reading import read_bytes
 from meshlab.provision.cluster.durable import replace_durably
 from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import SETTLED
+from meshlab.provision.cluster.temporary_key import KEY_BYTES, KeyUnavailable, is_temporary, relocate_key
 from meshlab.provision.cluster.workspace import Workspace
 
 _MAGIC = b"meshlab strongbox 1\n"
@@ -54,6 +55,7 @@ class Strongbox:
         self._path = path
         self._key_file = key_file
         self._passphrase = passphrase
+        self._workspace: Workspace | None = None
         self._lock = threading.Lock()
 
     @classmethod
@@ -79,7 +81,9 @@ class Strongbox:
                     f" {kept[-1].run}): put it back with its key file, or `meshlab restore` a backup; without a backup,"
                     " `meshlab restore --lost` lists your options"
                 )
-        return cls(workspace.strongbox, workspace.strongbox_key)
+        store = cls(workspace.strongbox, workspace.strongbox_key)
+        store._workspace = workspace
+        return store
 
     def names(self) -> tuple[str, ...]:
         """Gives the names of what is in it; names are not secret. What it keeps for itself begins with a dot."""
@@ -184,6 +188,8 @@ class Strongbox:
     def _alone(self) -> Iterator[None]:
         """Lets one writer at a time in, of all processes: each reads all, adds its own, and writes all."""
         with self._lock:
+            if self._workspace is not None:
+                self._workspace.create()
             try:
                 descriptor = os.open(self._path.parent, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             except OSError as error:
@@ -196,7 +202,7 @@ class Strongbox:
             finally:
                 os.close(descriptor)
 
-    def _read(self) -> dict[str, bytes]:
+    def _read(self, key: bytes | None = None) -> dict[str, bytes]:
         from cryptography.exceptions import InvalidTag
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
@@ -214,7 +220,7 @@ class Strongbox:
         if len(sealed) < _TAG:
             raise StrongboxError(f"the secret store {self._path.name} is truncated: restore it from a backup")
         try:
-            content = json.loads(AESGCM(self._key(salt)).decrypt(nonce, sealed, _MAGIC))
+            content = json.loads(AESGCM(key or self._key(salt)).decrypt(nonce, sealed, _MAGIC))
             return {name: base64.b64decode(value, validate=True) for name, value in content.items()}
         except InvalidTag:
             raise StrongboxError(
@@ -244,24 +250,42 @@ class Strongbox:
             from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
 
             return Scrypt(salt=salt, length=32, n=2**15, r=8, p=1).derive(self._passphrase.reveal_bytes())
-        assert self._key_file is not None
-        if not self._key_file.exists():
+        key_file = self._locate_key()
+        if not key_file.exists():
             if self._path.exists():
                 raise StrongboxError(
-                    f"the key file {self._key_file} is missing; the secret store cannot be decrypted without it"
+                    f"the key file {key_file} is missing; the secret store cannot be decrypted without it"
                 )
-            replace_durably(self._key_file, os.urandom(32))
-        if not self._key_file.is_file():
-            raise StrongboxError(f"the key file {self._key_file.name} is not a regular file")
-        mode = self._key_file.stat().st_mode & 0o077
+            replace_durably(key_file, os.urandom(KEY_BYTES))
+        if not key_file.is_file():
+            raise StrongboxError(f"the key file {key_file.name} is not a regular file")
+        mode = key_file.stat().st_mode & 0o077
         if mode:
-            raise StrongboxError(f"the key file {self._key_file.name} can be read by others: chmod 600 it")
+            raise StrongboxError(f"the key file {key_file.name} can be read by others: chmod 600 it")
         try:
-            key = read_bytes(self._key_file)
+            key = read_bytes(key_file)
         except InputError as error:
             raise StrongboxError(f"the secret store key cannot be read: {error}") from error
-        if len(key) != 32:
+        if len(key) != KEY_BYTES:
             raise StrongboxError(
-                f"the key file {self._key_file.name} does not hold a key of 32 bytes: restore the original"
+                f"the key file {key_file.name} does not hold a key of 32 bytes: restore the original"
             )
         return key
+
+    def _locate_key(self) -> Path:
+        key_file = self._workspace.strongbox_key if self._workspace else self._key_file
+        assert key_file is not None
+        workspace = Workspace(self._path.parent)
+        if not is_temporary(key_file) or self._path != workspace.strongbox:
+            return key_file
+        try:
+            return relocate_key(workspace, self._decrypts)
+        except KeyUnavailable as error:
+            raise StrongboxError(str(error)) from None
+
+    def _decrypts(self, key: bytes) -> bool:
+        try:
+            self._read(key)
+        except StrongboxError:
+            return False
+        return True

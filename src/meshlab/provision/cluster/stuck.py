@@ -19,12 +19,23 @@ from pathlib import Path
 _WRITE_LOCK = 120
 """The byte of the -shm file that a writer locks (sqlite.org/walformat.html 2.3.2: WAL_WRITE_LOCK)."""
 _SAMPLES, _PAUSE_S = 100, 0.01
+_protected: set[Path] = set()
 
 
 def protect_this_process(journal: Path) -> None:
-    """Exempt this process from `end_who_blocks`: it is the user's own, such as a notebook kernel."""
+    """Exempt this process from `end_who_blocks`: it is the user's own, such as a notebook kernel.
+
+    If the cluster has no state yet, the exemption is written when this process first opens the journal.
+    """
+    _protected.add(journal)
+    if journal.parent.is_dir():
+        mark_if_protected(journal)
+
+
+def mark_if_protected(journal: Path) -> None:
+    """Write this process's exemption, if it has requested one."""
     marker = _protection(journal, os.getpid())
-    if not marker.exists():
+    if journal in _protected and not marker.exists():
         marker.touch(mode=0o600)
         atexit.register(marker.unlink, missing_ok=True)
 

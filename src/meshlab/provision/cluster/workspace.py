@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import secrets
-from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from meshlab.live.target import Target
 from meshlab.model.errors import InputError, MeshlabError
-from meshlab.provision.cluster.durable import make_folder, sync, write_durably
+from meshlab.model.reading import read_bytes
+from meshlab.provision.cluster.durable import create_durably, make_folder
+from meshlab.provision.cluster.journal import Journal
 
 
 class ClientsRequired(MeshlabError):
@@ -26,7 +27,7 @@ class ClientsRequired(MeshlabError):
 def keys_root() -> Path:
     """Gives the folder with the keys to the strongboxes of real clusters: ``$MESHLAB_KEYS``, else one of the user's."""
     chosen = os.environ.get("MESHLAB_KEYS")
-    return Path(chosen).expanduser() if chosen else Path.home() / ".config" / "meshlab" / "keys"
+    return Path(chosen).expanduser().absolute() if chosen else Path.home() / ".config" / "meshlab" / "keys"
 
 
 @dataclass(frozen=True)
@@ -37,42 +38,52 @@ class Workspace:
     """
 
     directory: Path
+    target: Target | None = field(default=None, compare=False, repr=False)
+    """Needed to create the workspace; None for one that is known only by its directory."""
+
+    @classmethod
+    def locate(cls, target: Target, cluster: str) -> Workspace:
+        """Return a cluster's workspace without creating it. The first write to its journal or secret store does."""
+        return cls(target.cluster_directory(cluster), target)
 
     @classmethod
     def of(cls, target: Target, cluster: str) -> Workspace:
-        """Gives the workspace of a cluster on a target, made private to its owner if it is new.
+        """Return a cluster's workspace, and `create` it if it is new."""
+        workspace = cls.locate(target, cluster)
+        workspace.create()
+        return workspace
 
-        The strongbox of a new real cluster has its key elsewhere, so that a copy of this folder opens nothing.
+    def create(self) -> None:
+        """Create the private directory. A real cluster's key is kept elsewhere, so a copy of it reveals no secret.
 
         Raises
         ------
         InputError
-            It cannot be made.
+            The directory or the key folder cannot be created.
         """
-        directory = target.cluster_directory(cluster)
+        if self.target is None:
+            return
         try:
-            make_folder(directory)
-            found = cls(directory)
-            if target.real and not (found.strongbox.exists() or found.strongbox_key.exists()):
-                found._keep_key_apart(cluster)
+            make_folder(self.directory)
+            if self.target.real and not (self.strongbox.exists() or os.path.lexists(self.strongbox_key)):
+                key_file = keys_root() / f"{self.directory.name}-{secrets.token_hex(4)}.key"
+                make_folder(key_file.parent)
+                create_durably(self._key_place, os.fsencode(key_file))
         except (OSError, ValueError) as error:
             why = getattr(error, "strerror", None) or str(error)
             raise InputError.single(
-                directory,
+                self.directory,
                 f"the folder of the cluster's journal cannot be made: {why.lower()}",
                 "choose a writable directory with `directory` in the target file, or $MESHLAB_STATE",
             ) from None
-        return found
 
-    def _keep_key_apart(self, cluster: str) -> None:
-        root = keys_root()
-        make_folder(root)
-        scratch = self.directory / f".{secrets.token_hex(4)}"
-        write_durably(scratch, str(root / f"{cluster}-{secrets.token_hex(4)}.key").encode())
-        with suppress(FileExistsError):  # it was said before, or by another command in this moment
-            self._key_place.hardlink_to(scratch)
-        scratch.unlink()
-        sync(self.directory)
+    def open_journal(self) -> Journal:
+        """Open the journal; with a `target`, a missing one is created only at the first write."""
+        return Journal(self.journal, prepare=self.create if self.target else None)
+
+    def set_key_location(self, key_file: Path) -> None:
+        """Point `strongbox_key` at another file, atomically and durably."""
+        create_durably(self._key_place, os.fsencode(key_file), replace=True)
 
     @property
     def journal(self) -> Path:
@@ -89,9 +100,16 @@ class Workspace:
     @property
     def strongbox_key(self) -> Path:
         """The file with the strongbox' key: where `strongbox.key-at` says, else beside the box."""
-        if self._key_place.exists():
-            return Path(self._key_place.read_text())
-        return self.directory / "strongbox.key"
+        if not self._key_place.exists():
+            return self.directory / "strongbox.key"
+        location = os.fsdecode(read_bytes(self._key_place)).removeprefix("\ufeff").strip()
+        if not location or any(character < " " for character in location):
+            raise InputError.single(
+                self._key_place,
+                "does not contain the path of a key file",
+                f"write the path of this cluster's key into it; keys are in {keys_root()}",
+            )
+        return Path(location)
 
     @property
     def _key_place(self) -> Path:

@@ -11,7 +11,6 @@ from meshlab.model import CheckFailed, InputError, Topology
 from meshlab.model.near import near_names
 from meshlab.provision.cluster.approval import approve, consume, split_phrase
 from meshlab.provision.cluster.bound import missing_clients
-from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.doctor.checklist import Checklist, check_plan, cluster_exists
 from meshlab.provision.plan.plan import Action, Plan
@@ -102,6 +101,6 @@ def approve_more_wipes(plan: Plan, target: Target, typed: str) -> None:
         The phrase is for another plan.
     """
     if split_phrase(typed)[1]:
-        with Journal(Workspace.of(target, plan.cluster).journal) as journal:
+        with Workspace.locate(target, plan.cluster).open_journal() as journal:
             if journal.run(plan.run):
                 consume(approve(plan, typed, journal), plan, journal, plan.run)

@@ -106,8 +106,8 @@ def start_or_attach(
     if step and (first := next_steps(plan, ())):
         stops = replace(stops, until=first[-1].id, confirmed=(first[0].id,))
     attached = Attached(plan, topology, target, runner)
-    workspace = Workspace.of(target, plan.cluster)
-    with Journal(workspace.journal) as journal:
+    workspace = Workspace.locate(target, plan.cluster)
+    with workspace.open_journal() as journal:
         known = journal.run(plan.run)
         if known is None:
             plan.check_executable()
@@ -145,7 +145,7 @@ class Attached:
         self.plan = plan
         self.topology = topology
         self._runner = tuple(runner)
-        self._workspace = Workspace.of(target, plan.cluster)
+        self._workspace = Workspace.locate(target, plan.cluster)
         self._directory = self._workspace.run(plan.run)
         self.target = target
         if target.clients is not None:
@@ -442,7 +442,10 @@ class Attached:
         return executed(self.plan, self.topology, self.records())
 
     def _journal(self) -> Journal:
-        return Journal(self._workspace.journal)
+        if self._workspace.journal.exists():
+            # From now on, a deleted directory is an error and must not read as a new cluster.
+            self._workspace = Workspace(self._workspace.directory)
+        return self._workspace.open_journal()
 
 
 def open_runs(target: Target, cluster: str) -> list[str]:

@@ -9,7 +9,6 @@ from dataclasses import dataclass
 from meshlab.live.target import Target
 from meshlab.model import CheckFailed, LiveError, MeshlabError, Topology
 from meshlab.provision.cluster.approval import approve, consume, phrase
-from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.guard.observed import live_guard
@@ -117,7 +116,7 @@ def start_if_new(
     """
     plan, topology, target = attached.plan, attached.topology, attached.target
     approval = overriding = None
-    with Journal(Workspace.of(target, plan.cluster).journal) as journal:
+    with Workspace.locate(target, plan.cluster).open_journal() as journal:
         if override is not None:
             overriding = approve(plan, override, journal, purpose="override")
         if journal.run(plan.run) is not None:
@@ -203,6 +202,6 @@ def _failure(now: Standing, target: Target, how_to_continue: str) -> MeshlabErro
     if now.outcome is Outcome.REFUSED:
         return Refused(f"{now.text}\nphrase to override the safety check: {phrase(plan, 'override')}")
     if now.state == "interrupted":
-        log = Workspace.of(target, plan.cluster).run(plan.run).log
+        log = Workspace.locate(target, plan.cluster).run(plan.run).log
         return LiveError(f"the run was interrupted (see {log}); {how_to_continue}")
     return LiveError(now.text) if now.outcome.final and now.outcome is not Outcome.DONE else None

@@ -15,7 +15,7 @@ from meshlab.provision.systems.session import opened
 def at_work(topology: Topology, target: Target) -> str:
     """Says who works on the cluster from another workspace; nothing where nobody is known to."""
     with opened(target, topology.name) as context:
-        return other_at_work(to_ask(topology, context.connections), Workspace.of(target, topology.name))
+        return other_at_work(to_ask(topology, context.connections), Workspace.locate(target, topology.name))
 
 
 def following(topology: Topology, target: Target) -> Iterator[str]:

@@ -67,7 +67,7 @@ class Standing:
         """Read the current state of a plan's run."""
         # The outcome is read last, so that a stale "held" or "running" is never paired with newer facts.
         directory, alive = workspace.run(plan.run), runner_alive(workspace)
-        with Journal(workspace.journal) as journal:
+        with workspace.open_journal() as journal:
             held, held_by, stops = journal.held, journal.held_by, Stops.load(directory, plan)
             steps, run = _progress(plan, journal)
         outcome, text = (run.outcome, run.text) if run else (Outcome.PENDING, "")
@@ -125,7 +125,7 @@ class Standing:
             path = workspace.run(run).plan
             return Plan.load(path) if run != plan.run and path.exists() else plan
 
-        with Journal(workspace.journal) as journal:
+        with workspace.open_journal() as journal:
             return billing_of(
                 plan, journal.records(), plan_of, runner_alive=self.alive and not self.outcome.final
             )

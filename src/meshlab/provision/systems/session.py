@@ -7,7 +7,6 @@ from contextlib import contextmanager
 
 from meshlab.live.target import Target
 from meshlab.provision.cluster.connections import Connections
-from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.strongbox import Strongbox
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.systems.context import Context
@@ -15,9 +14,9 @@ from meshlab.provision.systems.context import Context
 
 @contextmanager
 def opened(target: Target, cluster: str, say: Callable[[str], None] | None = None) -> Iterator[Context]:
-    """Gives a context for looking at a cluster; nothing is changed through it by itself."""
-    workspace = Workspace.of(target, cluster)
+    """Yield a context for a cluster. Local state is created only if its journal or secret store is written."""
+    workspace = Workspace.locate(target, cluster)
     strongbox = Strongbox.of(workspace)
-    with Journal(workspace.journal) as journal, Connections(target, cluster, strongbox) as connections:
+    with workspace.open_journal() as journal, Connections(target, cluster, strongbox) as connections:
         context = Context(target, cluster, strongbox, connections, journal)
         yield context.within(say=say) if say else context

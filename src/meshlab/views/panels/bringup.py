@@ -10,11 +10,11 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from html import escape
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from meshlab.model import MeshlabError, State, Topology
 from meshlab.provision.cluster.approval import approve, phrase, split_phrase
-from meshlab.provision.cluster.journal import Journal
 from meshlab.provision.cluster.records import Outcome, Record
 from meshlab.provision.cluster.workspace import Workspace
 from meshlab.provision.doctor.preflight import approve_more_wipes, preflight
@@ -89,7 +89,8 @@ class BringUpPanel(Panel):
         self._runner = tuple(runner)
         self._skip_checks = skip_checks
         self._warnings: list[str] = []
-        self._workspace = Workspace.of(target, plan.cluster)
+        self._workspace = Workspace.locate(target, plan.cluster)
+        self._existed: set[Path] = set()
         self._done_before = self._last_done()
         self._attach()
         if self.run is None and plan.empty and self._done_before:
@@ -118,7 +119,7 @@ class BringUpPanel(Panel):
     def _last_done(self) -> str | None:
         """Return the latest completed run of a plan with the same name since the cluster was last destroyed."""
         prefix = f"{self.plan.purpose}-{self.plan.life}-"
-        with Journal(self._workspace.journal) as journal:
+        with self._workspace.open_journal() as journal:
             done = [r.run for r in journal.runs() if r.outcome is Outcome.DONE and r.run.startswith(prefix)]
         for run in reversed(done):
             path = self._workspace.run(run).plan
@@ -129,14 +130,14 @@ class BringUpPanel(Panel):
     def _attach(self) -> None:
         """Pick up the plan's run, which may have been started from another cell or a terminal."""
         if self.run is None:
-            with Journal(self._workspace.journal) as journal:
+            with self._workspace.open_journal() as journal:
                 if journal.run(self.plan.run) is not None:
                     self.run = Attached(self.plan, self.topology, self.target, self._runner)
 
     def _start(self, typed: str, **stops: Any) -> None:
         approval = None
         if self.plan.changes:
-            with Journal(self._workspace.journal) as journal:
+            with self._workspace.open_journal() as journal:
                 approval = approve(self.plan, typed, journal)
             checked = preflight(self.plan, self.topology, self.target, self._skip_checks)
             checked.require(approval.wipes)
@@ -294,7 +295,9 @@ class BringUpPanel(Panel):
     @in_turn
     def _read(self) -> None:
         """Load the run's state and its new journal records."""
-        if not self._workspace.journal.exists():
+        existing = {path for path in (self.target.directory, self._workspace.journal) if path.exists()}
+        self._existed |= existing
+        if existing != self._existed:
             raise MeshlabError("the cluster's journal no longer exists: create a new plan")
         self._attach()
         if self.run is None:

@@ -151,7 +151,7 @@ def _held(client: Any, context: Context) -> Iterator[bytes]:
 
 def copies(context: Context) -> Copies:
     """Gives the sealed copies of a cluster."""
-    return Copies(Workspace.of(context.target, context.cluster), context.strongbox)
+    return Copies(Workspace.locate(context.target, context.cluster), context.strongbox)
 
 
 def pieces_of(path: Path) -> Iterator[bytes]:

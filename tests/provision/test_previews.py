@@ -1,0 +1,119 @@
+"""Previews and exports create no state; the first write does."""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from test_doctor import Lab, lab  # noqa: F401
+from typer.testing import CliRunner
+
+from fake_world import World, small_plan
+from meshlab import Cluster
+from meshlab.cli import app
+from meshlab.live.secret import Secret
+from meshlab.live.target import Target
+from meshlab.model import InputError, Topology
+from meshlab.provision.cluster.approval import NotApproved
+from meshlab.provision.cluster.journal import Journal, JournalError
+from meshlab.provision.cluster.strongbox import Strongbox
+from meshlab.provision.cluster.stuck import protect_this_process
+from meshlab.provision.cluster.workspace import Workspace
+from meshlab.provision.run.attach import Attached
+from meshlab.provision.systems.session import opened
+from own_addresses import network
+from user_clients import state  # noqa: F401
+
+# ruff: noqa: F811
+
+
+def start(lab: Lab, omni: bool) -> Cluster:
+    return lab.start(aws={}, omni=omni, edit=("10.20.", f"{network(6)}."))
+
+
+@pytest.mark.parametrize("omni", [False, True], ids=["direct", "omni"])
+def test_commands_create_no_state(lab: Lab, state: Path, tmp_path: Path, omni: bool) -> None:
+    start(lab, omni)
+    for command in (
+        ["plan"],
+        ["plan", "--destroy"],
+        ["plan", "--policy", "-o", str(tmp_path / "policies")],
+        ["doctor"],
+        ["status"],
+        ["drift"],
+    ):
+        result = lab.command(*command, "--json")
+        assert result.stdout.startswith("{"), (command, result.output, result.exception)
+        assert not (lab.target.directory / "clusters").exists(), command
+    assert not state.exists()
+
+
+def test_python_previews_create_no_state(lab: Lab, state: Path) -> None:
+    cluster = start(lab, omni=False)
+    plan = cluster.plan()
+    previews: dict[str, Callable[[], object]] = {
+        "plan": plan._repr_html_,
+        "run": lambda: plan.run,
+        "widget": lambda: plan.widget().status(),
+        "destroy": lambda: cluster.plan(destroy=True),
+        "doctor": cluster.doctor,
+        "status": cluster.status,
+        "drift": cluster.drift,
+    }
+    for name, preview in previews.items():
+        preview()
+        assert not (lab.target.directory / "clusters").exists(), name
+    with pytest.raises(NotApproved):
+        plan.apply("apply something else")
+    assert not (lab.target.directory / "clusters").exists()
+    assert not state.exists()
+
+
+@pytest.mark.parametrize("mode", ["direct", "omni"])
+def test_export_creates_no_state(state: Path, tmp_path: Path, mode: str) -> None:
+    result = CliRunner().invoke(app, ["export", "reference", "--mode", mode, "-o", str(tmp_path / "export")])
+    assert result.exit_code == 0
+    assert not state.exists()
+
+
+def test_the_first_secret_creates_the_store_with_its_key_elsewhere(state: Path) -> None:
+    workspace = Workspace.locate(Target.live(), "shop")
+    reader = Strongbox.of(workspace)
+    with opened(Target.live(), "shop") as context:
+        assert context.strongbox.names() == ()
+        assert not state.exists()
+        context.strongbox.put("token", Secret(b"value"))
+    assert reader.need("token") == Secret(b"value")
+    assert list(state.rglob("*.key")) == [state / "keys" / workspace.strongbox_key.name]
+
+
+def test_the_first_journal_write_is_durable_and_reaches_earlier_readers(state: Path) -> None:
+    workspace = Workspace.locate(Target.live(), "shop")
+    protect_this_process(workspace.journal)
+    with workspace.open_journal() as reader, workspace.open_journal() as writer:
+        assert not reader.held
+        assert not state.exists()
+        writer.hold(True)
+        assert reader.held
+    with Journal(workspace.journal, read_only=True) as stored:
+        assert stored.held
+    assert (workspace.directory / f".user-process-{os.getpid()}").exists()
+
+
+def test_a_run_does_not_recreate_deleted_state(world: World, cluster: Topology, target: Target) -> None:
+    run = Attached(small_plan(world.path), cluster, target)
+    run.hold()
+    assert not run.started
+    shutil.rmtree(target.directory)
+    with pytest.raises(JournalError):
+        run.hold()
+    assert not target.directory.exists()
+
+
+def test_an_unusable_state_directory_fails_the_first_write(state: Path) -> None:
+    state.touch()
+    with Workspace.locate(Target.live(), "shop").open_journal() as journal, pytest.raises(InputError):
+        journal.hold(True)
